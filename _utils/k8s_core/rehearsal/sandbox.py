@@ -72,11 +72,9 @@ def clear() -> None:
         run.program(["systemctl", "stop", SLICE])
         os.unlink(f"{UNITS}/{SLICE}")
         names.append(SLICE)
-    if names:
-        run.program(["systemctl", "daemon-reload"])
     if os.path.exists(f"/run/netns/{NAMESPACE}"):
         _checked(["ip", "netns", "delete", NAMESPACE])
-    if room.clear(UNITS):
+    if room.clear(UNITS) or names:
         run.program(["systemctl", "daemon-reload"])
     shutil.rmtree(PLACE, ignore_errors=True)
 
@@ -355,9 +353,12 @@ def _start_unit(name: str, text: str) -> str:
 
 
 def _install(name: str, text: str) -> None:
+    """Write a unit. systemd reads a new one when it is asked for; a reload reads all units of the machine, and takes long."""
     os.makedirs(UNITS, exist_ok=True)
     files.write(f"{UNITS}/{name}", text)
-    _checked(["systemctl", "daemon-reload"])
+    known = _checked(["systemctl", "show", "-p", "FragmentPath,NeedDaemonReload", name]).split()
+    if {*known} != {f"FragmentPath={UNITS}/{name}", "NeedDaemonReload=no"}:
+        _checked(["systemctl", "daemon-reload"])
 
 
 def _checked(command: list[str]) -> str:
