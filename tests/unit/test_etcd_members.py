@@ -135,3 +135,12 @@ def test_a_hash_of_an_earlier_look_is_not_compared_with_one_of_a_later(survey):
         first, [None, *members({}, {"hash": 8, "revision": 60}, {"hash": 8, "revision": 60})[1:]]
     )
     assert (naps, lasting) == ([1], [])
+
+
+@pytest.mark.parametrize(("state", "age_s", "asks"), [("founding", 0, False), ("founding", 3600, True), ("founded", 0, True)])
+def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, rows, state, age_s, asks):
+    row = rows()["etcd"]
+    node.fake("pki.founding.mark", return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]})
+    asked = node.fake("etcd.survey.survey", return_value={"members": None})
+    assert node.core["etcd.members.to_come"](row, "/prepared") is None
+    assert asked.called is asks

@@ -221,6 +221,8 @@ def to_come(row: Row, directory: str) -> str | None:
     """
     if row["name"] != "etcd":
         return None
+    if not datadir.has_data(row) and not membership.founding_forbidden(_me(row), founding.mark(row), time.time()):
+        return None  # a founder that started first has no answer before this one starts, and each question to it takes 6 s
     try:
         found = survey.survey(row, directory)
     except CommandExecutionError:

@@ -232,7 +232,7 @@ def first_start(
     if found is not None and found["members"] is not None:
         return _join(me, found)
     if has_master:
-        forbidden, founders = _forbidden(me, mark, now), mark.get("controllers", [])
+        forbidden, founders = founding_forbidden(me, mark, now), mark.get("controllers", [])
     else:
         forbidden, founders = None if told else NOT_TOLD, list(me["controllers"])
     why = _exists(me, mark, found) or forbidden or _may_exist(me, founders, found)
@@ -331,7 +331,7 @@ def _exists(me: Me, mark: dict[str, Any], found: Survey | None) -> str | None:
     )
 
 
-def _forbidden(me: Me, mark: dict[str, Any], now: float) -> str | None:
+def founding_forbidden(me: Me, mark: dict[str, Any], now: float) -> str | None:
     """Return why the master does not allow this node to found a cluster at this moment, in words that go on after a comma."""
     founders = mark.get("controllers", [])
     if mark.get("state") != founding.FOUNDING:
