@@ -41,6 +41,7 @@ TEST_PACKAGES = {
     "sample-apiserver": "k8s.io/sample-apiserver",
 }
 COREDNS = "1.14.7"  # for the pods of these tests
+KUBE_BENCH = "0.14.0"
 ETCD_MODULES = {"etcd": "server", "etcdctl": "etcdctl", "etcdutl": "etcdutl"}
 ARCH = {"x86_64": "amd64", "aarch64": "arm64"}.get(platform.machine(), platform.machine())
 USUAL_GO = "/usr/local/go/bin/go"
@@ -249,6 +250,19 @@ def ensure_tests(version, directory):
         _build_coredns(functools.partial(_go, _toolchain(default_cache(), Path(work))), Path(work)).rename(directory / "coredns")
 
 
+def build_kube_bench(directory):
+    """Make ``directory`` with kube-bench and its benchmarks (``cfg``), from its Go module."""
+    module = "github.com/aquasecurity/kube-bench"
+    with tempfile.TemporaryDirectory(dir=directory.parent) as work:
+        go, made = functools.partial(_go, _toolchain(default_cache(), Path(work))), Path(work, "made")
+        _fetch(go, work, [module], KUBE_BENCH)
+        shutil.copytree(
+            Path(go(["list", "-m", "-f", "{{.Dir}}", module], work, "finding kube-bench").strip(), "cfg"), made / "cfg"
+        )
+        _compile(go, module, made / "kube-bench", KUBE_BENCH, work, f"-X {module}/cmd.KubeBenchVersion={KUBE_BENCH}")
+        made.rename(directory)
+
+
 def build_own(source, target):
     """Build the program in ``source``, a directory of this checkout with a go.mod, and return ``target``, its path."""
     with tempfile.TemporaryDirectory(dir=target.parent) as work:
@@ -313,7 +327,7 @@ def _compile(go, package, target, version, module, flags=""):
     say(f"built {label}: {target.stat().st_size >> 20} MB in {time.monotonic() - started:.0f} s")
     if target.name in TEST_PACKAGES:
         return target
-    question = {"kubectl": ["version", "--client"], **dict.fromkeys(("etcdctl", "etcdutl"), ["version"])}
+    question = {"kubectl": ["version", "--client"], **dict.fromkeys(("etcdctl", "etcdutl", "kube-bench"), ["version"])}
     question["kubeadm"] = ["version", "--output=short"]
     answer = run([target, *question.get(target.name, ["--version"])]).stdout
     if not {version, f"v{version}"} & set(re.split(r"[\s-]+", answer)):
