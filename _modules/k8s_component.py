@@ -15,7 +15,7 @@ def retry(name: str) -> list[str]:
     Let the next run try a generation of the component ``name`` again that failed its gate. Returns their digests.
 
     name
-        The component, which is also the name of its unit.
+        The component, which is also the name of its unit; or ``endpoint`` for HAProxy and keepalived.
 
     CLI Example:
 

@@ -68,7 +68,7 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
         Addresses (list) that no machine with a load balancer has any more (default: none).
 
     A dictionary: ``peers``, the addresses of these machines, former controllers among them; ``unknown``, whether they may not
-    know this one yet.
+    know this one yet; ``port``, where its load balancer listens now (None if it has none).
 
     CLI Example:
 
@@ -77,4 +77,4 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
         salt 'controller-1' k8s_config.endpoint
     """
     row = pillar.api_server()
-    return {"peers": shared.peers(row, left), "unknown": shared.is_unknown(row)}
+    return {"peers": shared.peers(row, left), "unknown": shared.is_unknown(row), "port": shared.live(row).get("port")}

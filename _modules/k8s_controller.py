@@ -10,6 +10,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.rollout import cluster, inventory
 from k8s_core.rollout import issuers as issuance
+from k8s_core.rollout import kubelets as workers
 
 
 def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> dict[str, Any]:
@@ -20,6 +21,11 @@ def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -
 def report() -> dict[str, Any]:
     """What this controller knows of its cluster; see ``k8s_core.rollout.cluster.report``."""
     return cluster.report()
+
+
+def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
+    """The certificates that kubelets serve; see ``k8s_core.rollout.kubelets.served``."""
+    return workers.served(places)
 
 
 def issuers(home: str) -> list[str]:

@@ -11,6 +11,7 @@ cluster:
   domain: cluster.local
   pod_cidr: 10.200.0.0/16
   service_cidr: 10.32.0.0/16
+  dns_ip: ""
 endpoint:
   host: ""
   port: 6443

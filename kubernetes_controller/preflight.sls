@@ -12,12 +12,13 @@ This node passes the preflight:
     - components: {{ cfg.components | json }}
     - notes: {{ cfg.notes | json }}
     {%- if cfg.endpoint.managed %}
+    {%- set present = salt["k8s_config.endpoint"]() %}
     - shared:
         address: {{ cfg.endpoint.address | json }}
         port: {{ cfg.endpoint.port }}
         interface: {{ cfg.interface | json }}
-        controllers: {{ salt["k8s_config.endpoint"]().peers | json }}
-        live: {{ cfg.conf_dir }}/endpoint/haproxy.conf
+        controllers: {{ present.peers | json }}
+        live_port: {{ present.port | json }}
         ignore: {{ cfg.rollout.ignore | json }}
     {%- endif %}
     - require:

@@ -1,7 +1,8 @@
 {#- On a worker that is a minion: the files that `salt-run k8s_rollout.worker` made for it, and kubelet and kube-proxy that have
-    read them. -#}
+    read them. A rollout that brings a renewed certificate names its files in `kubernetes_worker_only`. -#}
 {%- from "kubernetes_controller/macros.jinja" import refused with context %}
-{%- set files = pillar.get("kubernetes_worker", {}) %}
+{%- set share = pillar.get("kubernetes_worker", {}) %}
+{%- set files = dict(share.items() | selectattr(0, "in", pillar.get("kubernetes_worker_only", share))) %}
 {%- if not files %}
 
 The master has files for this worker:

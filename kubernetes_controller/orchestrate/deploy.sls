@@ -225,6 +225,15 @@ The master knows that the cluster exists:
       {%- endfor %}
 {%- endif %}
 
+{%- if plan.workers and not plan.unsynced %}
+
+Workers serve their present certificates:
+  k8s_workers.renewed:
+    - cfg: {{ cfg | json }}
+    - require:
+      - {{ last.kind }}: {{ last.id }}
+{%- endif %}
+
 {%- if cfg.admin.kubeconfig %}
 {{- kubeconfig("The operator has a kubeconfig on the master", cfg) }}
     - require:

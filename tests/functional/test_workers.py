@@ -1,7 +1,9 @@
 """What a machine needs to join as a worker is made on the master, kept up to date there, and put in place by an SLS."""
 
+import http.server
 import stat
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import yaml
@@ -163,3 +165,59 @@ def test_the_files_of_a_worker_are_kept_and_removed(master, apply, config, made,
     kept = list(made.glob("kept/*/hosts/worker-1/kubernetes_worker/*"))
     assert sorted(path.name for path in (share.iterdir() if testmode else kept)) == FILES
     assert not (kept if testmode else list(share.iterdir()))
+
+
+def test_kubelets_tell_pods_the_declared_address_of_dns(master, config, made):
+    assert master.state("k8s_pki.worker", cfg=config({"cluster": {"dns_ip": "169.254.20.10"}}), **WORKER).result
+    assert yaml.safe_load((made / "hosts/worker-1/kubernetes_worker/kubelet.yaml").read_text())["clusterDNS"] == ["169.254.20.10"]
+
+
+@pytest.fixture
+def kubelet(master, config, made, https_server, authorities):
+    """
+    A worker on the loopback, whose certificate the master has renewed since. Returns a function that lets it serve a pair, by
+    default the master's present one, as Salt does if it is a minion.
+    """
+    share = made / "hosts/worker-1/kubernetes_worker"
+    assert master.state("k8s_pki.worker", name="worker-1", address="127.0.0.1", cfg=config()).result
+
+    def serve(pair=None):
+        pair = pair or SimpleNamespace(crt=(share / "kubelet.crt").read_text(), key=(share / "kubelet.key").read_text())
+        handler = type("Kubelet", (http.server.BaseHTTPRequestHandler,), {})
+        (share / "kubelet.yaml").write_text(f"port: {https_server(handler, pair, authorities['kubernetes'], required=False)}")
+
+    def ask(nodes, function, *arguments, **_):
+        return {nodes[0]: serve() if function == "state.apply" else master.modules[function](*arguments)}
+
+    master.fake("rollout.minions.ask", ask)
+    serve()
+    assert master.state("k8s_pki.managed", name="pki", pki=config()["pki"], force=True).result
+    return serve
+
+
+def test_a_renewed_certificate_reaches_a_worker_that_is_a_minion(master, apply, config, kubelet, testmode):
+    master.fake("rollout.minions._keys", return_value={"minions": ["worker-1"]})
+    ret = apply(testmode, master, "k8s_workers.renewed", name="workers", cfg=config())
+    assert (ret.result, ret.warnings) == (None if testmode else True, [])
+    assert ret.changes == {"worker-1": {"old": "former certificate", "new": "renewed certificate"}}
+
+
+def test_any_other_worker_is_named_until_it_has_its_certificate(master, config, made, kubelet):
+    ret = master.state("k8s_workers.renewed", name="workers", cfg=config())
+    (said,) = ret.warnings
+    assert (ret.result, ret.changes) == (True, {})
+    assert said.startswith("Workers with a former certificate: worker-1.")
+    assert said.endswith(f"scp {made}/hosts/worker-1/kubernetes_worker/kubelet.{{crt,key}} root@127.0.0.1:/etc/kubernetes/")
+    kubelet()
+    assert master.state("k8s_workers.renewed", name="workers", cfg=config()).warnings == []
+
+
+def test_a_kubelet_with_a_certificate_of_its_own_is_left_alone_and_a_silent_one_is_named(
+    master, config, made, kubelet, new_authority
+):
+    kubelet(new_authority("another"))
+    assert master.state("k8s_workers.renewed", name="workers", cfg=config()).warnings == []
+    (made / "hosts/worker-1/kubernetes_worker/kubelet.yaml").write_text("port: 1")
+    ret = master.state("k8s_workers.renewed", name="workers", cfg=config())
+    assert ret.result
+    assert ret.warnings[0].startswith("The kubelet of worker-1 did not answer")

@@ -806,7 +806,7 @@ def test_the_program_that_encrypts_backups_is_there_before_anything_is_touched(r
 def test_a_scheduled_run_leaves_the_shared_address_to_the_operator(rendering, mode):
     one = rendering({"endpoint": {"managed": True, "address": "10.8.0.100"}, "rollout": {"mode": mode}})
     high = one.render("kubernetes_controller.endpoint")[1]
-    assert ("kubernetes-haproxy runs with its configuration" in high) is (mode == "automatic")
+    assert ("HAProxy and keepalived run as declared" in high) is (mode == "automatic")
     assert ("The address of the cluster waits for a rollout" in high) is (mode != "automatic")
 
 
@@ -818,7 +818,7 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     one = rendering(pillar=told)
     one.fake("pki.founding.mark", return_value=mark)
     high = one.render("kubernetes_controller.endpoint")[1]
-    assert ("kubernetes-keepalived runs with its configuration" in high) is known
+    assert ("HAProxy and keepalived run as declared" in high) is known
     assert ("The address of the cluster waits until the other controllers know this one" in high) is not known
 
 

@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import shutil
 import subprocess
 import sys
 import threading
@@ -13,6 +14,8 @@ from kclab import packages
 
 ADDRESS, PKI = "10.8.0.100", "srv/kubernetes_controller/pki/admin"
 DECLARED = {"managed": True, "address": ADDRESS}
+HOME, TEMPLATES = "/var/lib/kubernetes/endpoint", "kubernetes_controller/files/endpoint"
+STATE = "HAProxy and keepalived run as declared"
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 
 
@@ -104,6 +107,85 @@ def test_a_rollout_fails_no_request_at_the_address_and_leaves_it_where_it_is(end
     assert found["answered"] > 500
     assert found["failed"] == []
     assert [node.name for node in holders(endpoint)] == [before.name]
+
+
+@pytest.fixture
+def edit(endpoint):
+    """Return a function that lays a changed template over the formula's, as an operator does; afterwards they are gone."""
+
+    def lay(name, old, new):
+        text = (Path(__file__).parents[2] / TEMPLATES / name).read_text()
+        assert old in text
+        endpoint.lab.master.write(f"/srv/salt/{TEMPLATES}/{name}", text.replace(old, new))
+
+    yield lay
+    shutil.rmtree(endpoint.lab.master.root / "srv/salt" / TEMPLATES)
+    assert all(answer.ok for answer in endpoint.apply(sls="kubernetes_controller.endpoint").values())
+
+
+def applied(cluster, node, *words):
+    return cluster.apply(*words, sls="kubernetes_controller.endpoint", target=node.name)[node.name]
+
+
+def running(node):
+    """Return the live and the good generation, and the main processes."""
+    links = node.exec(["readlink", f"{HOME}/live", f"{HOME}/good"]).stdout.split()
+    return links, node.exec(["systemctl", "show", "--value", "-p", "MainPID", *UNITS]).stdout.split()
+
+
+def test_new_configurations_are_reloaded_as_a_test_run_said_and_no_request_fails(endpoint, edit):
+    (holder,) = holders(endpoint)
+    links, pids = running(holder)
+    edit("haproxy.conf", "timeout client 1h", "timeout client 2h")
+    edit(
+        "keepalived.conf",
+        "    virtual_ipaddress {",
+        "    virtual_routes {\n blackhole 192.0.2.7 no_track\n }\n    virtual_ipaddress {",
+    )
+    planned = applied(endpoint, holder, "test=True")
+    assert planned.ok, planned.failures
+    assert planned.changes[STATE]["process"] == "reload haproxy, reload keepalived"
+    assert running(holder) == (links, pids)
+    with asked(endpoint, timeout_s=10) as found:
+        done = applied(endpoint, holder)
+    assert (done.failures, done.changes, found["failed"]) == ([], planned.changes, [])
+    assert running(holder) == ([f"generations/{done.changes[STATE]['generation']['new']}"] * 2, pids)
+    assert "blackhole 192.0.2.7" in holder.exec(["ip", "route"]).stdout, "keepalived follows the link"
+    holder.exec(["ln", "-sfn", links[1], f"{HOME}/good"])  # as if the run had been killed before its gate
+    assert applied(endpoint, holder).changes[STATE]["generation"] == done.changes[STATE]["generation"]
+
+
+def test_a_configuration_that_its_program_rejects_is_never_live(endpoint, edit):
+    node = endpoint.nodes[0]
+    before = running(node)
+    for program, old, test in (("keepalived", "nopreempt", True), ("haproxy", "mode tcp", False)):
+        edit(f"{program}.conf", old, "nonsense")
+        (said,) = applied(endpoint, node, f"test={test}").failures
+        assert said.startswith(f"endpoint: {program} rejects its configuration: ")
+        assert "nonsense" in said
+    assert running(node) == before
+
+
+@pytest.mark.parametrize(
+    ("name", "old", "new", "why"),
+    [
+        ("haproxy.conf", "frontend kubernetes", "frontend kubernetes\n    bind 192.0.2.7:1", "cannot bind socket"),
+        pytest.param("haproxy.conf", "{{ api_port }}", "1", "https://127.0.0.1:6443: ", marks=pytest.mark.soak),
+        pytest.param("kubernetes-keepalived.service", "--vrrp ", "--nope ", "kubernetes-keepalived", marks=pytest.mark.soak),
+    ],
+    ids=["the reload fails", "it leads nowhere", "a program ends"],
+)
+def test_the_good_generation_comes_back_if_the_gate_fails(endpoint, edit, name, old, new, why):
+    (holder,) = holders(endpoint)
+    links, _ = running(holder)
+    edit(name, old, new)
+    (said,) = applied(endpoint, holder).failures
+    assert [words for words in ("did not pass its gate", why, "is back and serves") if words not in said] == [], said
+    assert running(holder)[0] == links
+    assert endpoint.kubectl("get", "--raw", "/readyz").stdout == "ok"
+    (said,) = applied(endpoint, holder).failures
+    assert f"`salt {holder.name} k8s_component.retry endpoint`" in said
+    assert len(endpoint.salt("k8s_component.retry", "endpoint", target=holder.name)[holder.name]) == 1
 
 
 @pytest.mark.soak

@@ -6,7 +6,7 @@ import subprocess
 import time
 
 import pytest
-from kclab import binaries, worker
+from kclab import binaries, packages, worker
 from watching import Watching
 
 SECRETS = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -14,6 +14,7 @@ WHO = (
     f"/programs/kubectl --server=https://kubernetes.default.svc --certificate-authority={SECRETS}/ca.crt"
     f' --token="$(cat {SECRETS}/token)" auth whoami -o "jsonpath={{.status.userInfo.username}}"'
 )
+SHARED = {"endpoint": {"managed": True, "address": "10.8.0.100"}}
 READY = "jsonpath={range .items[*]}{.metadata.name} {.status.conditions[?(@.type=='Ready')].status}{'\\n'}{end}"
 WEB = f"""
 apiVersion: apps/v1
@@ -108,8 +109,40 @@ def test_a_pod_is_known_to_the_api_server_by_its_token(cluster, web):
         assert cluster.kubectl("exec", pod, "--", "sh", "-c", WHO).stdout == "system:serviceaccount:default:default"
 
 
+def test_a_rollout_brings_a_renewed_certificate_to_a_kubelet_without_a_restart(cluster, workers, web):
+    node = workers[0]
+    pid = ["systemctl", "show", "--value", "-p", "MainPID", "kubelet"]
+    serial, process = cluster.serial(node, 10250), node.exec(pid).stdout
+    (cluster.lab.master.root / f"srv/kubernetes_controller/pki/hosts/{node.name}/kubernetes_worker/kubelet.key").unlink()
+    done = cluster.orchestrate(sls=["k8s_rollout.renew"])
+    assert done.returncode == 0
+    assert f"Workers serve their present certificates: {node.name} got a renewed certificate." in done.stdout
+    assert cluster.serial(node, 10250) != serial
+    assert node.exec(pid).stdout == process
+    assert cluster.kubectl("logs", web[node.name]).stdout == "serving\n"
+
+
+def lead(cluster, node, address):
+    """Let a worker ask the API servers at another address."""
+    server = f"https://{address}:6443"
+    done = cluster.lab.salt_run("k8s_rollout.worker", node.name, node.address, f"server={server}", check=False, timeout=300)
+    assert done.returncode == 0, done.stdout[-2000:]
+    answers = cluster.apply(sls="kubernetes_controller.worker", target=node.name)
+    assert answers[node.name].ok, answers[node.name].failures
+    kept = ["cat", "/var/lib/kubelet/kubeconfig"]
+    cluster.wait_for("the kubelet's kubeconfig", lambda: server in node.exec(kept, check=False).stdout)
+
+
+def test_a_worker_that_is_a_minion_follows_to_another_server(cluster, workers):
+    node = workers[0]
+    lead(cluster, node, cluster.nodes[1].address)
+    lease = ["get", "lease", "-n", "kube-node-lease", node.name, "-o", "jsonpath={.spec.renewTime}"]
+    before = cluster.kubectl(*lease).stdout
+    cluster.wait_for("the kubelet to renew its lease there", lambda: cluster.kubectl(*lease).stdout > before)
+
+
 class Polls(Watching):
-    """Asks the first API server that answers for the logs of each pod, for a command in it, and whether the workers are ready."""
+    """Asks at the shared address, without retries, for each pod's logs, for a command in it, and whether workers are ready."""
 
     def __init__(self, cluster, pods):
         super().__init__()
@@ -121,49 +154,47 @@ class Polls(Watching):
                 self.ask(worker_name, *words)
         said = self.ask("workers", "get", "nodes", "-o", READY)
         if "False" in said or "Unknown" in said:
-            self.failed.append((time.strftime("%H:%M:%S"), said))
+            self.failed.append((time.monotonic(), "workers", said))
 
     def ask(self, of, *words):
         self.asked += 1
-        said = []
-        for node in self.cluster.nodes:
-            server = [f"--server=https://{node.address}:6443", "--request-timeout=5s"]
-            done = self.cluster.kubectl(*server, *words, check=False)
-            if not done.returncode:
-                return done.stdout
-            said.append(done.stderr.strip())
-        self.failed.append((time.strftime("%H:%M:%S"), of, words[0], said))
-        return ""
+        done = self.cluster.kubectl("--request-timeout=10s", *words, check=False)
+        if done.returncode:
+            self.failed.append((time.monotonic(), of, done.stderr.strip()))
+        return done.stdout
 
 
-def test_a_worker_that_is_a_minion_follows_to_another_server(cluster, workers):
-    node, server = workers[0], f"https://{cluster.nodes[1].address}:6443"
-    done = cluster.lab.salt_run("k8s_rollout.worker", node.name, node.address, f"server={server}", check=False, timeout=300)
-    assert done.returncode == 0, done.stdout[-2000:]
-    answers = cluster.apply(sls="kubernetes_controller.worker", target=node.name)
-    assert answers[node.name].ok, answers[node.name].failures
-    kept = ["cat", "/var/lib/kubelet/kubeconfig"]
-    cluster.wait_for("the kubelet's kubeconfig", lambda: server in node.exec(kept, check=False).stdout)
-    lease = ["get", "lease", "-n", "kube-node-lease", node.name, "-o", "jsonpath={.spec.renewTime}"]
-    before = cluster.kubectl(*lease).stdout
-    cluster.wait_for("the kubelet to renew its lease there", lambda: cluster.kubectl(*lease).stdout > before)
+@pytest.fixture(scope="module")
+def pinned(cluster, workers):
+    """The controllers share an address, and the second worker asks there. Returns the first, which knows one controller only."""
+    packages.offer(cluster.lab, ["haproxy", "keepalived"])
+    cluster.pillar(SHARED)
+    assert cluster.orchestrate().returncode == 0
+    lead(cluster, workers[1], SHARED["endpoint"]["address"])
+    yield workers[0].name
+    lead(cluster, workers[1], cluster.nodes[0].address)
+    cluster.pillar({"rollout": {"ignore": ["plain-mirror", "names"]}})
+    done = cluster.orchestrate()
+    cluster.pillar(None)
+    assert done.returncode == 0
 
 
 def another_flag(cluster):
-    cluster.pillar({"apiserver": {"settings": {"audit-log-maxage": 33}}})
+    cluster.pillar({**SHARED, "apiserver": {"settings": {"audit-log-maxage": 33}}})
 
 
 def a_minor_release(cluster):
     """One back first, which nobody watches."""
     binaries.ensure(kubernetes=["1.36.3"])
-    cluster.pillar({"release": "1.36.3", "rollout": {"ignore": ["downgrade", "plain-mirror"]}})
+    cluster.pillar({**SHARED, "release": "1.36.3", "rollout": {"ignore": ["downgrade", "plain-mirror"]}})
     assert cluster.orchestrate().returncode == 0
-    cluster.pillar({"release": "1.37.2"})
+    cluster.pillar({**SHARED, "release": "1.37.2"})
 
 
 def an_empty_controller(cluster):
-    cluster.pillar()
+    cluster.pillar(SHARED)
     cluster.lab.reset(["controller-3"])
+    packages.offer(cluster.lab, ["haproxy", "keepalived"])
 
 
 def all_cas(_):
@@ -172,14 +203,21 @@ def all_cas(_):
 
 @pytest.mark.soak
 @pytest.mark.parametrize("roll", [another_flag, a_minor_release, an_empty_controller, all_cas])
-def test_pods_answer_and_workers_stay_ready_while_the_control_plane_is_rolled(cluster, workers, web, roll):
+def test_pods_answer_and_workers_stay_ready_while_the_control_plane_is_rolled(cluster, workers, web, pinned, roll):
     command = roll(cluster) or ["k8s_rollout.deploy"]
+    cluster.wait_for("logs", lambda: not any(cluster.kubectl("logs", pod, check=False).returncode for pod in web.values()))
     with Polls(cluster, web) as polls:
-        done = cluster.lab.salt_run(*command, check=False, timeout=900)
+        done = cluster.lab.salt_run(*command, check=False, timeout=1500)
         assert done.returncode == 0, done.stdout[-3000:]
         time.sleep(100)  # a kubelet that has only a former CA, or no server, is NotReady 70 s later
     # Without a load balancer, a kubelet asks one API server who may do that. It may be silent, or have no roles yet.
-    unknown = [one for one in polls.failed if "(user=kube-apiserver-kubelet-client" in str(one)]
-    print(f"{roll.__name__}: {polls.asked} polls; {len(unknown)} failed while the kubelet's own API server restarted")
+    alone = [one for one in polls.failed if one[1] == pinned and "(user=kube-apiserver-kubelet-client" in one[2]]
+    # A kubelet reads a new CA only when it starts.
+    since = ["systemctl", "show", "--value", "-p", "ExecMainStartTimestampMonotonic", "kubelet"]
+    started = {node.name: int(node.exec(since).stdout) / 1e6 for node in workers if roll is all_cas}
+    restarting = [one for one in polls.failed if one[1] in started and -1 < one[0] - started[one[1]] < 5]
+    print(
+        f"{roll.__name__}: {polls.asked} polls; failed: {len(alone)} on the pinned worker, {len(restarting)} as a kubelet started"
+    )
     assert polls.asked > 50
-    assert [one for one in polls.failed if one not in unknown] == []
+    assert [one for one in polls.failed if one not in alone + restarting] == []

@@ -22,6 +22,7 @@
 - {at: "cluster:pod_cidr", pillar: {cluster: {pod_cidr: 10.200.0.0}}, says: ["10.200.0.0 is one address, expected something like"]}
 - {at: "cluster:pod_cidr", pillar: {cluster: {pod_cidr: 10.200.1.0/16}}, says: ["has host bits set", "10.32.0.0/16"]}
 - {at: "cluster:service_cidr", pillar: {cluster: {service_cidr: many}}, says: ["'many' does not appear to be"]}
+- {at: "cluster:dns_ip", pillar: {cluster: {dns_ip: coredns}}, says: ["is not an IP address"]}
 - {at: "apiserver:port", pillar: {apiserver: {port: 0}}, says: ["0 is not a port"]}
 - {at: "scheduler:port", pillar: {scheduler: {port: 65536}}, says: ["65536 is not a port"]}
 - {at: "endpoint:port", pillar: {endpoint: {port: -1}}, says: ["-1 is not a port"]}

@@ -8,7 +8,6 @@ import subprocess
 import sys
 from pathlib import Path
 
-import jinja2
 import pytest
 
 from k8s_core.component.neighbours import Neighbour
@@ -592,15 +591,12 @@ def test_a_test_run_judges_no_certificate_that_a_refused_first_rollout_left(clie
 
 
 @pytest.fixture
-def shared(node, tmp_path):
+def shared(node):
     """Return a function: what is said of a port (and other arguments) where the load balancer listens at 6443."""
-    source = ROOT / "kubernetes_controller/files/endpoint/haproxy.conf"
-    words = {"address": "10.8.0.100", "port": 6443, "api_port": 6443, "controllers": {"controller-1": "10.8.0.101"}}
-    (tmp_path / "haproxy.conf").write_text(jinja2.Template(source.read_text()).render(words))
     node.fake("component.shared.is_here", return_value=True)
 
-    def asked(port, live="haproxy.conf", **more):
-        return node.core["preflight.address.refusals"]("10.8.0.100", "tap0", [], port, str(tmp_path / live), **more)
+    def asked(port, live=6443, **more):
+        return node.core["preflight.address.refusals"]("10.8.0.100", "tap0", [], port, live, **more)
 
     return asked
 
@@ -609,23 +605,24 @@ def test_the_port_of_the_shared_address_stays_unless_the_operator_says_so(shared
     (said,) = shared(8443)
     assert "kubernetes_controller:endpoint:port: 8443 is declared, 6443 is live" in said
     assert '"ignore": ["api-port"]' in said
-    assert (shared(6443), shared(8443, ignore=["api-port"]), shared(8443, live="none yet")) == ([], [], [])
+    assert (shared(6443), shared(8443, ignore=["api-port"]), shared(8443, live=None)) == ([], [], [])
 
 
 def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_certain(node, disk, rows):
     api = rows({"controllers": {"controller-3": None}}, binaries=False)["kube-apiserver"]
-    source = ROOT / "kubernetes_controller/files/endpoint/keepalived.conf"
-    place = Path(api["home"], "endpoint/keepalived.conf")
+    place = Path(api["home"], "endpoint/live/endpoint.json")
     place.parent.mkdir(parents=True)
 
     def written(*left):
         peers = node.core["component.shared.peers"](api, left)
-        words = {"id": "controller-1", "controllers": {"controller-1": "10.8.0.101"}, "peers": peers}
-        place.write_text(jinja2.Template(source.read_text()).render(words))
+        words = {"id": "controller-1", "controllers": {"controller-1": "10.8.0.101"}, "peers": peers, "interface": "tap0"}
+        made = node.core["rollout.balancer.contents"](api, {**words, "address": "10.8.0.100", "port": 6443, "api_port": 6443})
+        assert all(f"        {peer}\n" in made["keepalived.conf"].text for peer in peers)
+        place.write_text(made[place.name].text)
         return peers
 
     assert written() == ["10.8.0.102"]
-    place.write_text(place.read_text().replace("10.8.0.102", "10.8.0.102\n        10.8.0.103"))
+    place.write_text(place.read_text().replace('"10.8.0.102"', '"10.8.0.102", "10.8.0.103"'))
     assert written() == written() == ["10.8.0.102", "10.8.0.103"]
     assert written("10.8.0.103") == written() == ["10.8.0.102"]
 
@@ -638,7 +635,7 @@ def test_a_former_controller_may_have_the_address_still_and_of_a_stranger_the_op
     node.fake("component.shared.is_here", return_value=False)
     node.fake("preflight.address._call", return_value=None)
     node.fake("preflight.address._told", side_effect=lambda *words: [{"dev": "tap0"}] if words[0] == "route" else table)
-    said = node.core["preflight.address.refusals"]("10.8.0.100", "tap0", ["10.8.0.102", "10.8.0.103"], 6443, "/none")
+    said = node.core["preflight.address.refusals"]("10.8.0.100", "tap0", ["10.8.0.102", "10.8.0.103"], 6443, None)
     assert said == [] if free else "`salt MINION state.apply kubernetes_controller.clean`" in said[0]
 
 

@@ -7,6 +7,7 @@ from typing import Any
 import salt.payload
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.component import shared
 from k8s_core.config import pillar
 from k8s_core.config.rows import ApiRow
 from k8s_core.generation import checksums, disk, store
@@ -64,9 +65,12 @@ def install_unit(row: ApiRow) -> None:
 def retry(name: str) -> list[str]:
     """Let the next run try a generation again that failed its gate; see ``k8s_component.retry``."""
     cfg = pillar.valid(fresh=True)
-    if name not in cfg["components"]:
-        raise CommandExecutionError(f"{name}: expected one of {', '.join(cfg['components'])}")
-    return store.forget_failures(cfg["components"][name]["home"])
+    homes = {one: row["home"] for one, row in cfg["components"].items()}
+    if cfg["endpoint"]["managed"]:
+        homes["endpoint"] = shared.home(cfg["components"]["kube-apiserver"])
+    if name not in homes:
+        raise CommandExecutionError(f"{name}: expected one of {', '.join(homes)}")
+    return store.forget_failures(homes[name])
 
 
 def tell(name: str, step: str, said: str, **facts: Any) -> bool:

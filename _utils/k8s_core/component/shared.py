@@ -1,7 +1,6 @@
 """The address that the controllers share (``endpoint:managed``): does it answer, and who may have it."""
 
 import os
-import re
 import time
 from collections.abc import Collection
 from typing import Any
@@ -12,11 +11,21 @@ from k8s_core.pki import founding
 from k8s_core.system import files, https, net, processes, run
 
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
-PEERS = re.compile(r"^\s*unicast_peer \{([^}]*)\}", re.MULTILINE)  # in files/endpoint/keepalived.conf
+FACTS = "endpoint.json"  # in each generation of HAProxy and keepalived
 WAITS = "waits until the other controllers know this one: `salt-run k8s_rollout.deploy` on the master"
 
 
-def probe(shared: dict[str, Any], api: Row) -> Answer:
+def home(api: Row) -> str:
+    """Return the directory with the generations of HAProxy and keepalived; ``api`` is the row of this node's API server."""
+    return os.path.join(api["home"], "endpoint")
+
+
+def live(api: Row) -> dict[str, Any]:
+    """Return ``address``, ``port`` and ``peers`` of the live generation (see ``home``); {} without one."""
+    return files.load(os.path.join(home(api), "live", FACTS))
+
+
+def probe(shared: dict[str, Any], api: Row, others: bool = True) -> Answer:
     """
     Ask for the API servers at the address that the controllers share, and at this node's own load balancer.
 
@@ -24,6 +33,8 @@ def probe(shared: dict[str, Any], api: Row) -> Answer:
         The configuration's ``endpoint`` (dict).
     api
         The row of this node's API server, whose CA counts.
+    others
+        False: the address is not asked if another node has it (default True).
 
     While the port moves (``rollout:ignore: [api-port]``), another node that has the address may still listen at the former one.
     """
@@ -35,7 +46,7 @@ def probe(shared: dict[str, Any], api: Row) -> Answer:
     authority = os.path.join(api["home"], "live", "ca.crt")
     here = is_here(shared["address"])
     places = ["127.0.0.1", shared["address"]]  # this node's load balancer, and that of the node which has the address
-    for address in places if here or "api-port" not in api["ignore"] else places[:1]:
+    for address in places if here or others and "api-port" not in api["ignore"] else places[:1]:
         where = net.url(address, shared["port"])
         try:
             answer = https.request(address, shared["port"], "/readyz", authority)
@@ -46,10 +57,10 @@ def probe(shared: dict[str, Any], api: Row) -> Answer:
     return Answer(True, where + "  this node has it" * here)
 
 
-def wait(shared: dict[str, Any], api: Row, timeout_s: float) -> Answer:
+def wait(shared: dict[str, Any], api: Row, timeout_s: float, others: bool = True) -> Answer:
     """Ask until the address answers, or until so many seconds passed; see ``probe``."""
     deadline = time.monotonic() + timeout_s
-    while not (answer := probe(shared, api)).ok and time.monotonic() < deadline:
+    while not (answer := probe(shared, api, others)).ok and time.monotonic() < deadline:
         time.sleep(0.5)
     return answer
 
@@ -75,8 +86,7 @@ def peers(api: Row, left: Collection[str] = ()) -> list[str]:
         Addresses at which none of them is any more (list).
     """
     declared = [*api["neighbours"].values()]
-    live = PEERS.search(files.text(os.path.join(api["home"], "endpoint", "keepalived.conf")) or "")
-    known = {*(live[1].split() if live else ()), *founding.former(api).values()}
+    known = {*live(api).get("peers", ()), *founding.former(api).values()}
     return declared + sorted(known - {*declared, *left, api["address"]})
 
 

@@ -256,7 +256,7 @@ def address(value: Any, here: str) -> list[str]:
     return [] if value == plain else [f"{here}: write {value} as {plain}."]
 
 
-def shared_address(value: str, here: str) -> list[str]:
+def address_or_none(value: str, here: str) -> list[str]:
     """An IP address, or empty for none."""
     return address(value, here) if value else []
 

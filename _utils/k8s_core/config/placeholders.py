@@ -31,7 +31,7 @@ def values(cfg: Config, minion: str | None) -> dict[str, Any]:
         "pod_cidr": cfg["cluster"]["pod_cidr"],
         "service_cidr": cfg["cluster"]["service_cidr"],
         "service_ip": str(services[1]),
-        "dns_ip": str(services[min(10, services.num_addresses - 2)]),
+        "dns_ip": cfg["cluster"]["dns_ip"] or str(services[min(10, services.num_addresses - 2)]),
         "endpoint_host": cfg["endpoint"]["host"],
         "endpoint_address": cfg["endpoint"]["address"],
         "api_server": net.url(address, cfg["apiserver"]["port"]),

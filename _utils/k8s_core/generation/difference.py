@@ -47,7 +47,7 @@ def differences(row: Row) -> dict[str, Any]:
         changes["flags"] = flag_changes
     if disk.text_of(present, "unit") != wanted["unit"].text:
         texts = (VARIABLE.sub(r"\1=(not shown)", text) for text in (disk.text_of(present, "unit"), wanted["unit"].text))
-        changes["unit"] = _diff(*texts) or "changed (variables, not shown)"
+        changes["unit"] = diff(*texts) or "changed (variables, not shown)"
     files = {
         name: _file_change(present.get(name), wanted.get(name))
         for name in sorted({*present, *wanted} - {*FIXED})
@@ -93,7 +93,8 @@ def _head(start: str) -> list[str]:
     return [line.removesuffix(" \\") for line in lines if line.startswith("exec ") or " sha256:" in line]
 
 
-def _diff(old: str, new: str) -> str:
+def diff(old: str, new: str) -> str:
+    """Return the lines in which the live text ``old`` and the declared text ``new`` differ, as a unified diff; "" for none."""
     lines = difflib.unified_diff(old.splitlines(), new.splitlines(), "live", "declared", lineterm="", n=1)
     return "\n".join(lines)
 
@@ -110,7 +111,7 @@ def _file_change(old: File | None, new: File | None) -> str | dict[str, str]:
         return _to_be_made(old.text, new.text)
     if pem.is_file(new.text):
         return {"old": _described(old.text), "new": _described(new.text)}
-    return _diff(old.text, new.text) if _is_public(old.text) and _is_public(new.text) else NOT_SHOWN
+    return diff(old.text, new.text) if _is_public(old.text) and _is_public(new.text) else NOT_SHOWN
 
 
 def _to_be_made(old: str, new: str) -> str:

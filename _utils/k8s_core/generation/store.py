@@ -4,10 +4,12 @@ Write generations to disk, promote one by the rename of one link, remember failu
 ``home`` is the directory of a component's generations everywhere (its row's ``home``), and ``link`` is ``live`` or ``good``.
 """
 
+import functools
 import json
 import os
 import shutil
 import tempfile
+from collections.abc import Callable
 
 from salt.exceptions import CommandExecutionError
 
@@ -27,21 +29,47 @@ def prepare(row: Row) -> str:
     has only other owners or modes gets its own again. Directories that the component writes to are made where they are
     missing, and left as they are otherwise. Of generations that were never promoted no more are left than the pillar keeps.
     """
-    wanted = build.contents(row)
-    user, group = owners.ids(owners.Account("root", row["group"]))
-    parent = os.path.join(row["home"], "generations")
-    name = base = disk.digest_of(wanted)
-    number = 1
+    wanted, home = build.contents(row), row["home"]
     try:
         owners.provide(row)
-        while os.path.isdir(os.path.join(parent, name)):
-            if disk.digest_of(build.as_prepared(row, name)) == base:
-                owners.restore(row, name)
-                return name
-            number += 1
-            name = f"{base}.{number}"
+        name = name_for(home, wanted, functools.partial(build.as_prepared, row))
+        if os.path.isdir(os.path.join(home, "generations", name)):
+            owners.restore(row, name)
+            return name
     except OSError as exc:
-        raise CommandExecutionError(f"{exc.filename or parent}: {exc.strerror}. Nothing was promoted.") from exc
+        raise CommandExecutionError(f"{exc.filename or home}: {exc.strerror}. Nothing was promoted.") from exc
+    write(home, name, wanted, row["group"])
+    prune(home, max(row["keep_generations"], 2) + 1)
+    return name
+
+
+def name_for(home: str, wanted: disk.Files, read: Callable[[str], disk.Files]) -> str:
+    """
+    Return the name of a generation: its digest, with a number if a damaged one has that name. It may be there already.
+
+    wanted
+        Its files.
+    read
+        Returns the files of a generation that is there, by its name.
+    """
+    name = digest = disk.digest_of(wanted)
+    number = 1
+    while os.path.isdir(os.path.join(home, "generations", name)) and disk.digest_of(read(name)) != digest:
+        number += 1
+        name = f"{digest}.{number}"
+    return name
+
+
+def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
+    """
+    Write a new generation: as a whole, or not at all. Raises CommandExecutionError.
+
+    name, wanted
+        Its name and its files.
+    group
+        Name of the group that may enter its directory.
+    """
+    parent, owner = os.path.join(home, "generations"), owners.ids(owners.Account("root", group))
     for stale in os.listdir(parent):
         if stale.startswith(".prepare-"):
             shutil.rmtree(os.path.join(parent, stale))
@@ -49,15 +77,13 @@ def prepare(row: Row) -> str:
     try:
         for file, entry in wanted.items():
             files.write(os.path.join(scratch, file), entry.text, mode=entry.mode, user=entry.user, group=entry.group)
-        os.chown(scratch, user, group)
+        os.chown(scratch, *owner)
         os.chmod(scratch, build.DIRECTORY_MODE)
         os.rename(scratch, os.path.join(parent, name))
     except OSError as exc:
         shutil.rmtree(scratch, ignore_errors=True)
         raise CommandExecutionError(f"{scratch}: {exc.strerror}. Nothing was promoted.") from exc
     files.sync(parent)
-    prune(row["home"], max(row["keep_generations"], 2) + 1)
-    return name
 
 
 def promote(home: str, name: str, link: str = "live") -> None:

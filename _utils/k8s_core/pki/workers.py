@@ -49,19 +49,28 @@ def share(pki: Pki, worker: str) -> str:
 
 def guide(pki: Pki, worker: str, address: str) -> str:
     """Return what an operator reads whose worker can join."""
-    target = shlex.quote(f"root@{net.bracketed(address)}:/etc/kubernetes/")
-    return GUIDE.format(name=worker, address=address, directory=share(pki, worker), target=target)
+    return GUIDE.format(name=worker, address=address, directory=share(pki, worker), target=_target(address))
 
 
 def by_hand(pki: Pki, names: Collection[str]) -> str:
     """Return the commands, as root on the master, that bring workers their present files and restart what reads them."""
-    sans = {row["minion"]: row["sans"] for row in certificates(pki)}
-    lines = []
+    known, lines = addresses(pki), []
     for worker in names:
-        address = next((san[3:] for san in sans.get(worker, ()) if san.startswith("IP:")), worker)
-        target = shlex.quote(f"root@{net.bracketed(address)}:/etc/kubernetes/")
-        lines += [f"  scp {share(pki, worker)}/* {target}", f"  ssh root@{address} '{AGAIN}'"]
+        address = known.get(worker, worker)
+        lines += [f"  scp {share(pki, worker)}/* {_target(address)}", f"  ssh root@{address} '{AGAIN}'"]
     return "\n".join(lines)
+
+
+def renewal_by_hand(pki: Pki, names: Collection[str]) -> str:
+    """Return the commands, as root on the master, that bring workers a renewed certificate. Kubelets read it by themselves."""
+    known = addresses(pki)
+    return "\n".join(f"  scp {share(pki, worker)}/kubelet.{{crt,key}} {_target(known[worker])}" for worker in names)
+
+
+def addresses(pki: Pki) -> dict[str, str]:
+    """Return the address of each worker whose certificate the master renews, by name."""
+    sans = {str(row["minion"]): row["sans"] for row in certificates(pki)}
+    return {worker: next((san[3:] for san in own if san.startswith("IP:")), worker) for worker, own in sans.items()}
 
 
 def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]:
@@ -165,6 +174,10 @@ def authorities(pki: Pki, worker: str) -> list[Delivery]:
         {**own, "minion": worker, "name": name, "target": f"{share(pki, worker)}/{name}", "beside": [*own["beside"], *more]}
         for name, more in (("ca.crt", []), ("client-ca.crt", clients))
     ]
+
+
+def _target(address: str) -> str:
+    return shlex.quote(f"root@{net.bracketed(address)}:/etc/kubernetes/")
 
 
 def _text(content: Any) -> str:

@@ -1,17 +1,15 @@
 """Can the controllers share the declared address: is it in their network, is it free, and does its port stay?"""
 
 import json
-import re
 import socket
 import time
 from collections.abc import Collection, Mapping
 from typing import Any
 
 from k8s_core.component import shared
-from k8s_core.system import files, messages, run
+from k8s_core.system import messages, run
 
 KEY = "kubernetes_controller:endpoint:address"
-PORT = re.compile(r"^\s*bind 127\.0\.0\.1:(\d+)", re.MULTILINE)  # in files/endpoint/haproxy.conf
 SILENCE_S, DOUBT_S = 1.5, 7  # how long nobody answers for a free address; how long the kernel trusts a neighbour of before
 FOREIGN = (
     "{key}: {address} belongs to a machine that is not a controller ({machine}). If it was one of this cluster, run "
@@ -21,7 +19,7 @@ SURE = {"REACHABLE", "PERMANENT", "NOARP"}
 
 
 def refusals(
-    address: str, interface: str, controllers: Collection[str], port: int, live: str, ignore: Collection[str] = ()
+    address: str, interface: str, controllers: Collection[str], port: int, live_port: int | None, ignore: Collection[str] = ()
 ) -> list[str]:
     """
     Return a sentence (list) for each reason why the controllers cannot share an address as declared.
@@ -32,23 +30,22 @@ def refusals(
         The interface on which the one that has it gets it.
     controllers
         The addresses of the other controllers, one of which may have it; former ones, too.
-    live
-        Path of the load balancer's configuration on this node.
+    live_port
+        Where this node's load balancer listens now; None if it has none.
     ignore
         What the operator overrides for one run (list).
     """
-    moved = [] if "api-port" in ignore else _moved_port(address, port, files.text(live))
+    moved = [] if "api-port" in ignore else _moved_port(address, port, live_port)
     return moved + _not_free(address, interface, controllers)
 
 
-def _moved_port(address: str, port: int, live: str) -> list[str]:
+def _moved_port(address: str, port: int, live_port: int | None) -> list[str]:
     """Return a list with a sentence if clients would no longer find the API servers at the port that they know."""
-    found = PORT.search(live)
-    if not found or int(found[1]) == port:
+    if live_port in (None, port):
         return []
     return [
-        f"kubernetes_controller:endpoint:port: {port} is declared, {found[1]} is live: nothing would listen there any more, and "
-        f"each kubelet and kubeconfig that leads to it would be refused. Keep {found[1]}. If you change it all the same, lead "
+        f"kubernetes_controller:endpoint:port: {port} is declared, {live_port} is live: nothing would listen there any more, and "
+        f"each kubelet and kubeconfig that leads to it would be refused. Keep {live_port}. If you change it all the same, lead "
         f"all clients to {address}, port {port}, at once (docs/workers.md, Lead workers to another address). "
         f"{messages.override('api-port')}"
     ]

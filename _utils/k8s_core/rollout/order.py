@@ -5,7 +5,7 @@ from typing import Any
 
 from k8s_core.config.rows import Config
 from k8s_core.config.schema import API
-from k8s_core.pki import founding, workers
+from k8s_core.pki import founding, rotation, workers
 from k8s_core.pki.founding import Mark
 from k8s_core.preflight import versions
 from k8s_core.rollout import cluster, minions
@@ -45,6 +45,7 @@ def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, 
     - ``ignore``: the ``rollout:ignore`` of steps that change etcd: a full one has no room for the turn, and while one controller
       after another changes, none is needed
     - ``unknown``: minions (list) that take no part in sharing the cluster's address until all others know them
+    - ``workers``: whether there are workers to bring renewed certificates; not during a rotation, which updates them itself
     - ``membership``: see ``_membership``
     """
     nodes, mark, managed = list(cfg["controllers"]), cluster.known(cfg["pki"]), cfg["etcd"]["managed"]
@@ -90,6 +91,7 @@ def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, 
         "mode": mode,
         "ignore": [*cfg["rollout"]["ignore"], *["turn"] * any(one["full"] for one in members.values())],
         "unknown": unknown if cfg["endpoint"]["managed"] else [],
+        "workers": bool(workers.names(cfg["pki"])) and not rotation.status(cfg["pki"]["directory"]),
         "membership": membership,
     }
 

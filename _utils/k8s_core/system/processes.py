@@ -14,7 +14,7 @@ from k8s_core.system import files, run
 
 PROPERTIES = "LoadState,ActiveState,MainPID,NRestarts,ExecMainStartTimestampMonotonic,FragmentPath,UnitFileState,User"
 # What a component says when it gives up, and what else may tell why.
-VERDICT = re.compile(r"command failed|^Error: |^error: |^panic: ")
+VERDICT = re.compile(r"command failed|^Error: |^error: |^panic: |cannot bind socket")
 TELLING = re.compile(r"fatal|unknown flag|not defined|No such file|Permission denied|^F\d{4} ")
 
 # Time and process of a line, which differ on each controller: in the words of Kubernetes and of etcd.

@@ -1,0 +1,50 @@
+"""
+Run HAProxy and keepalived for the address that the controllers share. The steps are in ``k8s_core.rollout.balancer``.
+"""
+
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.config.rows import Row
+from k8s_core.rollout import balancer
+from k8s_core.system.loader import __opts__
+
+
+def running(name: str, api: Row, words: dict[str, Any]) -> dict[str, Any]:
+    """
+    Ensure that HAProxy and keepalived run the generation that the pillar declares.
+
+    name
+        A sentence.
+    api
+        The row of this node's API server.
+    words
+        The values (dict) for the templates in ``files/endpoint``.
+
+    Each program checks its configuration first. A new one is reloaded, under the turn; a new unit needs a restart. If the
+    generation does not pass its gate, the good one is put back. It is not tried again until ``k8s_component.retry endpoint``.
+
+    .. code-block:: yaml
+
+        HAProxy and keepalived run as declared:
+          k8s_endpoint.running:
+            - api: {{ cfg.components["kube-apiserver"] | json }}
+            - words: {{ words | json }}
+    """
+    ret = {"name": name, "result": True, "changes": {}, "comment": "HAProxy and keepalived run as declared."}
+    try:
+        wanted = balancer.contents(api, words)
+        changes = balancer.compare(api, wanted)
+        if not changes:
+            return ret
+        balancer.refuse(api, wanted)
+        how = changes.get("process", "only its files")
+        if __opts__["test"]:
+            return ret | {"result": None, "changes": changes, "comment": f"The endpoint would change: {how}."}
+        return ret | {"changes": changes, "comment": f"The endpoint changed ({how}) and serves: {balancer.change(api, wanted)}"}
+    except (CommandExecutionError, OSError) as exc:
+        return ret | {"result": False, "comment": f"endpoint: {exc}"}
