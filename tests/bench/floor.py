@@ -36,9 +36,9 @@ from kclab.node import ENVIRONMENT  # noqa: E402
 from kclab.shell import LabError  # noqa: E402
 
 from k8s_core.component import endpoint  # noqa: E402
-from k8s_core.config import resolve  # noqa: E402
-from k8s_core.generation import build, checksums, coming, script  # noqa: E402
-from k8s_core.pki import kubeconfig, pem  # noqa: E402
+from k8s_core.config import components, resolve  # noqa: E402
+from k8s_core.generation import build, checksums, coming, owners, script  # noqa: E402
+from k8s_core.pki import founding, kubeconfig, pem  # noqa: E402
 
 GENERATION = "f100f100f100f100"
 FIRST = ("etcd", "kube-apiserver")
@@ -131,6 +131,7 @@ def _pki(formula, cluster):
         f"cd {root}",
         f"mkdir -m 0700 -p authorities shared admin brought hosts {shlex.join(shares)}",
         f"printf %s {shlex.quote(request)} > request.cnf",
+        f"echo {shlex.quote(json.dumps({**founding.moment(time.time()), 'state': founding.FOUNDED}))} > {founding.FILE}",
     ]
     for name, row in pki["authorities"].items():
         if row["managed"] and row.get("enabled", True):
@@ -201,7 +202,8 @@ def _directories(cfg):
         for path, mode in row["directories"].items():
             lines.append(f"install -d -m {mode} -o {row['user']} -g {row['group']} {path}")
         home = row["home"]
-        lines.append(f"install -d -m 0750 -g {row['group']} {home} {home}/generations {home}/generations/{GENERATION}")
+        lines.append(f"install -d -m {owners.PASSABLE:o} {home} {home}/generations")
+        lines.append(f"install -d -m 0750 -g {row['group']} {home}/generations/{GENERATION}")
         lines.append(f"ln -s generations/{GENERATION} {home}/live")
     return lines
 
@@ -212,7 +214,9 @@ def _units(formula, cfg):
         path = f"/etc/systemd/system/{name}.service"
         lines += [_here(path, script.unit_text(row["unit"])), f"chmod 0600 {path}"]
         lines.append(f"ln -s {path} /etc/systemd/system/multi-user.target.wants/")
-    return lines
+    flags = {**cfg["components"]["etcd"]["first_start"], "initial-cluster-state": "new"}
+    variables = [f"ETCD_{flag.upper().replace('-', '_')}={value}" for flag, value in flags.items()]
+    return [*lines, _here(components.FIRST_START_FILE, "\n".join(variables))]
 
 
 def _downloads(rows):

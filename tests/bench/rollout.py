@@ -2,8 +2,8 @@
 """
 The benchmark: the floor (hand-tuned shell, ``floor.py``) and the formula, turn by turn on the same lab.
 
-First the rollout from bare booted nodes, then the run that finds nothing to do. Prints wall time, processor time of
-the whole lab, phases, and the ratios formula/floor. It asserts no seconds: only that both end healthy, that the
+First the rollout from bare booted nodes, then the run that finds nothing to do, then a new flag. Prints wall time, processor
+time of the whole lab, phases, and the ratios formula/floor. It asserts no seconds: only that both end healthy, that the
 formula would change nothing of what the floor made, and that its second run changes nothing.
 
     python3 tests/bench/rollout.py [--runs N] [--name LAB] [--json FILE]
@@ -26,6 +26,7 @@ from floor import LabError
 
 ORCHESTRATION = ("state.orchestrate", "kubernetes_controller.orchestrate.deploy")
 DAY_S = 86400
+RESTART = "systemctl restart kube-apiserver; until curl -ksf -o /dev/null https://{}:6443/readyz; do sleep 0.1; done"
 
 
 class Clock:
@@ -128,6 +129,22 @@ def floor_noop(lab, kit):
     clock = Clock(lab)
     floor.noop(lab, kit)
     return clock.stop()
+
+
+def floor_flag(lab):
+    """What Kubernetes itself needs: each API server restarts when the one before it is ready. Nothing is checked or rehearsed."""
+    clock = Clock(lab)
+    for node in lab.nodes:
+        node.exec(["timeout", "120", "sh", "-ec", RESTART.format(node.address)])
+    return clock.stop()
+
+
+def formula_flag(lab):
+    """A flag of the API servers gets a value that was never rehearsed."""
+    lab.pillar(json.dumps({"kubernetes_controller": {"apiserver": {"settings": {"audit-log-maxage": int(time.time()) % DAY_S}}}}))
+    clock = Clock(lab)
+    record = json.loads(lab.salt_run("k8s_rollout.deploy", "--out=json").stdout)
+    return {**clock.stop(), "phases": {step["name"]: step["seconds"] for step in record["steps"] if step["seconds"]}}
 
 
 # -- where the orchestration's time went --------------------------------------------------------------------------------
@@ -243,14 +260,14 @@ def main():
     parser.add_argument("--runs", type=int, default=2, help="of each, default 2")
     parser.add_argument("--name", default="lab", help="the lab, default lab; it must be booted")
     parser.add_argument("--json", metavar="FILE", type=Path, help="write the results there too")
-    parser.add_argument("--only", choices=["rollout", "noop"], help="one half; noop needs a lab that is up")
+    parser.add_argument("--only", choices=["rollout", "noop", "flag"], help="one part; noop and flag need a lab that is up")
     arguments = parser.parse_args()
     lab, results = floor.Lab(arguments.name), {"processors": os.cpu_count()}
     if not lab.nodes:
         raise LabError(f"There is no lab {lab.name}; `./lab/lab --name {lab.name} boot` makes it.")
     with tempfile.TemporaryDirectory() as scratch:
         kit = floor.prepare(lab, scratch)
-        if arguments.only != "noop":
+        if arguments.only in (None, "rollout"):
             lab.salt_run("saltutil.sync_all")  # a master has the modules from its first rollout on; a node is bare
             checked = []
 
@@ -265,10 +282,12 @@ def main():
                 return run
 
             results["rollout"] = alternate("rollout", arguments.runs, checked_floor, lambda: formula_rollout(lab))
-        if arguments.only != "rollout":
+        if arguments.only in (None, "noop"):
             floor.prepare(lab, kit)
             floor.manifest(lab, kit)
             results["noop"] = alternate("no-op", arguments.runs, lambda: floor_noop(lab, kit), lambda: formula_noop(lab))
+    if arguments.only in (None, "flag"):
+        results["flag"] = alternate("flag", arguments.runs, lambda: floor_flag(lab), lambda: formula_flag(lab))
     if arguments.json:
         arguments.json.write_text(json.dumps(results, indent=1) + "\n")
 
