@@ -555,6 +555,10 @@ worker:
       StartLimitIntervalSec=0
 
       [Service]
+      # A kubelet that asks for a client certificate refuses `kubectl logs` for 10 s. After a rotation it uses the master's.
+      ExecStartPre=-/bin/sh -c 'umask 077; cd /var/lib/kubelet/pki && [ ! -e kubelet-client-current.pem ] \
+        && ls kubelet-client-2*.pem && cat /etc/kubernetes/kubelet.crt /etc/kubernetes/kubelet.key >kubelet-client-master.pem \
+        && ln -sf kubelet-client-master.pem kubelet-client-current.pem'
       ExecStart=kubelet --config=/etc/kubernetes/kubelet.yaml --bootstrap-kubeconfig=/etc/kubernetes/bootstrap.kubeconfig \
         --kubeconfig=/var/lib/kubelet/kubeconfig --hostname-override={id} --node-ip={address}
       Restart=always

@@ -88,6 +88,10 @@ def test_the_certificate_is_renewed_and_the_ca_exchanged_with_those_of_the_contr
     master.state("k8s_pki.rotated", name=str(made), pki=pki, authorities=["kubernetes"], step="trust")
     assert master.state("k8s_pki.managed", name="pki", pki=pki).result
     assert (made / "hosts/worker-1/kubernetes_worker/ca.crt").read_text().count("BEGIN CERTIFICATE") == 2
+    trusted = (made / "hosts/worker-1/kubernetes_worker/client-ca.crt").read_text()
+    master.state("k8s_pki.rotated", name=str(made), pki=pki, authorities=["kubernetes"], step="sign")
+    assert master.state("k8s_pki.managed", name="pki", pki=pki).result
+    assert (made / "hosts/worker-1/kubernetes_worker/client-ca.crt").read_text() != trusted, "so the kubelet drops its former one"
 
 
 @pytest.mark.parametrize(

@@ -122,6 +122,17 @@ def test_a_rollout_brings_a_renewed_certificate_to_a_kubelet_without_a_restart(c
     assert cluster.kubectl("logs", web[node.name]).stdout == "serving\n"
 
 
+def test_a_kubelet_that_starts_with_new_cas_is_never_without_a_client_certificate(cluster, workers, web):
+    node = workers[1]
+    node.exec(["sh", "-c", "echo >>/etc/kubernetes/client-ca.crt"])
+    assert cluster.apply(sls="kubernetes_controller.worker", target=node.name)[node.name].ok
+    cluster.wait_for("logs", lambda: not cluster.kubectl("logs", web[node.name], check=False).returncode)
+    run = node.exec(["systemctl", "show", "--value", "-p", "InvocationID", "kubelet"]).stdout.strip()
+    journal = node.exec(["journalctl", f"_SYSTEMD_INVOCATION_ID={run}"]).stdout
+    assert "Started kubelet" in journal
+    assert ": Unauthorized" not in journal
+
+
 def lead(cluster, node, address):
     """Let a worker ask the API servers at another address."""
     server = f"https://{address}:6443"
