@@ -1062,7 +1062,7 @@ def test_a_component_tells_in_which_job_it_is(minion, jobs, told, process):
     one = minion()
     sent, noted = one.fake("event.send", return_value=True), Path(one.opts["cachedir"], "proc")
     noted.mkdir(parents=True, exist_ok=True)
-    for name, pid in {"20261124205419274371": 1, **dict.fromkeys(jobs, process())}.items():
+    for name, pid in {"20261124205419274371": os.getpid() + os.getppid(), **dict.fromkeys(jobs, process())}.items():
         (noted / name).write_bytes(salt.payload.dumps({"jid": name, "pid": pid}))
     (noted / "20261124205419274374").touch()
     one.core["component.process.tell"]("etcd", "gate", "waits")
