@@ -17,6 +17,7 @@ import sys
 import textwrap
 import time
 import uuid
+from collections import Counter
 from pathlib import Path
 
 import pytest
@@ -31,6 +32,7 @@ sys.path.insert(0, str(ROOT / "lab"))
 sys.path.insert(0, str(HERE))  # also for the tests: leaks, hardening, faults
 
 import leaks  # noqa: E402
+import scenarios  # noqa: E402
 from kclab import binaries, host, master  # noqa: E402
 from kclab.lab import Lab  # noqa: E402
 
@@ -42,36 +44,45 @@ HOMES = {
     "kube-scheduler": "/var/lib/kube-scheduler",
 }
 DEPLOY = ["state.orchestrate", "kubernetes_controller.orchestrate.deploy"]
-HOW_TO_RUN = {"system": "on nodes; `tests/run --all` runs them", "soak": "long ones on nodes, by hand: tests/soak"}
 PKI = ["state.orchestrate", "kubernetes_controller.orchestrate.pki"]
+SCENARIOS = scenarios.load()
+LANES = 2
 
 
-collect_ignore_glob = [] if os.environ.get("KC_SOAK") else ["test_soak_*.py"]
+def pytest_addoption(parser):
+    parser.addoption("--scenarios", action="store_true", help="run exactly the tests of tests/scenarios.txt")
 
 
-@pytest.hookimpl(tryfirst=True)  # before -m chooses by these
+@pytest.hookimpl(tryfirst=True)  # before -m and xdist read the markers
 def pytest_collection_modifyitems(config, items):
-    soak = [] if os.environ.get("KC_SOAK") else [item for item in items if item.get_closest_marker("soak")]
-    if soak:
-        config.hook.pytest_deselected(items=soak)
-        items[:] = [item for item in items if item not in soak]
     for item in items:
         if HERE in item.path.parents:
             item.add_marker("system")
-            item.add_marker(pytest.mark.xdist_group("nodes"))  # where lanes are told apart by groups, these share a lab
+            if not scenarios.find(SCENARIOS, item.nodeid):
+                item.add_marker("long")
     items.sort(key=lambda item: any(name.startswith("bare") for name in getattr(item, "fixturenames", ())))
+    if config.getoption("scenarios", False):
+        select_scenarios(config, items)
 
 
-@pytest.hookimpl(tryfirst=True)  # before its fixtures boot anything
-def pytest_runtest_setup(item):
-    """On a machine that is too slow for all of them, the last ones are left out, and the summary names them."""
-    if HERE in item.path.parents and time.time() > float(os.environ.get("KC_UNTIL", "inf")):
-        pytest.skip("no time left (KC_UNTIL)")
+def select_scenarios(config, items):
+    unmatched = [scenario.id for scenario in SCENARIOS if not any(scenario.matches(item.nodeid) for item in items)]
+    if unmatched:
+        raise pytest.UsageError(f"tests/scenarios.txt: no test matches {', '.join(unmatched)}")
+    config.hook.pytest_deselected(items=[item for item in items if not scenarios.find(SCENARIOS, item.nodeid)])
+    items[:] = [item for item in items if scenarios.find(SCENARIOS, item.nodeid)]
+    lanes = scenarios.assign_lanes(SCENARIOS, LANES)
+    for item in items:
+        item.add_marker(pytest.mark.xdist_group(f"lane{lanes[item.nodeid.partition('::')[0]]}"))
 
 
-@pytest.hookimpl(wrapper=True)
+@pytest.hookimpl(wrapper=True, tryfirst=True)  # outermost, to see an expected failure as the skip that pytest makes of it
 def pytest_runtest_makereport(item, call):
     report = yield
+    if report.skipped and item.config.getoption("scenarios", False):
+        report.outcome, report.longrepr = "failed", f"A scenario must not be skipped: {report.longrepr}"
+        vars(report).pop("wasxfail", None)
+        return report
     if report.failed and "lab" in item.fixturenames and "lab" in getattr(item, "funcargs", {}):
         directory = ROOT / "artifacts" / item.name.replace("/", "_")[:80]
         item.funcargs["lab"].evidence(directory)
@@ -79,48 +90,53 @@ def pytest_runtest_makereport(item, call):
     return report
 
 
-class Told:
+class Progress:
     """
-    Tells what each lane is at, and of a failure when it happens: a run that is cut off never comes to its summary.
+    Prints each test of a lane when it ends, and a failure at once: a run that is cut off never comes to its summary.
 
-    At the end it tells how many tests were left out.
+    The summary has the duration of each scenario, and the number of tests on nodes that were not run.
     """
 
     def __init__(self, config):
-        self.config, self.at, self.left_out = config, {}, {}
+        self.config, self.deselected, self.seconds = config, Counter(), Counter()
 
     def pytest_deselected(self, items):
         for item in items:
-            tier = "soak" if item.get_closest_marker("soak") else "system"
-            self.left_out[tier] = self.left_out.get(tier, 0) + 1
+            if item.get_closest_marker("system"):
+                self.deselected["long" if item.get_closest_marker("long") else "scenarios"] += 1
 
     def pytest_sessionfinish(self):
         if hasattr(self.config, "workeroutput"):
-            self.config.workeroutput["left_out"] = self.left_out
+            self.config.workeroutput["deselected"] = dict(self.deselected)
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node):
-        self.left_out = getattr(node, "workeroutput", {}).get("left_out", self.left_out)
+        self.deselected = getattr(node, "workeroutput", {}).get("deselected", self.deselected)
 
     def pytest_terminal_summary(self, terminalreporter):
-        for tier, how in HOW_TO_RUN.items():
-            if self.left_out.get(tier):
-                terminalreporter.write_line(f"not run: {self.left_out[tier]} tests ({how})")
+        if self.seconds:
+            terminalreporter.section("scenarios, with their fixtures")
+        for (lane, scenario), seconds in sorted(self.seconds.items()):
+            terminalreporter.write_line(f"{lane:3} {seconds:5.0f} s  {scenario}")
+        for tier, description in {"scenarios": "tests of the scenarios", "long": "long tests"}.items():
+            if self.deselected.get(tier):
+                terminalreporter.write_line(f"not run: {self.deselected[tier]} {description} (tests/run --{tier})")
 
     def pytest_runtest_logreport(self, report):
         terminal = self.config.pluginmanager.get_plugin("terminalreporter")
-        if not terminal:  # this is a lane; its reports come to who started it
+        if not terminal or hasattr(self.config, "workeroutput"):  # a lane sends its reports to the process that started it
             return
-        lane, file = getattr(report, "worker_id", ""), report.nodeid.partition("::")[0]
-        if lane and file.startswith("tests/system/") and self.at.get(lane) != file:
-            self.at[lane] = file
-            terminal.write_line(f"\n{time.strftime('%H:%M:%S')}  {lane}  {file}")
+        lane, nodeid = getattr(report, "worker_id", ""), re.sub(r"@lane\d+$", "", report.nodeid)
+        if scenario := scenarios.find(SCENARIOS, nodeid):
+            self.seconds[lane, scenario.id] += report.duration
+        if lane and nodeid.startswith("tests/system/") and report.duration > 10:
+            terminal.write_line(f"\n{time.strftime('%H:%M:%S')}  {lane}  {report.when} {report.duration:.0f} s  {nodeid}")
         if report.failed:
-            terminal.write_line(f"\n{report.nodeid}, {report.when}: {report.longreprtext[-2000:]}")
+            terminal.write_line(f"\n{nodeid}, {report.when}: {report.longreprtext[-2000:]}")
 
 
 def pytest_configure(config):
-    config.pluginmanager.register(Told(config))
+    config.pluginmanager.register(Progress(config))
 
 
 class Cluster:

@@ -1,14 +1,11 @@
 """A minor release up, and back when asked: node by node, with a snapshot from before, and nothing lost."""
 
 import json
-import os
 
 import pytest
 from kclab import binaries
 
-UPGRADES = [("1.36.3", "1.37.2")]
-if os.environ.get("KC_SOAK"):  # the oldest release that the defaults are made for: one more to build
-    UPGRADES.append(("1.35.4", "1.36.3"))
+UPGRADES = [("1.36.3", "1.37.2"), ("1.35.4", "1.36.3")]  # 1.35 is the oldest release that the defaults are made for
 SNAPSHOTS = "/var/backups/kubernetes_controller"
 ETCDUTL = "/opt/etcd/3.7.3/bin/etcdutl"
 BACK = {"rollout": {"ignore": ["downgrade"]}}

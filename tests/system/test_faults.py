@@ -1,23 +1,18 @@
 """
 The fault matrix: whatever is put into the next configuration, or breaks meanwhile, what works goes on serving.
 
-Each row of ``faults/table.py`` is injected for real and judged in one place (``judged``). In CI those rows run that say so;
-all of them run with ``tests/soak/faults``.
+Each row of ``faults/table.py`` is injected for real and judged in one place (``judged``). CI runs the rows that
+tests/scenarios.txt names.
 """
 
 import contextlib
 import json
-import os
 import secrets
 
 import pytest
 from faults import inject
 from faults.judge import COMPONENTS, Judge, Witness
 from faults.table import FAULTS
-
-ALL = bool(os.environ.get("KC_SOAK"))
-# Of the quick run: a refusal of the preflight, a way back, a killed minion.
-SMOKE = ("unknown flag", "binary that dies only in earnest", "minion killed at take_up")
 
 
 @pytest.fixture(scope="module")
@@ -95,10 +90,6 @@ def converges(world, fault, judge):
     judge.new_serves(set())
 
 
-def param(fault):
-    return pytest.param(fault, id=fault.name, marks=[pytest.mark.smoke] if fault.name in SMOKE else [])
-
-
-@pytest.mark.parametrize("fault", [param(row) for row in FAULTS if row.ci or ALL])
+@pytest.mark.parametrize("fault", FAULTS, ids=lambda fault: fault.name)
 def test_a_fault_ends_in_old_or_new_serving(world, fault):
     judged(world, fault)
