@@ -63,7 +63,6 @@ chown root:root /var/lib/etcd/member/wal/*.wal
 
 
 @pytest.mark.parametrize("restarted", [False, True], ids=["runs", "ends at once"])
-@pytest.mark.soak
 def test_owners_and_modes_put_wrong_by_hand_are_mended_without_a_restart_of_what_runs(cluster, restarted):
     node, before = cluster.nodes[1], owners(cluster.nodes[1])
     processes = cluster.processes()

@@ -63,7 +63,6 @@ def test_one_file_has_all_that_a_cluster_is_made_of(cluster, made):
         assert not list(node.root.glob("var/backups/kubernetes_controller/restore-*")), "a snapshot was left on a node"
 
 
-@pytest.mark.soak
 def test_a_namespace_that_was_deleted_comes_back_by_one_command(cluster, made):
     node, (path, before) = cluster.nodes[0], made
     cluster.kubectl("delete", "namespace", "precious")

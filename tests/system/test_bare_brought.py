@@ -6,7 +6,6 @@ import ipaddress
 import json
 import secrets
 
-import pytest
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -104,7 +103,6 @@ def claims(token, public_key):
     return json.loads(base64.urlsafe_b64decode(body + "=="))
 
 
-@pytest.mark.soak
 def test_the_ansible_roles_pki_is_taken_over_unchanged_as_the_document_says(bare, external_etcd, code_blocks):
     blocks = code_blocks(DOCUMENT)
     copying = next(text for words, text in blocks if words == "bash" and "brought" in text)

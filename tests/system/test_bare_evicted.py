@@ -7,7 +7,6 @@ import re
 import shutil
 import time
 
-import pytest
 import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
@@ -103,7 +102,6 @@ class Watch(Watching):
             self.away_s, self.ready = max(self.away_s, time.monotonic() - self.ready), time.monotonic()
 
 
-@pytest.mark.soak
 def test_a_thief_who_was_root_on_a_controller_is_put_out(bare, tmp_path):
     done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
     assert done.returncode == 0, done.stdout[-3000:]

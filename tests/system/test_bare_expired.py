@@ -3,7 +3,6 @@
 import datetime
 import time
 
-import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 
@@ -59,7 +58,6 @@ def rolled_out_to_its_end(cluster, certificates):
         time.sleep(1)
 
 
-@pytest.mark.soak
 def test_a_cluster_whose_cas_have_all_ended_is_brought_back_as_the_docs_say(bare):
     bare.make_pki()
     rolled_out_to_its_end(bare, filter(is_ca, (bare.lab.master.root / PKI).rglob("*.crt")))
@@ -74,7 +72,6 @@ def test_a_cluster_whose_cas_have_all_ended_is_brought_back_as_the_docs_say(bare
     assert (done.returncode, "0 components changed" in done.stdout) == (0, True), done.stdout[-3000:]
 
 
-@pytest.mark.soak
 def test_a_cluster_whose_certificates_have_all_ended_is_brought_back_as_the_docs_say(bare, code_blocks):
     (recipe,) = [text for words, text in code_blocks("docs/runbook.md") if words.partition(" ")[2] == "expired: master"]
     bare.make_pki()

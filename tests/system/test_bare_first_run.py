@@ -8,8 +8,6 @@ never touched by surprise), and that plain Salt does what the orchestration does
 import os
 import shutil
 
-import pytest
-
 HOMES = {
     "etcd": "var/lib/kubernetes-etcd",
     "kube-apiserver": "var/lib/kubernetes",
@@ -154,7 +152,6 @@ def test_the_command_of_the_readme_leads_there_shows_it_and_can_be_repeated(bare
         assert [word[0] for word in words] == ["kubectl", "salt", "exec"]
 
 
-@pytest.mark.soak
 def test_a_minion_that_is_killed_in_the_middle_of_the_first_rollout_is_finished_by_the_next_run(bare):
     bare.make_pki()
     struck = bare.nodes[1]

@@ -12,8 +12,6 @@ import pytest
 import yaml
 from kclab import master, network, packages, worker
 
-pytestmark = pytest.mark.soak
-
 PODS, SERVICES = {4: "10.200.0.0/16", 6: "fd10:200::/48"}, {4: "10.32.0.0/16", 6: "fd10:32::/112"}
 SHARED, KUBERNETES = "fd10:8::100", "fd10:32::1"  # the address that the controllers share, and that of the Service
 PORTS = {"etcd": 2379, "kube-apiserver": 6443, "kube-controller-manager": 10257, "kube-scheduler": 10259}

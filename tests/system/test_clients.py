@@ -5,7 +5,6 @@ import itertools
 import json
 import threading
 
-import pytest
 import yaml
 
 ISSUER, NEW = "https://kubernetes.default.svc.cluster.local", "https://new.example.com"
@@ -117,7 +116,6 @@ def issuer_of(token):
     return json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))["iss"]
 
 
-@pytest.mark.soak
 def test_tokens_an_object_and_a_watch_of_before_survive_another_issuer(cluster):
     cluster.kubectl("apply", "-f", "-", input=yaml.safe_dump_all(OF_BEFORE))
     secret = ["get", "secret", "of-before", "-o", "jsonpath={.data.token}"]

@@ -55,7 +55,6 @@ def test_a_mistyped_minion_id_changes_nothing_and_the_corrected_pillar_neither(c
     assert not cluster.renewed(before)
 
 
-@pytest.mark.soak
 def test_swapped_addresses_are_refused_before_the_masters_files_change(cluster, deploy):
     refused(cluster, deploy, SWAPPED, "controllers:controller-1: 10.8.0.102 is not an address of interface tap0 (it has ")
 
@@ -69,7 +68,6 @@ def test_a_test_run_shows_each_error_of_the_pillar_in_full_and_fails(cluster, de
     assert "If we weren't testing" not in done.stdout
 
 
-@pytest.mark.soak
 def test_a_test_run_of_a_renewal_tells_what_takes_the_new_certificates(cluster, deploy):
     before = files(cluster)
     done = deploy("force=True", "test=True", what="renew")
@@ -109,12 +107,7 @@ def test_a_master_that_caches_pillars_delivers_what_it_renewed(cluster, deploy):
         restarted()
 
 
-# The first two ended with 0 before; the table of all components and orders is a test without nodes.
-IN_CI = ("etcd", "kube-controller-manager")
-STOPPED = [pytest.param(name, marks=() if name in IN_CI else pytest.mark.soak) for name in COMPONENTS]
-
-
-@pytest.mark.parametrize("component", STOPPED)
+@pytest.mark.parametrize("component", COMPONENTS)
 def test_a_component_that_is_stopped_is_an_exit_status_of_health(cluster, component):
     node = cluster.nodes[2]
     node.exec(["systemctl", "stop", component])

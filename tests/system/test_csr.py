@@ -1,11 +1,10 @@
-"""The key of the CSR signer stays on the master, which signs what is approved. Long, so by hand (``soak``)."""
+"""The key of the CSR signer stays on the master, which signs what is approved."""
 
 import base64
 
 import pytest
 from cryptography import x509
 
-pytestmark = pytest.mark.soak
 AUTHORITIES = "srv/kubernetes_controller/pki/authorities"
 
 

@@ -170,8 +170,8 @@ def test_a_configuration_that_its_program_rejects_is_never_live(endpoint, edit):
     ("name", "old", "new", "why"),
     [
         ("haproxy.conf", "frontend kubernetes", "frontend kubernetes\n    bind 192.0.2.7:1", "cannot bind socket"),
-        pytest.param("haproxy.conf", "{{ api_port }}", "1", "https://127.0.0.1:6443: ", marks=pytest.mark.soak),
-        pytest.param("kubernetes-keepalived.service", "--vrrp ", "--nope ", "kubernetes-keepalived", marks=pytest.mark.soak),
+        ("haproxy.conf", "{{ api_port }}", "1", "https://127.0.0.1:6443: "),
+        ("kubernetes-keepalived.service", "--vrrp ", "--nope ", "kubernetes-keepalived"),
     ],
     ids=["the reload fails", "it leads nowhere", "a program ends"],
 )
@@ -188,7 +188,6 @@ def test_the_good_generation_comes_back_if_the_gate_fails(endpoint, edit, name, 
     assert len(endpoint.salt("k8s_component.retry", "endpoint", target=holder.name)[holder.name]) == 1
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("leaves", ["holder", "another"])
 def test_a_controller_leaves_and_comes_back_and_never_have_two_the_address(endpoint, leaves):
     (holder,) = holders(endpoint)
@@ -206,7 +205,6 @@ def test_a_controller_leaves_and_comes_back_and_never_have_two_the_address(endpo
         assert len(holders(endpoint)) == 1
 
 
-@pytest.mark.soak
 def test_a_controller_that_was_off_when_it_left_does_not_take_the_address_when_it_is_back(endpoint):
     (gone,) = holders(endpoint)
     gone.kill()
@@ -245,7 +243,6 @@ def test_another_controller_takes_the_address_when_its_load_balancer_dies(endpoi
     assert holder.name not in [node.name for node in holders(endpoint)], "it does not come back by itself"
 
 
-@pytest.mark.soak
 def test_another_controller_takes_the_address_when_its_node_dies(endpoint):
     (holder,) = holders(endpoint)
     with asked(endpoint, timeout_s=0.5) as found:

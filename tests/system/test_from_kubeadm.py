@@ -10,7 +10,6 @@ import yaml
 from kclab import host, worker
 from new_master import run
 
-pytestmark = pytest.mark.soak
 NAME = f"{os.environ.get('KC_LAB', 'systest')}-kubeadm"
 MIRROR = "http://10.8.0.10:8080"
 GONE = "while ss -ltn | grep -q :6443; do sleep 1; done"

@@ -1,11 +1,8 @@
 """rollout:mode manual: a run prepares, rehearses and reports; only the operator promotes."""
 
-import pytest
-
 MANUAL = {"rollout": {"mode": "manual"}, "scheduler": {"settings": {"v": 5}}}
 
 
-@pytest.mark.soak
 def test_in_manual_mode_a_run_rehearses_and_only_the_operator_promotes(cluster, pillar):
     before, node = cluster.processes(), cluster.nodes[0]
     pillar(MANUAL)

@@ -196,7 +196,6 @@ def test_a_ca_is_rotated_while_clients_are_served(cluster, tmp_path):
     assert stands(cluster) == {}
 
 
-@pytest.mark.soak
 def test_a_rotation_of_all_that_is_killed_goes_on_and_clients_of_both_are_served(cluster, of_before, tmp_path):
     old, before = Client(cluster, tmp_path / "old"), pairs(cluster)
     assert len(before) == 2 * len(ALL), sorted(before)
@@ -310,7 +309,6 @@ def test_a_lost_ca_key_is_named_and_restored(cluster):
     cluster.wait_for("health, with leaders", lambda: is_green(cluster))
 
 
-@pytest.mark.soak
 def test_a_ca_whose_key_is_lost_is_exchanged_at_once_when_the_operator_confirms_it(cluster, tmp_path):
     old, top = Client(cluster, tmp_path / "old"), cluster.lab.master.root / TOP.lstrip("/")
     (top / "authorities/kubernetes-ca.key").unlink()

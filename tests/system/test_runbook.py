@@ -59,7 +59,6 @@ def test_components_that_were_stopped_are_started_again(cluster, entries, serves
     assert "succeeded" in said
 
 
-@pytest.mark.soak
 def test_a_full_disk_gets_room_and_etcd_comes_back_by_itself(cluster, code_blocks, serves):
     """The audit logs fill the disk that etcd's data are on, too."""
     blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook.md")}

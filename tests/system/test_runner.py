@@ -26,7 +26,6 @@ def lines_of(text):
     return [line for line in text.splitlines() if LINE.match(line)]
 
 
-@pytest.mark.smoke
 def test_a_changed_flag_is_told_as_it_happens_and_in_a_table(cluster, pillar, deploy):
     pillar({"scheduler": {"settings": {"v": 6}}})
     done = deploy()
@@ -127,7 +126,6 @@ def test_what_the_nodes_refuse_is_told_once_with_all_their_names(cluster, pillar
     assert "Not started: " in done.stdout
 
 
-@pytest.mark.soak
 def test_a_one_run_pillar_reaches_the_orchestration(cluster, deploy):
     done = deploy('pillar={"kubernetes_controller": {"rollout": {"record_dri": "/x"}}}')
     assert done.returncode == 1
@@ -155,14 +153,12 @@ def test_ctrl_c_stops_a_rollout_after_the_step_that_runs(cluster):
     assert last(cluster)["result"] == "stopped"
 
 
-@pytest.mark.soak
 def test_a_closed_terminal_does_not_stop_a_rollout(cluster):
     status, _ = signalled(cluster, "HUP", "of controller-1: starts")
     assert status == 0
     assert last(cluster)["result"] == "ok"
 
 
-@pytest.mark.soak
 def test_the_death_of_the_orchestration_is_told_and_nothing_hangs(cluster):
     status, said = signalled(cluster, "KILL", "of controller-1: starts", "$(pgrep -P $deploy)")
     assert status == 1

@@ -212,7 +212,6 @@ def all_cas(_):
     return "k8s_rollout.rotate_ca", "all"
 
 
-@pytest.mark.soak
 @pytest.mark.parametrize("roll", [another_flag, a_minor_release, an_empty_controller, all_cas])
 def test_pods_answer_and_workers_stay_ready_while_the_control_plane_is_rolled(cluster, workers, web, pinned, roll):
     command = roll(cluster) or ["k8s_rollout.deploy"]

@@ -32,7 +32,7 @@ class Fault:
     afterwards: old (every process as before, but those of ``touched``, which may have been restarted) or new (those of
     ``changed`` run the new generation). ``inject`` (a context manager of the world) and ``pillar`` make it, ``run`` is
     what the operator does. An ``outage`` is judged when what is missing is there again, the others while the fault
-    lasts; ``nodes`` are those that the run concerns; ``ci``: runs there, too.
+    lasts; ``nodes`` are those that the run concerns.
     """
 
     name: str
@@ -47,7 +47,6 @@ class Fault:
     changed: tuple = ()
     nodes: int = 1
     outage: bool = False
-    ci: bool = False
 
 
 def over(*layers):
@@ -71,7 +70,7 @@ def file_of(component, name, **source):
 DECLARATION = [
     Fault(
         "unknown flag", (2,), "preflight", ("scheduler:settings:nope: kube-scheduler 1.37.2 has no such flag",),
-        settings("scheduler", nope="1"), ci=True,
+        settings("scheduler", nope="1"),
     ),
     Fault(
         "unknown flag, on all nodes by a rollout", (2,), "preflight of all nodes",
@@ -97,7 +96,7 @@ DECLARATION = [
     Fault(
         "encryption config without the key in use", (3,), "preflight",
         ("encryption: secretbox key encryption-key1 of the live configuration is not declared any more",),
-        {"encryption": [{"resources": ["secrets"], "providers": [{"identity": {}}]}]}, ci=True,
+        {"encryption": [{"resources": ["secrets"], "providers": [{"identity": {}}]}]},
     ),
     Fault(
         "garbage in the scheduler's configuration", (2,), "preflight", ("kube-scheduler", "NoSuchKind"),
@@ -105,7 +104,7 @@ DECLARATION = [
     ),
     Fault(
         "garbage in a kubeconfig", (2,), "preflight", ("kube-scheduler 1.37.2 refuses it", 'no kind "Garbage" is registered'),
-        file_of("scheduler", "kubeconfig", kubeconfig=None, text="kind: Garbage\n"), ci=True,
+        file_of("scheduler", "kubeconfig", kubeconfig=None, text="kind: Garbage\n"),
     ),
     Fault(
         "garbage in the controller-manager's kubeconfig", (2,), "preflight",
@@ -119,11 +118,11 @@ DECLARATION = [
     ),
     Fault(
         "scheduler config of a removed API version", (2,), "preflight", ("kube-scheduler", "v1beta3"),
-        {"scheduler": {"config": {"apiVersion": "kubescheduler.config.k8s.io/v1beta3"}}}, ci=True,
+        {"scheduler": {"config": {"apiVersion": "kubescheduler.config.k8s.io/v1beta3"}}},
     ),
     Fault(
         "garbage in the audit policy", (2,), "rehearsal", ("The rehearsal failed: kube-apiserver", "audit"),
-        file_of("apiserver", "audit-policy.yaml", yaml={"kind": "NoSuchKind"}), ci=True,
+        file_of("apiserver", "audit-policy.yaml", yaml={"kind": "NoSuchKind"}),
     ),
     Fault(
         "garbage in the audit policy, on all nodes by a rollout", (2,), "rehearsal of all nodes",
@@ -160,7 +159,7 @@ DECLARATION = [
         "a first, unknown encryption key on one node only", (3,), "preflight",
         ("kubernetes_controller:encryption: the first key for secrets", "is not known to controller-2, controller-3 yet"),
         {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["new-key", "encryption-key1"]}}]}]},
-        material(inject.new_encryption_key), ci=True,
+        material(inject.new_encryption_key),
     ),
     Fault(
         "another domain of the cluster, which is in the issuer of tokens", (14,), "preflight",
@@ -175,7 +174,7 @@ DECLARATION = [
     Fault(
         "another prefix in etcd, under which there are no data", (12,), "preflight",
         ("settings:etcd-prefix: /registry2 (live: /registry): there is no namespace kube-system", '"ignore": ["identity"]'),
-        settings("apiserver", etcd_prefix="/registry2"), ci=True,
+        settings("apiserver", etcd_prefix="/registry2"),
     ),
     Fault(
         "another data directory of etcd, which is empty", (12, 13), "preflight",
@@ -202,7 +201,7 @@ DECLARATION = [
 BINARIES = [
     Fault(
         "truncated binary", (2,), "preflight", ("/opt/faulty/1.37.2/bin/kube-scheduler", "is it damaged?"),
-        FAULTY, binary("kube-scheduler", inject.truncated), ci=True,
+        FAULTY, binary("kube-scheduler", inject.truncated),
     ),
     Fault(
         "binary of another version", (2,), "preflight",
@@ -221,14 +220,14 @@ BINARIES = [
     Fault(
         "binary that crashes 5 seconds after it was ready", (2,), "rehearsal",
         ("The rehearsal failed: kube-scheduler: was ready and ended again",),
-        FAULTY, binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=5)), ci=True,
+        FAULTY, binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=5)),
     ),
     Fault(
         "binary that dies only in earnest", (5,), "gate",
         ("kube-scheduler: generation", "did not pass its gate", "is back and serves"),
         over(FAULTY, QUICK_GATE),
         binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=0, condition=f"{inject.IN_EARNEST} || exit;")),
-        part("scheduler"), touched=SCHEDULER, ci=True,
+        part("scheduler"), touched=SCHEDULER,
     ),
 ]  # fmt: skip
 
@@ -246,7 +245,7 @@ CERTIFICATES = [
     Fault(
         "certificate without the address of the Service `kubernetes`", (14,), "preflight",
         ("the declared certificate is not valid for 10.32.0.1, so clients would refuse it",),
-        inject=material(inject.without_the_service), ci=True,
+        inject=material(inject.without_the_service),
     ),
     Fault(
         "key of another certificate", (2,), "preflight",
@@ -320,7 +319,6 @@ DEADLY = {
     "settle": (over(GOOD_API_FLAG, {"rollout": {"turn": {"settle_s": 1}}}), API),
     "snapshot": ({"release_dir": "/opt/elsewhere"}, WITH_API),
 }
-DEADLY_IN_CI = ("take_up",)
 
 
 def death(name):
@@ -330,7 +328,7 @@ def death(name):
     sls = "kubernetes_controller.scheduler" if name == "rehearse" else "kubernetes_controller"
     return Fault(
         f"minion killed at {name}", (7,), "the next run", (), pillar, deaths.hooked, deaths.killed_at(name, sls),
-        serves="new", changed=changed, outage=True, ci=name in DEADLY_IN_CI,
+        serves="new", changed=changed, outage=True,
     )  # fmt: skip
 
 
@@ -364,7 +362,7 @@ DEATHS = [
     ),
     Fault(
         "everything down at once", (4, 7), "one correct rollout", (), GOOD_FLAG,
-        run=deaths.everything_down, serves="new", changed=SCHEDULER, nodes=3, outage=True, ci=True,
+        run=deaths.everything_down, serves="new", changed=SCHEDULER, nodes=3, outage=True,
     ),
     Fault(
         "etcd without quorum", (4,), "gate", ("etcd",), over(GOOD_API_FLAG, QUICK_GATE), run=deaths.without_quorum,
