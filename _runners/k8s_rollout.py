@@ -33,7 +33,7 @@ def deploy(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data
     Roll the control plane out, with a line for each node and step as it happens and a table at the end.
 
     cluster
-        Its name. Needed only if the master has several (docs/operations.md); all commands take ``cluster=NAME`` then.
+        Its name. Needed only if the master has several (docs/multi-cluster.md); all commands take ``cluster=NAME`` then.
     pillar
         Pillar values for this run (dict), as for ``state.orchestrate``.
     test

@@ -1,6 +1,6 @@
 ---
 # What kube-bench (https://github.com/aquasecurity/kube-bench) has to know of a controller of this formula.
-# It takes the place of kube-bench's own cfg/config.yaml; how to run it is in docs/security.md. The paths are those of the
+# It takes the place of kube-bench's own cfg/config.yaml; how to run it is in docs/cis.md. The paths are those of the
 # default pillar: `conf_dir` of each component and `etcd:data_dir`, where you moved them, have to be moved here, too.
 # The specification that the benchmark means by "pod specification file" is the systemd unit; the flags are in the
 # generation's `start`, and kube-bench reads them off the running process.

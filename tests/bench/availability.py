@@ -4,7 +4,7 @@ What clients notice of a rollout: real clients under bounded load, behind HAProx
 
     python3 tests/bench/availability.py --name LAB --roll KIND [--rolls N] [--json FILE]
 
-The lab must be up (``./lab/lab --name LAB up``). HAProxy's configuration is the one of docs/operations.md. Prints for
+The lab must be up (``./lab/lab --name LAB up``). HAProxy's configuration is the one of docs/endpoint.md. Prints for
 each client what was sent, what failed, what it retried by itself and its longest stall, and for each node how long it
 was not ready and how long it refused connections. Exits with 1 when a request failed, or a pinned client stalled longer
 than 3 s and what a 429 told it to wait. See tests/bench/README.md for how the clients behave.
@@ -285,19 +285,17 @@ class Helper:
 
 
 class Balancer:
-    """HAProxy with the configuration of docs/operations.md; ``events`` are its words on servers that go up and down."""
+    """HAProxy with the configuration of docs/endpoint.md; ``events`` are its words on servers that go up and down."""
 
     SERVER = re.compile(r"Server \w+/(\S+) is (UP|DOWN)(?:[^.]*reason: ([^.]*?), check)?")
 
     def __init__(self, lab, scratch, authority):
-        text = re.search(r"^```\n# /etc/haproxy/haproxy.cfg\n(.*?)^```$", (ROOT / "docs/operations.md").read_text(), re.M | re.S)
+        text = re.search(r"^```\n# /etc/haproxy/haproxy.cfg\n(.*?)^```$", (ROOT / "docs/endpoint.md").read_text(), re.M | re.S)
         if not text or "/etc/haproxy/kubernetes-ca.crt" not in text[1]:
-            raise LabError("docs/operations.md has no block that begins with # /etc/haproxy/haproxy.cfg and names its ca-file.")
+            raise LabError("docs/endpoint.md has no block that begins with # /etc/haproxy/haproxy.cfg and names its ca-file.")
         for node in lab.nodes:
             if f"server {node.name} {node.address}:{PORT}" not in text[1]:
-                raise LabError(
-                    f"The HAProxy configuration of docs/operations.md has no server {node.name} {node.address}:{PORT}."
-                )
+                raise LabError(f"The HAProxy configuration of docs/endpoint.md has no server {node.name} {node.address}:{PORT}.")
         path = scratch / "haproxy.cfg"
         here = text[1].replace("/etc/haproxy/kubernetes-ca.crt", str(authority))
         # As many connections as this machine may open files for, two each; a container may have fewer than HAProxy wants.

@@ -116,19 +116,19 @@ def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve
 
 
 def test_the_reference_has_each_override_and_no_other():
-    rows = re.findall(r"^\| (`ignore: .*?) \|", (ROOT / "docs/reference.md").read_text(), re.M)
+    rows = re.findall(r"^\| (`ignore: .*?) \|", (ROOT / "docs/overrides.md").read_text(), re.M)
     documented = [name for row in rows for name in re.findall(r"\[([\w-]+)\]", row)]
     assert sorted(documented) == sorted(inspect.getclosurevars(schema.TABLE["rollout"]["ignore"]).nonlocals["names"])
 
 
 def test_the_reference_has_each_area_of_the_pillar(defaults):
-    table = (ROOT / "docs/reference.md").read_text().partition("## The pillar by area")[2].partition("\n## ")[0]
+    table = (ROOT / "docs/pillar.md").read_text().partition("## The pillar by area")[2].partition("\n## ")[0]
     documented = [name for row in re.findall(r"^\| (`.*?) \|", table, re.M) for name in re.findall(r"`(\w+)`", row)]
     assert sorted(documented) == sorted(set(defaults) - {"version"})
 
 
 def test_the_reference_explains_each_step_of_a_change():
-    section = (ROOT / "docs/reference.md").read_text().partition("### The steps of a change")[2].partition("\n### ")[0]
+    section = (ROOT / "docs/concepts.md").read_text().partition("## The steps of a change")[2].partition("\n## ")[0]
     assert re.findall(r"^\| `(\w+)` \|", section, re.M) == [step.value for step in promotion.Step]
 
 

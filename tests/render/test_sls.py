@@ -627,7 +627,7 @@ def test_without_overlap_all_controllers_stop_before_any_starts_with_the_new_key
 
 
 def test_what_a_thief_had_signed_is_exchanged_by_one_command(rotation):
-    """As docs/operations.md has it: a CA and the service-account key, together."""
+    """As docs/ca-rotation.md has it: a CA and the service-account key, together."""
     found = list(rotation(authority=["signer", "service-account"], overlap=False, confirm=True).values())
     assert found[0][0] == "k8s_pki.exchanged"
     assert found[0][1]["authorities"] == ["signer", "service-account"]

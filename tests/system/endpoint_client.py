@@ -14,7 +14,7 @@ import time
 
 PERIOD_S = 0.05
 # A kept connection that is closed between two requests is opened again, as every client does. A server that stops may answer 429
-# on it, with Retry-After: the client asks again (docs/operations.md, "Put a load balancer in front").
+# on it, with Retry-After: the client asks again (docs/endpoint.md, "Put a load balancer in front").
 CLOSED = (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError)
 
 

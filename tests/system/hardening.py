@@ -1,5 +1,5 @@
 """
-The table of hardening checks (``hardening.yaml``): how each is judged on a node, and how docs/security.md tells of it.
+The table of hardening checks (``hardening.yaml``): how each is judged on a node, and how docs/cis.md tells of it.
 """
 
 import functools
@@ -99,7 +99,7 @@ def automated():
 
 
 def deviations():
-    """Return the table of deviations from the benchmark as docs/security.md has it."""
+    """Return the table of deviations from the benchmark as docs/cis.md has it."""
     lines, told = ["| check | asks for | kube-bench says | why it stays |", "|---|---|---|---|"], {}
     for row in rows():
         reason = row.get("deviation") or row.get("fixed")
@@ -113,7 +113,7 @@ def deviations():
 
 
 def points():
-    """Return the table of what systemd counts against the units as docs/security.md has it."""
+    """Return the table of what systemd counts against the units as docs/cis.md has it."""
     lines = ["| systemd counts | why it stays |", "|---|---|"]
     lines += ["| `{}` | {} |".format(name.replace("|", "\\|"), reason) for name, reason in table()["systemd"].items()]
     return "\n".join(lines) + "\n"

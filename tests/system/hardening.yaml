@@ -6,7 +6,7 @@
 #   flags of `component`, as the process has them: absent, present, or is, has, lacks, at_least a value;
 #     `or: absent` where Kubernetes' own default is right
 #   nowhere: no file of the node holds a client certificate of this organization
-# deviation: the reason why the check does not hold; it is in docs/security.md, too. The test fails when it does hold.
+# deviation: the reason why the check does not hold; it is in docs/cis.md, too. The test fails when it does hold.
 # fixed: kube-bench looks at a path of kubeadm's that cannot be configured, and says FAIL although the check holds.
 cis:
   - {id: 1.1.1, about: mode of the API server's specification, paths: [/etc/systemd/system/kube-apiserver.service], mode: "600"}

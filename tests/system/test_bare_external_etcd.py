@@ -63,7 +63,7 @@ def test_a_control_plane_stands_on_an_etcd_that_somebody_else_runs(bare_shared, 
 
 @pytest.mark.soak
 def test_its_data_move_to_members_that_the_formula_manages(bare_shared, code_blocks):
-    blocks = {words: text for words, text in code_blocks("docs/operations.md") if "external:" in words}
+    blocks = {words: text for words, text in code_blocks("docs/external-etcd.md") if "external:" in words}
     node, *_ = bare_shared.nodes
     master = bare_shared.lab.master
     for one in bare_shared.nodes:

@@ -1,7 +1,7 @@
 """
 Restores into another world: other addresses, other encryption keys. Long, so by hand (``soak``).
 
-The tests go on from each other, on one lab, and use the commands of docs/operations.md.
+The tests go on from each other, on one lab, and use the commands of docs/controllers.md.
 """
 
 import time

@@ -43,8 +43,9 @@ def lab(smaller_lab):
 
 @pytest.fixture(scope="module")
 def docs(code_blocks):
-    """{what the first line of a block says of it: its text}, of the operator's document."""
-    return {words.partition(" ")[2]: text for words, text in code_blocks("docs/operations.md")}
+    """{what the first line of a block says of it: its text}, of the pages on flags and encryption."""
+    pages = ("docs/flags.md", "docs/encryption.md")
+    return {words.partition(" ")[2]: text for page in pages for words, text in code_blocks(page)}
 
 
 @pytest.fixture(scope="module")

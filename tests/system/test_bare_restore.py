@@ -72,7 +72,7 @@ def another_master(cluster, made, code_blocks):
     lab = cluster.lab
     former = {node.name: {name: (node.root / name).read_text() for name in MINIONS} for node in cluster.nodes}
     blocks = {
-        words.partition(" ")[2]: text for name in ("runbook", "operations") for words, text in code_blocks(f"docs/{name}.md")
+        words.partition(" ")[2]: text for page in ("docs/runbook.md", "docs/restore.md") for words, text in code_blocks(page)
     }
     try:
         with new_master.installed(lab, keys=False) as master:

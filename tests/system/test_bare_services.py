@@ -1,4 +1,4 @@
-"""Services move to another range, by the steps of docs/operations.md, on one controller."""
+"""Services move to another range, by the steps of docs/networking.md, on one controller."""
 
 import ipaddress
 import json
@@ -24,7 +24,7 @@ def lab(smaller_lab):
 @pytest.fixture(scope="module")
 def steps(code_blocks):
     """What the docs run and declare for this: the one with the former range, the other with the next one."""
-    blocks = [text for _, text in code_blocks("docs/operations.md") if str(AFTER) in text]
+    blocks = [text for _, text in code_blocks("docs/networking.md") if str(AFTER) in text]
     (shell,) = [text for text in blocks if "kubectl" in text]
     (declared,) = [text for text in blocks if "service_cidr" in text]
     return shell, declared

@@ -97,7 +97,7 @@ def test_one_machine_without_a_master_becomes_a_control_plane_as_the_docs_say(ba
     node = bare_shared.nodes[-1]  # which has nothing yet
     new_master.clone(bare_shared.lab, node.root / new_master.CLONE.lstrip("/"))
     differs = {**new_master.OFFLINE, "controller-1": node.name, "10.8.0.101": node.address}
-    steps = [(words, text) for words, text in code_blocks("docs/operations.md") if "file=" in words or "masterless" in words]
+    steps = [(words, text) for words, text in code_blocks("docs/masterless.md") if "file=" in words or "masterless" in words]
     answers = []
     for words, written in steps:
         text = written

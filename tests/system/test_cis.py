@@ -64,7 +64,7 @@ def test_the_check_holds_or_its_deviation_is_justified(facts, present, row):
 def test_kube_bench_fails_the_checks_that_the_docs_name_and_no_other(cluster, code_blocks):
     built = image.once(binaries.default_cache().absolute() / f"kube-bench-{binaries.KUBE_BENCH}", binaries.build_kube_bench)
     benchmark = "cis-1.12" if (built / "cfg/cis-1.12").exists() else "cis-1.11"
-    (command,) = [text.strip() for _, text in code_blocks("docs/security.md") if text.startswith("./kube-bench")]
+    (command,) = [text.strip() for _, text in code_blocks("docs/cis.md") if text.startswith("./kube-bench")]
     node = cluster.nodes[0]
     shutil.copytree(built, node.root / "opt/kube-bench", dirs_exist_ok=True)
     node.write("/opt/kube-bench/kube-bench.yaml", hardening.KUBE_BENCH.read_text().replace("cis-1.12", benchmark))

@@ -18,7 +18,7 @@ def restart_master(cluster):
 
 
 def test_a_schedule_of_the_master_renews_what_is_due(cluster, code_blocks):
-    (text,) = [text for words, text in code_blocks("docs/operations.md") if SCHEDULE in text]
+    (text,) = [text for words, text in code_blocks("docs/certificates.md") if SCHEDULE in text]
     declared = yaml.safe_load(text)
     (job,) = declared["schedule"].values()
     assert job["days"] == 1

@@ -91,7 +91,7 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
     """Yield a sentence for each thing that this cluster has in common with another one, and may not."""
     mine = named[name]
     if not mine:
-        yield f"{CLUSTERS}:{name}: no key {PILLAR}. Include the pillar SLS of its minions there (docs/operations.md)."
+        yield f"{CLUSTERS}:{name}: no key {PILLAR}. Include the pillar SLS of its minions there (docs/multi-cluster.md)."
     for other, theirs in named.items():
         if other == name:
             continue

@@ -99,7 +99,7 @@ def judged(answers: dict[str, Any], names: Collection[str]) -> list[str]:
     return [
         f"{node}: it reports an encryption key that this master never had. Compare `salt {node} k8s_encryption.live` "
         "with kubernetes_controller:encryption. If it is yours, name it there, behind the others; if not, somebody may have "
-        "taken over a controller (docs/security.md, Put an attacker out)."
+        "taken over a controller (docs/eviction.md)."
         for node, said in answers.items()
         if not is_answer(said)
     ]
@@ -185,7 +185,7 @@ def not_asked(apart: list[str]) -> str:
     return (
         f"kubernetes_controller:encryption: {', '.join(apart)} is kept in an etcd of its own "
         "(kubernetes_controller:apiserver:settings:etcd-servers-overrides), and the formula cannot check what is there under "
-        'a former key. Take it out of the flag, or exchange the keys by hand (docs/operations.md, "Rotate encryption keys").'
+        "a former key. Take it out of the flag, or exchange the keys by hand (docs/encryption.md)."
     )
 
 
@@ -261,7 +261,7 @@ def _unprovable(wildcards: list[str], changed: list[str]) -> str:
     return (
         f"kubernetes_controller:encryption: the keys of {', '.join(changed)} would change, and {', '.join(wildcards)} is live or "
         "declared. For a wildcard nobody can check whether etcd still holds something under a former key. Name each resource, or "
-        'exchange the keys by hand (docs/operations.md, "Rotate encryption keys").'
+        "exchange the keys by hand (docs/encryption.md)."
     )
 
 

@@ -24,7 +24,7 @@ from k8s_core.system.loader import __context__, __opts__
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
-MOVE = 'docs/operations.md, "Move a controller to another address"'
+MOVE = 'docs/controllers.md, "Move a controller to another address"'
 PATIENCE_S = 60  # etcd takes no change of its members before all of them have been connected for 5 s
 # What etcd says of a change that an earlier try made, whose answer was lost.
 MADE = ("member not found", "can only promote a learner member", "Peer URLs already exists")

@@ -17,7 +17,7 @@ from k8s_core.system import messages, net
 
 FOUNDING_S = 900  # members without data may found a cluster for this long after the master allowed it
 STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)  # of one that may have a cluster, if no member lists the others
-PAGE = 'docs/operations.md, "Change the controllers"'
+PAGE = "docs/controllers.md"
 RESTORE = 'docs/runbook.md, "Restore etcd from a snapshot by hand"'
 DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook.md, "The members of etcd differ").'
 HEAL = (
@@ -364,8 +364,8 @@ def _may_exist(me: Me, founders: Collection[str], found: Survey | None) -> str |
         return (
             f"and something on {', '.join(strange)} listens on etcd's port but does not answer this "
             f"node{_silence(strange, found)}. It may be a cluster that exists, so no other one is founded. If it is this one, "
-            "declare the CAs that it trusts (kubernetes_controller:pki), and adopt it (docs/operations.md, "
-            '"Adopt what already runs"). Otherwise stop it, and move its data away.'
+            "declare the CAs that it trusts (kubernetes_controller:pki), and adopt it (docs/adopt.md). "
+            "Otherwise stop it, and move its data away."
         )
     others = _others(me)
     silent = [minion for minion, address in others.items() if _state(address, found) not in (State.REFUSES, State.WAITS)]

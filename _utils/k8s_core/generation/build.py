@@ -206,7 +206,7 @@ def _material(row: Row, reference: str) -> str:
         renamed = f" ({reference} by kubernetes_controller:pki:files)" if name != reference else ""
         raise ToCome(
             f"pillar {row['pki']['pillar']}:{name}{renamed} is missing, {row['name']} needs it. {messages.make_pki()} If "
-            f"it is a file of your own, first put it into {row['pki']['directory']}/brought/ (docs/reference.md)."
+            f"it is a file of your own, first put it into {row['pki']['directory']}/brought/ (docs/files.md)."
         )
     return text.strip() + "\n"
 

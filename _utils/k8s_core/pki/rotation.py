@@ -330,7 +330,7 @@ def _way_on(name: str) -> str:
 
 def _lost(path: str) -> CommandExecutionError:
     return CommandExecutionError(
-        f"{path} is lost, and a rotation needs it. Restore it from a backup, or from its kept versions (docs/reference.md)."
+        f"{path} is lost, and a rotation needs it. Restore it from a backup, or from its kept versions (docs/files.md)."
     )
 
 

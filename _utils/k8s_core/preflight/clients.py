@@ -223,7 +223,7 @@ def _moved_services(live: list[str], declared: list[str], where: str) -> str:
         "Service keeps its address, and Kubernetes keeps the range in its ServiceCIDR `kubernetes`, whatever is declared. "
         f"Declare {ranges}; you may add a range of the other IP family after it. For more addresses, add a ServiceCIDR "
         "(https://kubernetes.io/docs/tasks/network/extend-service-ip-ranges/). To leave the range, begin with `kubectl delete "
-        "servicecidr kubernetes --wait=false` (docs/operations.md, Change the range of services)."
+        "servicecidr kubernetes --wait=false` (docs/networking.md, Change the range of services)."
     )
 
 

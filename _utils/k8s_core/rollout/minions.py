@@ -348,8 +348,7 @@ def _clusters(answers: dict[str, Any]) -> list[list[str]]:
 def _not_one(clusters: list[list[str]]) -> str:
     return (
         f"kubernetes_controller:controllers of the master's own id {__opts__['id']} lists {len(clusters)} clusters: "
-        f"{'; '.join(map(', '.join, clusters))}. Give each a name: docs/operations.md, "
-        "'Run several clusters from one salt-master'."
+        f"{'; '.join(map(', '.join, clusters))}. Give each a name: docs/multi-cluster.md."
     )
 
 

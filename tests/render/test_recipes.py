@@ -1,0 +1,71 @@
+"""Node tests run the recipes of the manual as written. These tests check, without nodes, that each one is still found."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+FENCE = re.compile(r"^( *)```(\S[^\n]*)\n(.*?)^\1```$", re.M | re.S)
+PAGE = re.compile(r'"((?:docs/[\w-]+|README)\.md)"')
+LOOKUP = re.compile(
+    r'(?:\b(?:blocks|docs|entries)\[|\brecipe\(|\bfirst\(entries, |\bwords(?:\.partition\(" "\)\[2\])? == )"([^"]+)"'
+)
+RESTORE_LOOKUP = re.compile(r'\.run\("(\w+: [\w ,]+)"\)')
+SOURCES = {path.name: path.read_text() for path in sorted((ROOT / "tests/system").glob("test_*.py"))}
+LOOKUPS = sorted(
+    (name, label)
+    for name, source in SOURCES.items()
+    if PAGE.search(source)
+    for label in {*LOOKUP.findall(source), *RESTORE_LOOKUP.findall(source)}
+)
+
+
+def blocks(page):
+    return [(info, body) for _, info, body in FENCE.findall((ROOT / page).read_text())]
+
+
+def labels(page):
+    """Return the names by which a test can ask for a block: its info string, with or without language, or its heading."""
+    infos = [info for info, _ in blocks(page)]
+    sections = re.split(r"^##+ ", (ROOT / page).read_text(), flags=re.M)[1:]
+    headings = [section.partition("\n")[0] for section in sections if "\n```bash" in section]
+    return {*infos, *(info.partition(" ")[2] for info in infos), *headings}
+
+
+def test_lookups_are_detected():
+    assert {
+        ("test_bare_members.py", "replace: master"),
+        ("test_bare_restore.py", "new: master"),
+        ("test_bare_expired.py", "expired: master"),
+        ("test_runbook.py", "Salt is down"),
+    } <= set(LOOKUPS)
+
+
+@pytest.mark.parametrize(("name", "label"), LOOKUPS)
+def test_named_recipe_exists(name, label):
+    assert label in {known for page in PAGE.findall(SOURCES[name]) for known in labels(page)}
+
+
+@pytest.mark.parametrize(
+    ("page", "pattern", "count"),
+    [
+        ("README.md", r"\Abash on-master", 3),
+        ("README.md", r"\Ayaml file=", 3),
+        ("docs/masterless.md", r"\Abash masterless", 3),
+        ("docs/masterless.md", r"\Ayaml file=", 3),
+        ("docs/networking.md", r"kubectl.*10\.96\.0\.0/16", 1),
+        ("docs/networking.md", r"service_cidr: 10\.96\.0\.0/16", 1),
+        ("docs/certificates.md", r"/etc/salt/master\.d/kubernetes_controller_renew\.conf", 1),
+        ("docs/cis.md", r"\Abash\n\./kube-bench", 1),
+        ("docs/from-kubeadm.md", r"\A", 6),
+        ("docs/monitoring.md", r"\Ayaml\n.*^schedule:", 1),
+    ],
+)
+def test_recipes_found_by_content_or_position(page, pattern, count):
+    matches = [info for info, body in blocks(page) if re.search(pattern, f"{info}\n{body}", re.M | re.S)]
+    assert len(matches) == count
+
+
+def test_benchmark_finds_the_haproxy_configuration():
+    assert "\n```\n# /etc/haproxy/haproxy.cfg\n" in (ROOT / "docs/endpoint.md").read_text()
