@@ -1,5 +1,6 @@
 """Packages of Debian for nodes, which reach no mirror but that of the lab."""
 
+import fcntl
 import hashlib
 import shutil
 import tempfile
@@ -17,8 +18,10 @@ def offer(lab, names):
     place = f"debian/{image.name}"  # what one image lacks, another may have, or have of another release
     mirror = binaries.default_cache().absolute() / "mirror" / place
     mirror.mkdir(parents=True, exist_ok=True)
-    if not all(any(mirror.glob(f"{name}_*.deb")) for name in names):
-        _fetch(image, mirror, names)
+    with open(mirror / "lock", "w", encoding="ascii") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)  # another lab may have copied the packages, but not listed them yet
+        if not all(any(mirror.glob(f"{name}_*.deb")) for name in names):
+            _fetch(image, mirror, names)
     for node in lab.nodes:
         node.write("/etc/apt/sources.list", f"deb [trusted=yes] {master.MIRROR}/{place} ./\n")
     lab.note(packages=True)

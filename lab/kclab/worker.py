@@ -76,7 +76,7 @@ class Worker(Node):
         """Mount the overlay, as of any node, with what workers have in between."""
         for name in STATE:
             (self.directory / name).mkdir(parents=True, exist_ok=True)
-        new = super().create(f"{_layer(Path(base))}:{base}")
+        new = super().create(f"{layer(Path(base))}:{base}")
         for name in (*binaries.WORKER_BINARIES, "kubectl"):
             link = self.root / "usr/bin" / name
             if not link.is_symlink():
@@ -106,7 +106,7 @@ def join(lab):
         node.exec(["ip", "route", "replace", "default", "via", network.GATEWAY])
 
 
-def _layer(base):
+def layer(base):
     """Return the directory that lies over the image on workers, building it where this recipe has not been built yet."""
     name = f"worker-{hashlib.sha256(repr((base.name, RECIPE)).encode()).hexdigest()[:12]}"
     return image.once(base.with_name(name), functools.partial(_build, base))

@@ -1,0 +1,13 @@
+"""Starts the lab's command line; written for old Pythons too, so that they get a sentence and no traceback."""
+
+import os
+import sys
+
+if sys.version_info < (3, 10):
+    sys.exit("lab: Python 3.10 or newer is needed; %s is %d.%d." % ((sys.executable,) + sys.version_info[:2]))
+
+sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
+
+from kclab.cli import main  # noqa: E402  (only after the version is known to be good)
+
+sys.exit(main(sys.argv[1:]))
