@@ -1,6 +1,9 @@
 """
 Shared by the tests without nodes: a minion's loader as Salt makes it from the checkout, real keys and certificates,
-and a declared cluster. No daemon, no network; only systemd is ever replaced.
+and a declared cluster. No daemon runs, and servers listen on the loopback only.
+
+Salt's loader, renderers and state compiler are real. Whatever would need a node (systemd, etcd, the API server, other minions)
+is replaced with ``Minion.fake`` or monkeypatch, so these tests prove nothing about those programs: tests/system does.
 """
 
 import copy
@@ -72,12 +75,14 @@ def pytest_configure(config):
     short, as a minion's socket is below it, and such a path has 107 characters at most.
     """
     if not config.option.basetemp:
-        config.option.basetemp = tempfile.mkdtemp(prefix="kc-")
+        default = Path(tempfile.gettempdir()).resolve()
+        reachable = all(path.stat().st_mode & 0o001 for path in (default, *default.parents))
+        config.option.basetemp = tempfile.mkdtemp(prefix="kc-", dir=default if reachable else "/tmp")
         config.add_cleanup(functools.partial(shutil.rmtree, config.option.basetemp, ignore_errors=True))
 
 
 @pytest.fixture(scope="session")
-def tmp_path_factory(tmp_path_factory):
+def tmp_path_factory(tmp_path_factory, pytestconfig):
     """Directories in which every account can write its notes: what was fetched is not run as root."""
     base, make = tmp_path_factory.getbasetemp(), tmp_path_factory.mktemp
 
@@ -86,9 +91,9 @@ def tmp_path_factory(tmp_path_factory):
         directory.chmod(0o777)
         return directory
 
-    for path in (base, *base.parents):
-        if path.stat().st_mode & 0o111 != 0o111:
-            path.chmod(path.stat().st_mode | 0o111)
+    base.chmod(0o711)
+    if hasattr(pytestconfig, "workerinput"):  # each worker of xdist has a directory in that of the run
+        base.parent.chmod(0o711)
     tmp_path_factory.mktemp = mktemp
     return tmp_path_factory
 
