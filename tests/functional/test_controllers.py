@@ -84,11 +84,9 @@ def test_one_that_cannot_take_the_modules_tells_why(agreed):
 
 @pytest.mark.parametrize("lacking", [{}, {"controller-2": [f"{number}.crt" for number in range(7)]}])
 def test_what_did_not_arrive_is_a_failure_with_a_way_out(node, testmode, lacking):
-    asked = node.fake("rollout.minions.undelivered", return_value=lacking)
+    node.fake("rollout.minions.undelivered", return_value=lacking)
     node.fake("rollout.minions.known", return_value=[])
     ret = node.state("k8s_controllers.delivered", "/srv/pki", test=testmode, controllers=list(NODES), key="pki")
-    shares = {minion: f"/srv/pki/hosts/{minion}/pki" for minion in NODES}
-    asked.assert_called_once_with(shares, **({"patience_s": 0} if testmode else {}))
     assert ret.changes == {}
     some = "0.crt, 1.crt, 2.crt, 3.crt, 4.crt and 2 more"
     if not lacking:
@@ -100,6 +98,19 @@ def test_what_did_not_arrive_is_a_failure_with_a_way_out(node, testmode, lacking
         assert ret.comment.startswith(f"controller-2: pillar pki lacks {some} of /srv/pki/hosts/controller-2/pki.\n")
         assert "needs `file_tree` with root_dir /srv/pki (README.md)" in ret.comment
         assert ret.comment.endswith("Then run this again.")
+
+
+def test_only_a_real_run_waits_for_late_files(node, testmode, tmp_path, monkeypatch):
+    share = tmp_path / "hosts/controller-1/pki"
+    share.mkdir(parents=True)
+    (share / "ca.crt").write_text("certificate")
+    responses = [{**GOOD, "files": files} for files in ({}, {"ca.crt": node.core["rollout.inventory.mark"]("certificate")})]
+    node.fake("rollout.minions.hear", side_effect=[{"controller-1": response} for response in responses])
+    node.fake("rollout.minions.known", return_value=[])
+    monkeypatch.setitem(node.core.names("rollout.minions"), "PAUSE_S", 0)
+    ret = node.state("k8s_controllers.delivered", str(tmp_path), test=testmode, controllers=["controller-1"], key="pki")
+    assert ret.result is (None if testmode else True)
+    assert ("ca.crt" in ret.comment) is testmode
 
 
 @pytest.mark.parametrize("known", [True, False])

@@ -272,15 +272,25 @@ class Cluster:
         """
         Return the places, as in ``processes``, where something else runs than before.
 
-        A leader that cannot renew its lease for 10 s, as on a busy machine, ends by itself: what systemd has started again
-        since then is the same.
+        A crash counts. Only a leader that lost its lease, and that systemd started again, does not (``lost_lease``).
         """
-        after, nodes = self.processes(), {node.name: node for node in self.nodes}
-        found = {place for place in after if after[place] != before[place]}
-        for node, name in [place for place in found if after[place][0] == before[place][0]]:
-            again = nodes[node].exec(["systemctl", "show", "--value", "-p", "NRestarts", name]).stdout.strip()
-            found -= {(node, name)} if again != "0" else set()
-        return found
+        after = self.processes()
+        changed = {place for place in after if after[place] != before[place]}
+        same_generation = {place for place in changed if after[place][0] == before[place][0]}
+        return changed - {place for place in same_generation if self.lost_lease(*place, before[place])}
+
+    def lost_lease(self, node_name, component, properties):
+        """
+        Tell whether the process with these ``properties`` of systemd ended because it lost its lease, and systemd replaced it.
+
+        A leader that cannot renew its lease for 10 s, as on a busy machine, ends by itself.
+        """
+        node = self.lab.node(node_name)
+        if node.exec(["systemctl", "show", "--value", "-p", "NRestarts", component]).stdout.strip() == "0":
+            return False
+        (pid,) = [word.removeprefix("MainPID=") for word in properties if word.startswith("MainPID=")]
+        journal = node.exec(["journalctl", "--boot", "--output=cat", f"_SYSTEMD_UNIT={component}.service", f"_PID={pid}"]).stdout
+        return component in COMPONENTS[2:] and "leaderelection lost" in journal.lower()
 
     def get(self, node, path, *curl, port=6443):
         """Ask a node's API server (or who else is at ``port``) from outside, as nobody; return (status, body)."""

@@ -27,21 +27,32 @@ def test_both_streams_are_read_while_it_runs():
     assert (answer.returncode, len(answer.stdout), len(answer.stderr)) == (3, 1000000, 1000000)
 
 
+def is_running(pid):
+    try:
+        return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
+    except (FileNotFoundError, ProcessLookupError):
+        return False
+
+
 @pytest.mark.parametrize(
-    ("script", "words", "reason"),
+    ("script", "limit", "reason"),
     [
-        ("sleep 61 & sleep 60", {"timeout_s": 0.3}, "it did not end within 0.3 s"),
-        ("sleep 60 >&- 2>&-", {"timeout_s": 0.3}, "it did not end within 0.3 s"),
-        ("while :; do echo on; done", {"timeout_s": 0.3}, "it did not end within 0.3 s"),
+        ("sleep 60", {"timeout_s": 1}, "it did not end within 1 s"),
+        ("exec sleep 60 >&- 2>&-", {"timeout_s": 1}, "it did not end within 1 s"),
+        ("while :; do echo on; done", {"timeout_s": 1}, "it did not end within 1 s"),
         ("exec yes", {"most_mib": 1}, "it said more than 1 MiB and was ended"),
     ],
 )
-def test_what_has_no_end_is_ended_with_all_that_it_started(script, words, reason):
-    began = time.monotonic()
+def test_limit_kills_the_command_and_its_children(script, limit, reason, tmp_path):
+    script = f"sleep 61 >&- 2>&- & echo $$ $! >{tmp_path}/pids; {script}"
+    deadline = time.monotonic() + 30
     with pytest.raises(run.Failed) as raised:
-        sh(f"echo $$ >&2; {script}", **words)
-    assert (raised.value.reason, str(raised.value)) == (reason, f"sh -c echo $$ >&2; {script}: {reason}")
-    assert time.monotonic() - began < 10
+        sh(script, **limit)
+    assert (raised.value.reason, str(raised.value)) == (reason, f"sh -c {script}: {reason}")
+    shell, child = (tmp_path / "pids").read_text().split()
+    while (is_running(shell) or is_running(child)) and time.monotonic() < deadline:
+        time.sleep(0.01)
+    assert time.monotonic() < deadline
 
 
 def test_a_program_that_is_not_there_is_named():

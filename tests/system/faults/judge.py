@@ -87,8 +87,8 @@ class Judge:
         links, running = self._links(), self._running()
         for key, before in self.links.items():
             assert links[key] == before, f"{key}: live and good are {links[key]}, before {before}"
-            by_itself = key[1] in COMPONENTS[2:] and "NRestarts=0" not in running[key]  # a leader that lost its lease
-            assert running[key] == self.running[key] or by_itself or key in touched, f"{key} was restarted"
+            if running[key] != self.running[key] and key not in touched:
+                assert self.cluster.lost_lease(*key, self.running[key]), f"{key} was restarted"
 
     def new_serves(self, changed):
         """The components ``changed`` ({(node, component)}) run another generation, which is good; the others their own."""
