@@ -3,8 +3,8 @@
 import os
 import sys
 
-if sys.version_info < (3, 10):
-    sys.exit("lab: Python 3.10 or newer is needed; %s is %d.%d." % ((sys.executable,) + sys.version_info[:2]))
+if sys.version_info < (3, 10):  # noqa: UP036
+    sys.exit("lab: Python 3.10 or newer is needed; this is " + sys.version.split()[0] + ".")
 
 sys.path.insert(0, os.path.dirname(os.path.realpath(__file__)))
 
