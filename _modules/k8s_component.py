@@ -2,12 +2,16 @@
 What an operator may tell a component.
 """
 
+from typing import Any
+
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import process
+from k8s_core.compat import functions
+from k8s_core.component import process as component_process
 from k8s_core.config import pillar
 from k8s_core.rollout import together
+from k8s_core.system import processes
 
 
 def retry(name: str) -> list[str]:
@@ -23,7 +27,7 @@ def retry(name: str) -> list[str]:
 
         salt 'controller-1' k8s_component.retry kube-apiserver
     """
-    return process.retry(name)
+    return component_process.retry(name)
 
 
 def start() -> list[str]:
@@ -39,3 +43,73 @@ def start() -> list[str]:
         salt 'controller-*' k8s_component.start
     """
     return together.start(pillar.valid()["components"])
+
+
+# Aliases that keep callers of release 0.1.0 working.
+
+
+def process(name: str) -> dict[str, Any]:
+    """
+    Return what systemd knows of the unit ``name``: state, substate, pid, started, restarts, binary, unit, enabled.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_component.process kube-apiserver
+    """
+    return functions.process(name)
+
+
+def listener(port: int, address: str | None = None) -> dict[str, Any] | None:
+    """
+    Return pid and binary of the process that listens on the TCP ``port`` of ``address`` (default: any), or None.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_component.listener 6443 10.8.0.101
+    """
+    holder = processes.listener(port, address)
+    return holder._asdict() if holder else None
+
+
+def restart(name: str) -> bool:
+    """
+    Restart the unit ``name`` at once. Unlike a rollout, this takes no lock and checks neither quorum nor health.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_component.restart kube-scheduler
+    """
+    processes.restart(name)
+    return True
+
+
+def tell(name: str, step: str, said: str, **facts: Any) -> bool:
+    """
+    Send the master a progress event: the message ``said`` on ``step`` of component ``name``, and other ``facts``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_component.tell kube-scheduler done 'by hand'
+    """
+    return component_process.tell(name, step, said, **functions.own_keywords(facts))
+
+
+def complaint(name: str, since: float | None = None) -> str:
+    """
+    Return the last error in the journal of unit ``name`` after ``since`` (seconds of the monotonic clock), or "".
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_component.complaint kube-apiserver
+    """
+    return processes.complaint(name, since)

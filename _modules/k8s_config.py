@@ -9,13 +9,16 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.component import shared
-from k8s_core.config import pillar
+from k8s_core.config import election, pillar
+from k8s_core.config import resolve as resolver
 
 
-def load(fresh: bool = False) -> dict[str, Any]:
+def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> dict[str, Any]:
     """
     Return the resolved configuration: the pillar merged over the formula's defaults, for this machine.
 
+    defaults
+        The content of ``defaults.yaml`` (default: read from the file server). True or False in this place means ``fresh``.
     fresh
         Ask the master for the pillar (default False: a run of states has a new one anyway).
 
@@ -27,7 +30,9 @@ def load(fresh: bool = False) -> dict[str, Any]:
 
         salt 'controller-1' k8s_config.load fresh=True
     """
-    return pillar.load(fresh=fresh)
+    if isinstance(defaults, bool):
+        return pillar.load(fresh=defaults)
+    return pillar.load(defaults, fresh)
 
 
 def leaving() -> dict[str, Any]:
@@ -78,3 +83,33 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
     """
     row = pillar.api_server()
     return {"peers": shared.peers(row, left), "unknown": shared.is_unknown(row), "port": shared.live(row).get("port")}
+
+
+# Aliases that keep callers of release 0.1.0 working.
+
+
+def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> dict[str, Any]:
+    """
+    Return the configuration that ``pillar`` (below kubernetes_controller) over ``defaults`` (defaults.yaml) gives ``node`` (id,
+    arch, interfaces; default: the cluster).
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-call k8s_config.resolve "$DEFAULTS" '{"controllers": {"controller-1": "10.8.0.101"}}'
+    """
+    return resolver.resolve(defaults, pillar, node)
+
+
+def lease(name: str, flags: dict[str, Any], config: Any = None) -> str:
+    """
+    Return the leader lease of component ``name`` with these ``flags`` and this ``config``, or "" if it has none.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_config.lease kube-scheduler '{"leader-elect": "false"}'
+    """
+    return election.lease(name, flags, config)

@@ -2,11 +2,13 @@
 Encryption at rest: what is live, what etcd holds, and the steps to other keys.
 """
 
+from collections.abc import Sequence
 from typing import Any
 
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.compat import functions
 from k8s_core.config.rows import Config, Row
 from k8s_core.encryption import configuration, stored
 from k8s_core.pki import material, shared
@@ -47,11 +49,30 @@ def left(row: Row | None = None) -> dict[str, int]:
     return stored.left(row)
 
 
-def plan(cfg: Config, answers: dict[str, Any]) -> dict[str, Any]:
+def plan(
+    declared: Any = None, lives: Any = None, elsewhere: Sequence[str] = (), cfg: Config | None = None, answers: Any = None
+) -> dict[str, Any]:
     """
-    The steps to other keys, for the orchestration, from the cluster's configuration (``cfg``) and what ``live`` returned, by
-    minion (``answers``), with ``notes``, sentences on former keys that come back; see ``k8s_core.encryption.configuration.plan``.
+    Return the ``steps`` that lead from the live keys to the declared ones, or the ``fault`` that prevents it.
+
+    declared, lives, elsewhere
+        The pillar's ``encryption`` (list), ``providers`` of ``live`` by minion, and ``elsewhere`` of all minions.
+    cfg, answers
+        Instead of these, also in their places: the cluster's configuration (dict), and what ``live`` returned, by minion.
+        The result then has ``notes`` on former keys that come back.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-call --local k8s_encryption.plan '[]' '{}'
     """
+    if cfg is None and not isinstance(declared, dict):
+        return configuration.plan(declared, lives, elsewhere)
+    return _plan_rotation(cfg or declared, lives if answers is None else answers)
+
+
+def _plan_rotation(cfg: Config, answers: dict[str, Any]) -> dict[str, Any]:
     faults = configuration.judged(answers, material.key_names(cfg)) or configuration.differing(cfg["encryption"], answers)
     if faults:
         return {"steps": [], "fault": "\n".join(faults), "notes": []}
@@ -59,3 +80,32 @@ def plan(cfg: Config, answers: dict[str, Any]) -> dict[str, Any]:
     lives = {node: said["providers"] for node, said in answers.items()}
     new, live = configuration.newly_writing(cfg["encryption"], lives)
     return {**configuration.plan(cfg["encryption"], lives, elsewhere), "notes": shared.former(cfg["pki"], new, live)}
+
+
+# Aliases that keep callers of release 0.1.0 working.
+
+
+def resources(row: Row | None = None) -> list[str]:
+    """
+    Return the resources that the live encryption configuration names. ``row`` is as for ``left``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_encryption.resources
+    """
+    return stored.resources(functions.component(row or "kube-apiserver"))
+
+
+def rewrite(row: Row | None = None) -> dict[str, int]:
+    """
+    Rewrite the objects that ``left`` counts, and return how many by resource. ``row`` is as for ``left``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_encryption.rewrite
+    """
+    return stored.rewrite(row)

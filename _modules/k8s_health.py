@@ -9,7 +9,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.component import health
 from k8s_core.component import metrics as as_metrics
-from k8s_core.system import files
+from k8s_core.system import files, https
 
 
 def status() -> dict[str, Any]:
@@ -51,3 +51,21 @@ def metrics(path: str | None = None) -> str:
         return text
     files.write(path, text, mode="0644")
     return path
+
+
+# Aliases that keep callers of release 0.1.0 working.
+
+
+def ask(address: str, port: int, path: str, authority: str | None = None, pair: list[str] | None = None) -> dict[str, Any]:
+    """
+    GET ``path`` from ``address`` and ``port`` over TLS, and return status and body. ``authority`` is the CA file (default: no
+    verification), ``pair`` the files of a client certificate and its key.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_health.ask 10.8.0.102 6443 /readyz /var/lib/kubernetes/live/ca.crt
+    """
+    response = https.request(address, port, path, authority, pair, most_mib=64)  # /metrics has several
+    return {"status": response["status"], "body": response["body"]}

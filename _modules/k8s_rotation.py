@@ -31,3 +31,19 @@ def status(directory: str) -> dict[str, str]:
 def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> dict[str, Any]:
     """The steps of a rotation that are left, for the orchestration; see ``k8s_core.pki.rotation.plan``."""
     return rotation.plan(pki, authority, until, overlap)
+
+
+# Aliases that keep callers of release 0.1.0 working.
+
+
+def said(name: str, step: str) -> str:
+    """
+    Describe ``step`` (trust, sign, drop or end) of the rotation of ``name``, a CA or service-account.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run salt.cmd k8s_rotation.said kubernetes trust
+    """
+    return rotation.said(name, step)

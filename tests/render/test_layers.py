@@ -16,6 +16,7 @@ AREAS = [
     "preflight",
     "rollout",
     "backup",
+    "compat",
 ]
 ROOT = Path(__file__).parents[2]
 CORE = ROOT / "_utils/k8s_core"

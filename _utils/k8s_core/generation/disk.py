@@ -117,9 +117,9 @@ def promoted_at(home: str) -> float | None:
         return None
 
 
-def sha256(home: str, file: str) -> str:
-    """Return the SHA-256 (hex) of a file of the live generation, by its name."""
-    with open(os.path.join(home, "live", file), "rb") as handle:
+def sha256(home: str, file: str, link: str = "live") -> str:
+    """Return the SHA-256 (hex) of a file of the generation that ``link`` leads to, by its name."""
+    with open(os.path.join(home, link, file), "rb") as handle:
         return hashlib.sha256(handle.read()).hexdigest()
 
 

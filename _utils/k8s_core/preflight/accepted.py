@@ -115,7 +115,7 @@ def _other_release(row: Row) -> str | None:
     return f"{row['binary']} says that it is release {found[1]}, not {row['release']}.{_way_out(row)}"
 
 
-def _hidden(binary: str, flag: str) -> bool:
+def is_hidden(binary: str, flag: str) -> bool:
     """Tell whether a flag that --help does not list is accepted all the same (deprecated ones are hidden)."""
     said = confined.run([binary, f"--{flag}=1", "--help"])["said"]
     return not re.search(r"unknown flag|not defined", said)
@@ -124,7 +124,7 @@ def _hidden(binary: str, flag: str) -> bool:
 def _by_help(row: Row, known: Known) -> tuple[list[str], Settings]:
     """Return sentences for what --help shows to be unknown, and the settings without it."""
     errors, settings = [], dict(row["settings"])
-    for flag in [flag for flag in settings if flag not in known["flags"] and not _hidden(row["binary"], flag)]:
+    for flag in [flag for flag in settings if flag not in known["flags"] and not is_hidden(row["binary"], flag)]:
         hint = messages.hint(flag, known["flags"])
         errors.append(f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} has no such flag{hint}. Remove it or set it to null.")
         del settings[flag]

@@ -1,0 +1,35 @@
+"""
+What a binary accepts. Aliases that keep callers of release 0.1.0 working.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.compat import functions
+from k8s_core.preflight import accepted, dry_run
+
+
+def options(binary: str) -> dry_run.Known:
+    """
+    Return the ``flags``, feature ``gates`` and admission ``plugins`` that the file ``binary`` lists in ``--help``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_ask_binary.options /opt/kubernetes/1.37.2/bin/kube-apiserver
+    """
+    return accepted.options(binary)
+
+
+def unknown_flags(binary: str, settings: list[str]) -> dict[str, str | None]:
+    """
+    Return the flag names in ``settings`` that the file ``binary`` rejects, each with the nearest known name.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_ask_binary.unknown_flags /opt/kubernetes/1.37.2/bin/kube-apiserver '["aduit-log-maxage"]'
+    """
+    return functions.unknown_flags(binary, settings)

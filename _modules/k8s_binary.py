@@ -1,0 +1,21 @@
+"""
+Installed binaries. Aliases that keep callers of release 0.1.0 working.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.generation import checksums
+
+
+def checksum(path: str) -> str:
+    """
+    Return the SHA-256 of the binary at ``path``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_binary.checksum /opt/kubernetes/1.37.2/bin/kube-apiserver
+    """
+    return checksums.checksum(path)

@@ -1,0 +1,39 @@
+"""
+The pillar over the defaults. Aliases that keep callers of release 0.1.0 working.
+"""
+
+from typing import Any
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.compat import functions
+from k8s_core.system import messages
+
+
+def over(
+    defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None
+) -> tuple[dict[str, Any], list[str]]:
+    """
+    Return ``pillar`` merged over ``defaults``, and a list of errors. ``node`` is as for ``k8s_config.resolve``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-call k8s_declared.over "$DEFAULTS" '{"controllers": {"controller-1": "10.8.0.101"}}'
+    """
+    return functions.merged_pillar(defaults, pillar, node)
+
+
+def nearest(word: str, known: list[str]) -> str:
+    """
+    Return a hint at the name in ``known`` that is nearest to ``word``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-call --local k8s_declared.nearest kube-apisever '[kube-apiserver, kubectl]'
+    """
+    return messages.nearest(word, known)

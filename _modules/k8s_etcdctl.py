@@ -1,0 +1,21 @@
+"""
+This node's etcd member. Aliases that keep callers of release 0.1.0 working.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.compat import functions
+
+
+def leads() -> bool:
+    """
+    Tell whether this node's etcd member is the leader; False if that is unknown.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-*' k8s_etcdctl.leads
+    """
+    return functions.is_etcd_leader()

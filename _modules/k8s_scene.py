@@ -1,0 +1,50 @@
+"""
+The checks of a rehearsal by hand (``k8s_stage``). Aliases that keep callers of release 0.1.0 working.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.compat import stage
+from k8s_core.config.rows import Components, Row
+
+
+def apiserver(api: Row, resources: list[str]) -> stage.Failure:
+    """
+    Check that ``api`` (from ``k8s_stage.dress``) reads all stored ``resources`` and accepts writes. Returns None, or the failure:
+    component and said.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_scene.apiserver "$ROW" '["secrets"]'
+    """
+    return stage.check_apiserver(api, resources)
+
+
+def unreadable(api: Row, resources: list[str]) -> str | None:
+    """
+    Return why ``api`` (from ``k8s_stage.dress``) cannot decrypt stored ``resources``, or None.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_scene.unreadable "$ROW" '["secrets"]'
+    """
+    return stage.unreadable(api, resources)
+
+
+def controllers(api: Row, rows: Components, timeout_s: float) -> stage.Failure:
+    """
+    Check that controller manager and scheduler (``rows``, by name) do their work at ``api`` within ``timeout_s``. Returns what
+    ``apiserver`` does.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_scene.controllers "$ROW" "$ROWS" 30
+    """
+    return stage.check_controllers(api, rows, timeout_s)

@@ -1,0 +1,38 @@
+"""
+Snapshots of etcd on a controller. Aliases that keep callers of release 0.1.0 working.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.compat import functions
+from k8s_core.config.rows import Row
+from k8s_core.etcd import snapshot
+
+
+def save(row: Row | str, target: str, max_mib: int | None = None) -> str:
+    """
+    Save a snapshot to the file ``target`` and return its path. Fails if the data exceed ``max_mib``. ``row`` is the component
+    whose credentials are used: its name, or its entry in the components of ``k8s_config.load``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_snapshot.save kube-apiserver /root/etcd.db
+    """
+    return snapshot.save(functions.component(row), target, max_mib)
+
+
+def keep(row: Row | str, label: str) -> str | None:
+    """
+    Save a verified snapshot with ``label`` in its name to rollout:snapshots:directory, and remove the oldest ones. Returns its
+    path, or None if none are kept. ``row`` is as for ``save``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_snapshot.keep kube-apiserver maintenance
+    """
+    return snapshot.keep(functions.component(row), label)

@@ -1,0 +1,149 @@
+"""
+The sandbox of a rehearsal, step by step. A ``row`` is the name of a component, or its entry in the components of
+``k8s_config.load``. Aliases that keep callers of release 0.1.0 working.
+"""
+
+from typing import Any
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.compat import functions, stage
+from k8s_core.config.rows import Row
+from k8s_core.rehearsal import sandbox
+from k8s_core.system.loader import __salt__
+
+
+def build(addresses: list[str]) -> str:
+    """
+    Create an empty sandbox whose network has only ``addresses``, and return its directory.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.build '["10.8.0.101"]'
+    """
+    return stage.build(addresses)
+
+
+def restore(row: Row | str, snapshot: str | None, member: str, peer_url: str = "http://127.0.0.1:12380") -> str:
+    """
+    Restore the file ``snapshot`` (None: no data) for the single etcd ``member`` at ``peer_url``, owned by the user of ``row``.
+    Returns the data directory.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.restore kube-apiserver /run/kubernetes-rehearsal/snapshot.db default
+    """
+    return stage.restore(functions.component(row), snapshot, member, peer_url)
+
+
+def start_plain_etcd(row: Row | str, data: str) -> str:
+    """
+    Start an etcd without TLS on ``data`` (from ``restore``) as the user of ``row``. Returns its unit.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.start_plain_etcd kube-apiserver "$DATA"
+    """
+    return sandbox.start_plain_etcd(functions.component(row), data)
+
+
+def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: list[str]) -> bool:
+    """
+    Delete admission webhooks and policies below ``prefix`` and the leader ``leases`` (NAMESPACE/NAME) from the sandbox's etcd,
+    which the program ``etcdctl`` reaches with ``environment``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.leave_out "$ENVIRONMENT" /opt/etcd/3.7.3/bin/etcdctl /registry '["kube-system/one"]'
+    """
+    stage.leave_out(environment, etcdctl, prefix, leases)
+    return True
+
+
+def dress(row: Row | str, generation: str, exchanged: dict[str, str | None]) -> Row:
+    """
+    Copy ``generation`` of ``row`` into the sandbox with the flags ``exchanged``. Returns the row for ``start``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.dress kube-scheduler 3f9c0d1e2b3a4c5d '{}'
+    """
+    return sandbox.adapt(functions.component(row), generation, exchanged)
+
+
+def start(row: Row, data: str | None = None) -> str:
+    """
+    Start ``row`` (from ``dress``) without waiting for it; etcd on ``data`` (from ``restore``). Returns its unit.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.start "$ROW"
+    """
+    return sandbox.start(row, data)
+
+
+def inside(function: str, *args: Any, **kwargs: Any) -> Any:
+    """
+    Call the execution ``function`` with ``args`` and ``kwargs`` in the sandbox's network.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.inside k8s_health.ask 10.8.0.101 6443 /readyz
+    """
+    return sandbox.inside(__salt__[function], *args, **functions.own_keywords(kwargs))
+
+
+def leave() -> bool:
+    """
+    Remove the sandbox and release its lock.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.leave
+    """
+    sandbox.leave()
+    return True
+
+
+def clear() -> bool:
+    """
+    Remove the sandbox, even that of a running rehearsal.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.clear
+    """
+    sandbox.clear()
+    return True
+
+
+def sweep() -> bool:
+    """
+    Remove the sandbox that a killed rehearsal left. Returns False while a rehearsal runs.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_stage.sweep
+    """
+    return stage.sweep()
