@@ -51,7 +51,7 @@ def start_plain_etcd(row: Row | str, data: str) -> str:
 
         salt 'controller-1' k8s_stage.start_plain_etcd kube-apiserver "$DATA"
     """
-    return sandbox.start_plain_etcd(functions.component(row), data)
+    return stage.start_plain_etcd(functions.component(row), data)
 
 
 def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: list[str]) -> bool:
@@ -92,7 +92,7 @@ def start(row: Row, data: str | None = None) -> str:
 
         salt 'controller-1' k8s_stage.start "$ROW"
     """
-    return sandbox.start(row, data)
+    return stage.start(row, data)
 
 
 def inside(function: str, *args: Any, **kwargs: Any) -> Any:

@@ -9,14 +9,14 @@ from k8s_core.config.rows import Components, Row
 from k8s_core.rehearsal import checks, room, sandbox
 from k8s_core.system import files
 
-LOCK_TIMEOUT_S = 600
+TIMEOUT_S = 600  # for the lock, and for how long a unit runs: steps by hand take longer than those of a rollout
 # Each step may be a Salt job of its own, so what leave_out learns for the checks is kept in the sandbox.
 REVISION = f"{sandbox.PLACE}/revision"
 Failure = dict[str, str] | None
 
 
 def build(addresses: list[str]) -> str:
-    sandbox.build(addresses, LOCK_TIMEOUT_S)
+    sandbox.build(addresses, TIMEOUT_S)
     return sandbox.PLACE
 
 
@@ -30,6 +30,14 @@ def restore(row: Row, snapshot: str | None, member: str, peer_url: str) -> str:
     if snapshot and not os.path.realpath(snapshot).startswith(f"{sandbox.PLACE}/"):
         snapshot = shutil.copy(snapshot, f"{room.WHERE}/snapshot.db")
     return sandbox.restore(row, snapshot, member, peer_url)
+
+
+def start(row: Row, data: str | None) -> str:
+    return sandbox.start(_with_timeout(row), data)
+
+
+def start_plain_etcd(row: Row, data: str) -> str:
+    return sandbox.start_plain_etcd(_with_timeout(row), data)
 
 
 def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: list[str]) -> None:
@@ -46,6 +54,10 @@ def check_controllers(api: Row, rows: Components, timeout_s: float) -> Failure:
 
 def unreadable(api: Row, resources: list[str]) -> str | None:
     return checks.unreadable(api, resources, _revision(api))
+
+
+def _with_timeout(row: Row) -> Row:
+    return {**row, "rehearsal": {**row["rehearsal"], "timeout_s": TIMEOUT_S}}
 
 
 def _revision(api: Row) -> int:

@@ -1,0 +1,182 @@
+"""
+Each release builds a cluster and leaves a CA rotation unfinished. Then the formula is updated as docs/upgrade.md says.
+
+The tests of a release run in order on its cluster.
+"""
+
+import json
+import re
+import shutil
+import sys
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import yaml
+from kclab import master as lab_master
+from stored import last_set
+
+sys.path.append(str(Path(__file__).parents[1] / "contract"))
+import interface  # noqa: E402
+
+RELEASES = interface.releases()
+# What the first rollout after the update may restart. The upgrade steps in CHANGELOG.md must announce it.
+RESTARTS = {"0.1.0": {"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"}}
+PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", "/srv/release"
+OLD_KUBECONFIG = "root/old-kubeconfig"
+HOME = "/var/lib/kubernetes"
+
+
+def salt_run(cluster, *args, statuses=(0,)):
+    process = cluster.orchestrate(*args, sls=[])
+    assert process.returncode in statuses
+    return process.stdout
+
+
+def salt_run_json(cluster, *args):
+    stdout = salt_run(cluster, "--out=json", *args)
+    return json.loads(stdout[re.search(r"^[{\[]", stdout, re.M).start() :])
+
+
+def call(cluster, *args):
+    return cluster.salt(*args, target="controller-1")["controller-1"]
+
+
+def field_paths(document, prefix=""):
+    """Return the paths of all fields of a JSON document, such as ``rows.to.release``."""
+    if isinstance(document, list):
+        return {path for item in document for path in field_paths(item, prefix)}
+    fields = document.items() if isinstance(document, dict) else ()
+    return {path for name, value in fields for path in (prefix + name, *field_paths(value, f"{prefix}{name}."))}
+
+
+def metric_labels(cluster):
+    lines = [line for line in call(cluster, "k8s_health.metrics").splitlines() if not line.startswith("#")]
+    return {(re.match(r"\w+", line)[0], label) for line in lines for label in ("", *re.findall(r'(\w+)="', line))}
+
+
+def private_keys(cluster):
+    directory = cluster.lab.master.root / PKI[1:]
+    paths = [*directory.glob("authorities/*.key"), *directory.glob("shared/*")]
+    return cluster.lab.master.exec(["sha256sum", *sorted(f"{PKI}/{path.relative_to(directory)}" for path in paths)]).stdout
+
+
+def install(lab, release):
+    """Make the master one that has only ever had this release, with a pillar that it knows."""
+    root = lab.master.root
+    forget_formula(lab)
+    (root / UNPACKED[1:]).mkdir()
+    interface.export(release["commit"], root / UNPACKED[1:])
+    for part in lab_master.FORMULA_PARTS:
+        link = root / lab_master.FORMULA[1:] / part
+        link.unlink(missing_ok=True)
+        if (root / UNPACKED[1:] / part).is_dir():
+            link.symlink_to(f"{UNPACKED}/{part}")
+    path = root / "srv/pillar/kubernetes_controller.sls"
+    pillar = yaml.safe_load(path.read_text())["kubernetes_controller"]
+    pillar = {key: value for key, value in pillar.items() if key in release["pillar"]}
+    pillar["rollout"]["ignore"] = [check for check in pillar["rollout"]["ignore"] if check in release["rollout_ignore"]]
+    path.write_text(f"#!yaml\n{yaml.safe_dump({'kubernetes_controller': pillar})}")
+
+
+def forget_formula(lab):
+    for directory in (UNPACKED, RECORDS, "/var/cache/salt/master/extmods"):
+        shutil.rmtree(lab.master.root / directory[1:], ignore_errors=True)
+
+
+@pytest.fixture(scope="module", params=RELEASES)
+def old(request, bare_shared):
+    """What the release left behind. The master has the checkout again, and nothing of that has run yet."""
+    cluster, lab, release = bare_shared, bare_shared.lab, RELEASES[request.param]
+    kubeconfig = lab.master.root / lab_master.KUBECONFIG[1:]
+    if kubeconfig.exists():  # the cluster of the previous release
+        lab.reset()
+    try:
+        install(lab, release)
+        old = SimpleNamespace(version=request.param, backup=None, metrics=set())
+        old.deploy = salt_run_json(cluster, "k8s_rollout.deploy")
+        old.first_record = min((lab.master.root / RECORDS[1:]).glob("rollout-*.json")).stem
+        shutil.copy(kubeconfig, lab.master.root / OLD_KUBECONFIG)
+        cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
+        old.token = cluster.token()
+        if "k8s_rollout.backup" in release["runners"]:
+            salt_run(cluster, "k8s_rollout.backup")
+            old.backup = last_set(cluster)
+        if release["metrics"]:
+            old.metrics = metric_labels(cluster)
+        old.health = call(cluster, "k8s_health.status")
+        old.rotation = salt_run_json(cluster, "k8s_rollout.rotate_ca", "front-proxy", "trust")
+        old.keys, old.processes = private_keys(cluster), cluster.processes()
+        lab_master.link_formula(lab.master)
+        yield old
+    finally:
+        lab_master.link_formula(lab.master)
+        lab_master.write_pillar(lab.master, lab.nodes)
+        forget_formula(lab)
+
+
+@pytest.fixture(scope="module")
+def deploy(old, bare_shared):
+    """The record of the first rollout after the update."""
+    salt_run(bare_shared, "k8s_rollout.plan", statuses=(0, 2))
+    return salt_run_json(bare_shared, "k8s_rollout.deploy")
+
+
+def test_old_records_open(old, bare_shared):
+    last = salt_run_json(bare_shared, "k8s_rollout.last")
+    assert {field: last[field] for field in old.rotation} == old.rotation
+
+    salt_run(bare_shared, "k8s_rollout.report", old.first_record, "/root/report.html")
+    page = (bare_shared.lab.master.root / "root/report.html").read_text()
+    assert len(old.deploy["rows"]) == 12
+    assert [row for row in old.deploy["rows"] if row["node"] not in page or row["component"] not in page] == []
+
+
+def test_deploy_restarts_only_what_is_announced(old, deploy, bare_shared):
+    restarted = bare_shared.renewed(old.processes)
+    assert {component for _, component in restarted} <= RESTARTS.get(old.version, set())
+    assert sorted((row["node"], row["component"]) for row in deploy["rows"] if row["process"]) == sorted(restarted)
+    assert private_keys(bare_shared) == old.keys
+    salt_run(bare_shared, "k8s_rollout.plan")  # status 0: nothing is left to do
+
+
+def test_data_and_credentials_work(old, deploy, bare_shared):
+    for node in bare_shared.nodes:
+        options = ["--kubeconfig", str(bare_shared.lab.master.root / OLD_KUBECONFIG), "--server", f"https://{node.address}:6443"]
+        secret = bare_shared.kubectl(*options, "get", "secret", "precious", "-o", "go-template={{.data.word | base64decode}}")
+        assert secret.stdout == "sesame"
+        assert bare_shared.get(node, "/api", "-H", f"Authorization: Bearer {old.token}")[0] == 200
+
+
+def test_output_keeps_its_fields(old, deploy, bare_shared):
+    status, health = bare_shared.health()
+    assert status == 0, health
+    assert set(old.health) <= set(health["controller-1"])
+    assert set(old.deploy) <= set(deploy)
+    assert field_paths(old.deploy["steps"]) <= field_paths(deploy["steps"])
+    assert old.metrics <= metric_labels(bare_shared)
+
+
+def test_backup_passes_its_trial(old, deploy, bare_shared):
+    """A release without the backup command offered a snapshot on a controller, by what is an alias now."""
+    backup = old.backup or call(bare_shared, "k8s_snapshot.save", "kube-apiserver", "/root/etcd.db")
+    if not old.backup:
+        shutil.copy(bare_shared.nodes[0].root / backup[1:], bare_shared.lab.master.root / backup[1:])
+    output = salt_run(bare_shared, "k8s_rollout.restore", backup)
+    assert "passed its rehearsal" in output
+    assert "confirm=" in output
+
+
+def test_rotation_resumes(old, deploy, bare_shared):
+    authorities = bare_shared.lab.master.root / PKI[1:] / "authorities"
+    next_ca = (authorities / "front-proxy-ca.next.crt").read_text()
+    record = salt_run_json(bare_shared, "k8s_rollout.rotate_ca", "front-proxy")
+    assert field_paths(old.rotation["rows"]) <= field_paths(record["rows"])
+    assert (authorities / "front-proxy-ca.crt").read_text() == next_ca
+    for node in bare_shared.nodes:
+        assert node.exec(["cat", f"{HOME}/live/front-proxy-ca.crt"]).stdout == next_ca
+    status, health = bare_shared.health()
+    assert status == 0, health
+
+    archived = salt_run_json(bare_shared, "salt.cmd", "k8s_kept.listed", PKI, "authorities/front-proxy-ca.key")
+    assert bare_shared.lab.master.exec(["sha256sum", archived[0]]).stdout.split()[0] in old.keys
