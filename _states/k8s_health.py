@@ -36,7 +36,8 @@ def ready(
         True: earlier steps of the same run start again what does not serve. Then a test run cannot know whether it would
         serve by now, and answers None instead of False (default False).
     endpoint
-        The configuration's ``endpoint`` (dict). If it is managed, its address has to answer, too (default: none).
+        The configuration's ``endpoint`` (dict). If it is managed, its address has to answer and have exactly one
+        holder (default: none).
 
     The members of a managed etcd must be those that the pillar declares, vote, and hold the same data; the servers of an
     external one must be of one cluster. What is not in order there and does not pass by itself, no step mends.
@@ -57,7 +58,7 @@ def ready(
         waited = {key: gate.wait(row, timeout_s=patience, consecutive=1) for key, row in components.items()}
         answers = {key: health.with_room(components[key], answer) for key, answer in waited.items()}
         if endpoint and endpoint["managed"]:
-            answers["endpoint"] = shared.wait(endpoint, components["kube-apiserver"], patience)
+            answers["endpoint"] = shared.check(endpoint, components["kube-apiserver"], patience)
         faults = health.member_faults(components, patience)
     except CommandExecutionError as exc:
         return ret | {"result": unwell, "comment": str(exc)}

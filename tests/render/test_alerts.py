@@ -46,7 +46,7 @@ def test_the_scrape_configuration_is_one_that_prometheus_takes(tmp_path):
         Path(path).parent.mkdir(exist_ok=True)
         Path(path).touch()
     (tmp_path / "prometheus.yaml").write_text(text)
-    assert "14 rules found" in promtool("check", "config", tmp_path / "prometheus.yaml")
+    assert f"{len(ALERTS)} rules found" in promtool("check", "config", tmp_path / "prometheus.yaml")
 
 
 def test_the_pillar_of_the_docs_is_one_that_the_formula_takes(resolve):

@@ -1,5 +1,6 @@
 """The address that the controllers share: who has it, what clients notice of a rollout, and of a death."""
 
+import concurrent.futures
 import contextlib
 import json
 import shutil
@@ -10,6 +11,7 @@ import time
 from pathlib import Path
 
 import pytest
+import vrrp
 from kclab import packages
 
 ADDRESS, PKI = "10.8.0.100", "srv/kubernetes_controller/pki/admin"
@@ -107,6 +109,65 @@ def test_a_rollout_fails_no_request_at_the_address_and_leaves_it_where_it_is(end
     assert found["answered"] > 500
     assert found["failed"] == []
     assert [node.name for node in holders(endpoint)] == [before.name]
+
+
+def holder_metric(cluster, node):
+    lines = cluster.salt("k8s_health.metrics", target=node.name)[node.name].splitlines()
+    (line,) = [line for line in lines if line.startswith(f'kubernetes_controller_endpoint_holders{{address="{ADDRESS}"}}')]
+    return int(line.split()[1])
+
+
+def test_filtered_vrrp_fails_rollout_and_health(endpoint):
+    first, second, third = endpoint.nodes
+    try:
+        for node in endpoint.nodes:
+            vrrp.block(node)
+        endpoint.wait_for("three holders", lambda: len(holders(endpoint)) == 3, 30)
+        result = endpoint.orchestrate(sls=["k8s_rollout.deploy"])
+        assert result.returncode == 1
+        assert "IP protocol 112" in " ".join(result.stdout.split())
+        assert holder_metric(endpoint, first) == 3
+
+        vrrp.allow(first)
+        vrrp.allow(second)
+        endpoint.wait_for("two holders", lambda: [node.name for node in holders(endpoint)] == [first.name, third.name], 30)
+        status, table = endpoint.health(tries=1)
+        assert status == 1
+        assert all("has 2 holders" in table[node.name]["endpoint"] for node in endpoint.nodes), table
+        (failure,) = endpoint.apply(sls="kubernetes_controller.health", target=second.name)[second.name].failures
+        assert f"{first.name}, {third.name}" in failure
+    finally:
+        for node in endpoint.nodes:
+            vrrp.allow(node)
+    assert endpoint.health()[0] == 0
+    assert holder_metric(endpoint, second) == 1
+
+
+def test_no_holder_fails_health(endpoint):
+    node = endpoint.nodes[0]
+    try:
+        for controller in endpoint.nodes:
+            controller.exec(["systemctl", "stop", UNITS[1]])
+        status, table = endpoint.health(node.name, tries=1)
+        assert status == 1
+        assert f"{ADDRESS} has no holder" in table[node.name]["endpoint"]
+        assert holder_metric(endpoint, node) == 0
+    finally:
+        for controller in endpoint.nodes:
+            controller.exec(["systemctl", "start", UNITS[1]])
+    assert endpoint.health()[0] == 0
+
+
+def test_handover_raises_no_alarm(endpoint):
+    """The address moves again and again while a controller checks its health."""
+    observer = endpoint.nodes[2]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        checks = pool.submit(lambda: [endpoint.health(observer.name, tries=1)[1][observer.name]["endpoint"] for _ in range(3)])
+        while not checks.done():
+            for node in holders(endpoint):
+                node.exec(["systemctl", "restart", UNITS[1]])
+            time.sleep(4)
+    assert [answer.split()[0] for answer in checks.result()] == ["ok"] * 3, checks.result()
 
 
 @pytest.fixture

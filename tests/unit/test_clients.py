@@ -630,11 +630,10 @@ def test_a_former_controller_hears_who_has_the_address_until_it_has_none_for_cer
 @pytest.mark.parametrize(("owner", "free"), [("10.8.0.103", True), ("10.8.0.77", False)])
 def test_a_former_controller_may_have_the_address_still_and_of_a_stranger_the_operator_reads_what_to_do(node, owner, free):
     known = ("10.8.0.102", "10.8.0.103", "10.8.0.77")
-    table = [{"dst": one, "lladdr": f"02:{one[-2:]}", "state": ["REACHABLE"]} for one in known]
-    table.append({"dst": "10.8.0.100", "lladdr": f"02:{owner[-2:]}", "state": ["REACHABLE"]})
+    macs = {address: {f"02:{address[-2:]}"} for address in known}
     node.fake("component.shared.is_here", return_value=False)
-    node.fake("preflight.address._call", return_value=None)
-    node.fake("preflight.address._told", side_effect=lambda *words: [{"dev": "tap0"}] if words[0] == "route" else table)
+    node.fake("system.link.route", return_value={"dev": "tap0", "prefsrc": "10.8.0.101"})
+    node.fake("system.link.claimants", return_value={**macs, "10.8.0.100": macs[owner]})
     said = node.core["preflight.address.refusals"]("10.8.0.100", "tap0", ["10.8.0.102", "10.8.0.103"], 6443, None)
     assert said == [] if free else "`salt MINION state.apply kubernetes_controller.clean`" in said[0]
 

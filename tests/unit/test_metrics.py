@@ -12,7 +12,7 @@ def told(node, monkeypatch):
     """Return a function: {metric with its labels: value} of a node with these components."""
 
     def ask(components, **cfg):
-        node.fake("config.pillar.load", return_value={"components": components, **cfg})
+        node.fake("config.pillar.load", return_value={"components": components, "endpoint": {"managed": False}, **cfg})
         node.fake("component.health.answers", return_value={NAME: Answer(True, "ok"), "members of etcd (1)": Answer(False, "a")})
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
         node.fake("pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})

@@ -52,7 +52,7 @@ def _own(cfg: Config) -> dict[str, Answer]:
         servers = endpoint.etcd_servers(cfg["components"]["kube-apiserver"])
         table |= {f"etcd {server}": answer for server, answer in servers.items()}
     if cfg["endpoint"]["managed"]:
-        table["endpoint"] = shared.probe(cfg["endpoint"], cfg["components"]["kube-apiserver"])
+        table["endpoint"] = shared.check(cfg["endpoint"], cfg["components"]["kube-apiserver"])
     if backup := backups.state(cfg):
         table["last backup"] = Answer(*backup)
     return table

@@ -1,14 +1,16 @@
 """The health of a node as metrics, in the text format that Prometheus and the node exporter's textfile collector read."""
 
+import contextlib
 import time
 from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.component import health, space
+from k8s_core.component import health, shared, space
 from k8s_core.config import pillar
 from k8s_core.config.rows import Components, Row
+from k8s_core.config.schema import API
 from k8s_core.generation import difference, disk, store
 from k8s_core.pki import expiry
 from k8s_core.system.loader import __context__
@@ -23,6 +25,7 @@ HELP = {
     "pending": "Whether a component does not run as declared, so that a rollout would change it.",
     "failed": "Whether that change failed its gate before, and is not tried again by itself.",
     "cut_off": "Whether the last change of a component was interrupted; the next run continues it.",
+    "endpoint_holders": "How many machines hold the shared address, as this node sees it; 1 is healthy.",
     "asked_timestamp_seconds": "When these metrics were collected.",
 }
 
@@ -62,6 +65,10 @@ def _collected() -> Iterable[Metric]:
         return
     for check, answer in health.answers(cfg).items():
         yield Metric("healthy", {"check": check}, answer.ok)
+    if cfg["endpoint"]["managed"]:
+        address = cfg["endpoint"]["address"]
+        with contextlib.suppress(OSError):  # the check "endpoint" reports it
+            yield Metric("endpoint_holders", {"address": address}, len(shared.holders(address, cfg["components"][API])))
     yield from _of_generations(cfg["components"])
     for component, files in expiry.expiry(cfg["components"]).items():
         for file, facts in files.items():

@@ -2,17 +2,22 @@
 
 import os
 import time
-from collections.abc import Collection
+from collections.abc import Collection, Mapping
 from typing import Any
 
 from k8s_core.component.endpoint import Answer
 from k8s_core.config.rows import Row
 from k8s_core.pki import founding
-from k8s_core.system import files, https, net, processes, run
+from k8s_core.system import files, https, link, messages, net, processes
 
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 FACTS = "endpoint.json"  # in each generation of HAProxy and keepalived
 WAITS = "waits until the other controllers know this one: `salt-run k8s_rollout.deploy` on the master"
+HERE = "this node"
+VRRP = 112  # its IP protocol number
+HANDOVER_S = 5  # while the address moves, it may have no holder or two; keepalived needs less than 2 s
+REPLY_S, ADVERTISEMENT_S = 0.6, 3  # timeouts for ARP replies, and for the holder's next VRRP advertisement
+ALLOW_VRRP = f"Allow VRRP (IP protocol {VRRP}) between all controllers, in both directions."
 
 
 def home(api: Row) -> str:
@@ -65,6 +70,70 @@ def wait(shared: dict[str, Any], api: Row, timeout_s: float, others: bool = True
     return answer
 
 
+def check(shared: dict[str, Any], api: Row, timeout_s: float = 0) -> Answer:
+    """
+    Wait until the address answers and has exactly one holder; see ``probe``. A handover may always finish first.
+
+    The gate of a new generation uses ``wait`` instead: a firewall is no reason for a rollback.
+    """
+    first_failure = first_conflict = None
+    while True:
+        answer, names = probe(shared, api), []
+        if answer.said != WAITS and "holders" not in api["ignore"]:
+            try:
+                names = holders(shared["address"], api)
+                error = _holder_error(shared["address"], names, api["neighbours"])
+            except OSError as exc:
+                error = f"Cannot count the holders of {shared['address']}: {exc}."
+            if error:
+                answer = Answer(False, error if answer.ok else f"{answer.said}. {error}")
+        if answer.ok:
+            return answer
+        now = time.monotonic()
+        first_failure, first_conflict = first_failure or now, (first_conflict or now) if len(names) > 1 else None
+        if now - first_failure > max(timeout_s, HANDOVER_S) or now - (first_conflict or now) > HANDOVER_S:
+            return answer
+        time.sleep(0.5)
+
+
+def holders(address: str, api: Row) -> list[str]:
+    """Return the machines that have the address, as this node sees them; see ``identify``. Raises OSError."""
+    interface = link.interface_of(api["address"]) or ""
+    macs = link.claimants(interface, api["address"], [address, *api["neighbours"].values()], REPLY_S)
+    return identify(macs[address], {minion: macs[other] for minion, other in api["neighbours"].items()}, is_here(address))
+
+
+def identify(claimants: Collection[str], controllers: Mapping[str, Collection[str]], here: bool) -> list[str]:
+    """
+    Return one name for each holder: ``HERE``, a minion id, or the MAC address of an unknown machine.
+
+    ``claimants`` are the MAC addresses that answer for the shared address, ``controllers`` those that answer for each other
+    controller. One that answers for several controllers is an ARP proxy, which counts only if no holder is visible behind it.
+    """
+    names, proxies = set(), []
+    for mac in sorted(claimants):
+        minions = [minion for minion, macs in controllers.items() if mac in macs]
+        if len(minions) > 1:
+            proxies.append(mac)
+        else:
+            names.add(minions[0] if minions else mac)
+    return [HERE] * here + sorted(names) or proxies[:1]
+
+
+def _holder_error(address: str, names: list[str], controllers: Collection[str]) -> str:
+    if len(names) > 1:
+        cause = f"Controllers take it when they receive no advertisements from each other. {ALLOW_VRRP}"
+        if strangers := [name for name in names if name not in (HERE, *controllers)]:
+            cause = f"{', '.join(strangers)} is not a declared controller: switch that machine off, or disconnect it."
+        return f"{address} has {len(names)} holders, expected 1: {', '.join(names)}. {cause} {messages.override('holders')}"
+    if not names:
+        return f"{address} has no holder: see `journalctl -u kubernetes-keepalived` on each controller."
+    # A keepalived that has just started is not a second holder yet, but becomes one if it hears nothing.
+    if not is_here(address) and not link.receives(VRRP, address, ADVERTISEMENT_S):
+        return f"{names[0]} holds {address}, but this node receives no advertisements from it. {ALLOW_VRRP}"
+    return ""
+
+
 def is_unknown(api: Row) -> bool:
     """
     Tell whether the other controllers may not know this one yet: it is new, or was at another address.
@@ -92,4 +161,4 @@ def peers(api: Row, left: Collection[str] = ()) -> list[str]:
 
 def is_here(address: str) -> bool:
     """Tell whether an interface of this node has an address."""
-    return bool(run.output(run.program(["ip", "-oneline", "address", "show", "to", address])).strip())
+    return link.interface_of(address) is not None

@@ -127,7 +127,7 @@ TABLE: Mapping[str, Any] = {
             *("turn", "neighbours", "skew", "downgrade", "etcd", "overlap", "etcd-ports", "members", "identity"),
             *("release", "drop-ins"),
             *("issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names"),
-            *("endpoint", "plain-mirror"),
+            *("endpoint", "plain-mirror", "holders", "source-address"),
             *("declared", "quorum"),
         ),
         "replace": kinds.texts,

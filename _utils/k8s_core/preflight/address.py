@@ -1,21 +1,16 @@
 """Can the controllers share the declared address: is it in their network, is it free, and does its port stay?"""
 
-import json
-import socket
-import time
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Collection
 
 from k8s_core.component import shared
-from k8s_core.system import messages, run
+from k8s_core.system import link, messages, run
 
 KEY = "kubernetes_controller:endpoint:address"
-SILENCE_S, DOUBT_S = 1.5, 7  # how long nobody answers for a free address; how long the kernel trusts a neighbour of before
+SILENCE_S = 1.5  # how long nobody answers for a free address
 FOREIGN = (
     "{key}: {address} belongs to a machine that is not a controller ({machine}). If it was one of this cluster, run "
     "`salt MINION state.apply kubernetes_controller.clean` for it, or switch it off. Otherwise name a free address."
 )
-SURE = {"REACHABLE", "PERMANENT", "NOARP"}
 
 
 def refusals(
@@ -56,40 +51,14 @@ def _not_free(address: str, interface: str, controllers: Collection[str]) -> lis
     if shared.is_here(address):
         return []
     try:
-        (route,) = _told("route", "get", address)
+        route = link.route(address)
     except run.Failed as exc:
         route = {"dev": exc.reason}
     if route.get("gateway") or route["dev"] != interface:
         return [f"{KEY}: {address} is not in a network of {interface}. Name a free address of that network."]
-    for one in (address, *controllers):
-        _call(one)
-    began = time.monotonic()
-    while True:
-        known = {entry["dst"]: entry for entry in _told("neighbour", "show", "dev", interface)}
-        holder, waited = known.get(address, {}), time.monotonic() - began
-        if stranger(holder, [known.get(one, {}) for one in controllers]):
-            if waited > DOUBT_S or SURE & set(holder["state"]):
-                return [FOREIGN.format(key=KEY, address=address, machine=holder["lladdr"])]
-        elif holder.get("lladdr") or "FAILED" in holder.get("state", []) or waited > SILENCE_S:
-            return []
-        time.sleep(0.1)
-
-
-def stranger(holder: Mapping[str, Any], controllers: Collection[Mapping[str, Any]]) -> bool:
-    """Tell whether a machine that is no controller has an address; all arguments are entries of the kernel's table."""
-    return bool(holder.get("lladdr")) and holder["lladdr"] not in [one.get("lladdr") for one in controllers]
-
-
-def _told(*words: str) -> list[dict[str, Any]]:
-    return json.loads(run.output(run.program(["ip", "-json", *words])) or "[]")
-
-
-def _call(address: str) -> None:
-    """Let the kernel find out which machine has an address: an empty datagram does."""
-    family = socket.AF_INET6 if ":" in address else socket.AF_INET
-    with socket.socket(family, socket.SOCK_DGRAM) as one:
-        one.setblocking(False)
-        try:
-            one.sendto(b"", (address, 9))
-        except OSError:
-            return
+    try:
+        macs = link.claimants(interface, route["prefsrc"], [address, *controllers], SILENCE_S)
+    except OSError as exc:
+        return [f"{KEY}: cannot check on {interface} whether {address} is free: {exc}."]
+    strangers = macs[address].difference(*(macs[controller] for controller in controllers))
+    return [FOREIGN.format(key=KEY, address=address, machine=mac) for mac in sorted(strangers)]

@@ -1,0 +1,94 @@
+"""The shared address has exactly one holder."""
+
+import ipaddress
+import itertools
+from types import SimpleNamespace
+
+import pytest
+
+from k8s_core.component import shared
+from k8s_core.component.endpoint import Answer
+from k8s_core.system import link
+
+ADDRESS = "10.8.0.100"
+CONTROLLERS = {"controller-2": {"m2"}, "controller-3": {"m3", "m3-second"}}
+PROXIED = {"controller-2": {"proxy"}, "controller-3": {"proxy"}}
+
+
+@pytest.mark.parametrize(
+    ("claimants", "controllers", "here", "names"),
+    [
+        (set(), CONTROLLERS, False, []),
+        (set(), CONTROLLERS, True, [shared.HERE]),
+        ({"m2", "m3"}, CONTROLLERS, False, ["controller-2", "controller-3"]),
+        ({"m2", "m9"}, CONTROLLERS, True, [shared.HERE, "controller-2", "m9"]),
+        ({"m3", "m3-second"}, CONTROLLERS, False, ["controller-3"]),
+        ({"proxy"}, PROXIED, True, [shared.HERE]),
+        ({"proxy"}, PROXIED, False, ["proxy"]),
+    ],
+    ids=["nobody", "here", "two others", "a stranger", "two interfaces", "proxy and here", "behind a proxy"],
+)
+def test_identify(claimants, controllers, here, names):
+    assert shared.identify(claimants, controllers, here) == names
+
+
+@pytest.fixture
+def check(monkeypatch):
+    """Run ``shared.check`` on a simulated clock. Each argument is what one count finds; the last one repeats."""
+    clock = SimpleNamespace(
+        now=1.0, monotonic=lambda: clock.now, sleep=lambda seconds: setattr(clock, "now", clock.now + seconds)
+    )
+    monkeypatch.setattr(shared, "time", clock)
+    monkeypatch.setattr(shared, "probe", lambda *_: Answer(True, "serves"))
+
+    def run(*counts, advertised=True, ignore=(), timeout_s=0):
+        results = itertools.chain(counts, itertools.repeat(counts[-1]))
+        monkeypatch.setattr(shared, "holders", lambda *_: next(results))
+        monkeypatch.setattr(shared, "is_here", lambda _: shared.HERE in counts[-1])
+        monkeypatch.setattr(shared.link, "receives", lambda *_: advertised)
+        monkeypatch.setattr(shared.messages, "override", lambda name: f"ignore {name}")
+        api = {"ignore": ignore, "neighbours": CONTROLLERS}
+        return shared.check({"address": ADDRESS}, api, timeout_s)._replace(seconds=clock.now - 1)
+
+    return run
+
+
+@pytest.mark.parametrize(
+    ("names", "advertised", "fact"),
+    [
+        ([shared.HERE, "controller-2", "controller-3"], True, "IP protocol 112"),
+        (["controller-2", "controller-3"], True, "controller-2, controller-3"),
+        ([shared.HERE, "m9"], True, "m9 is not a declared controller"),
+        ([], False, "no holder"),
+        (["controller-2"], False, "IP protocol 112"),
+    ],
+    ids=["three", "two others", "a stranger", "none", "about to take it"],
+)
+def test_fault_is_named(check, names, advertised, fact):
+    answer = check(names, advertised=advertised)
+    assert not answer.ok
+    assert fact in answer.said
+
+
+def test_handover_is_no_fault(check):
+    assert check([], [], [shared.HERE, "controller-2"], ["controller-2"]).ok
+
+
+def test_holder_needs_no_advertisement(check):
+    assert check([shared.HERE], advertised=False).ok
+
+
+def test_conflict_fails_before_the_timeout(check):
+    assert shared.HANDOVER_S < check([shared.HERE, "controller-2"], timeout_s=75).seconds < 2 * shared.HANDOVER_S
+
+
+def test_override(check):
+    assert check([shared.HERE, "controller-2"], ignore=["holders"]).ok
+
+
+def test_own_solicitation_is_no_claim():
+    source, target = (ipaddress.ip_address(address).packed for address in ("fd10:8::101", "fd10:8::100"))
+    packet, destination = link._solicitation(bytes(6), source, target)
+    assert destination.hex(":") == "33:33:ff:00:01:00"
+    assert link._claimed(link.IPV6, packet) == b""
+    assert link._claimed(link.IPV6, packet[:40] + bytes([136]) + packet[41:]) == target
