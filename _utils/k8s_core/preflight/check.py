@@ -17,7 +17,7 @@ from k8s_core.encryption import configuration
 from k8s_core.etcd import etcdctl, members, room
 from k8s_core.generation import build, coming, disk
 from k8s_core.pki import founding, kubeconfig, pem
-from k8s_core.preflight import accepted, clients, host, published, trust, units, versions
+from k8s_core.preflight import accepted, clients, host, peers, published, trust, units, versions
 from k8s_core.preflight.trust import Key
 from k8s_core.rehearsal import outside, stamps
 from k8s_core.system import files, messages, net
@@ -162,7 +162,7 @@ def _judge(changing: Components, components: Components, drafts: dict[str, str],
     elif how != "none":
         found["notes"].append(said)
     if "etcd" in drafts:
-        errors += _told(room.too_small, components["etcd"])
+        errors += _told(room.too_small, components["etcd"]) + _told(peers.refusals, components["etcd"], drafts["etcd"])
     if "etcd" in drafts or "etcd" in components and disk.links(components["etcd"]["home"])["live"]:
         errors += _told(members.refusals, components["etcd"], drafts.get("etcd"))
     errors += _told(identity.refusals, changing, drafts)
