@@ -398,11 +398,13 @@ etcd:
       Type: notify
       LimitNOFILE: 65536
       OOMScoreAdjust: -500
-      TimeoutStartSec: 90
+      SystemCallFilter: ["@system-service", "~@privileged @resources", "chown fchownat"] # enable-log-rotation calls chown
+      TimeoutStartSec: infinity # a new member is ready only after the leader's snapshot, and a restart begins that again
       TimeoutStopSec: 30
   probe: {path: "/health?exclude=NOSPACE"}
 
 # What the units of all components have in common; each component's own unit is merged over it.
+# No ProcSubset: it hides net.core.somaxconn, and Go then limits each listen queue to 128 connections.
 unit:
   Service:
     ExecStart: /bin/sh {live}/start
@@ -417,7 +419,6 @@ unit:
     NoNewPrivileges: true
     PrivateDevices: true
     PrivateTmp: true
-    ProcSubset: pid
     ProtectClock: true
     ProtectControlGroups: true
     ProtectHome: true
@@ -559,8 +560,15 @@ worker:
       ExecStartPre=-/bin/sh -c 'umask 077; cd /var/lib/kubelet/pki && [ ! -e kubelet-client-current.pem ] \
         && ls kubelet-client-2*.pem && cat /etc/kubernetes/kubelet.crt /etc/kubernetes/kubelet.key >kubelet-client-master.pem \
         && ln -sf kubelet-client-master.pem kubelet-client-current.pem'
+      # Unless kubelet.yaml sets them: pods cannot reach systemd-resolved's stub, and containerd 1 does not report its driver.
+      ExecStartPre=/bin/sh -c 'exec >/run/kubelet.env; \
+        if ! grep -q ^resolvConf: /etc/kubernetes/kubelet.yaml && grep -q "^nameserver 127.0.0.53" /etc/resolv.conf; \
+        then echo RESOLV_CONF=--resolv-conf=/run/systemd/resolve/resolv.conf; fi; \
+        if ! grep -q ^cgroupDriver: /etc/kubernetes/kubelet.yaml && containerd config dump | grep -q "SystemdCgroup = true"; \
+        then echo CGROUP_DRIVER=--cgroup-driver=systemd; fi'
+      EnvironmentFile=-/run/kubelet.env
       ExecStart=kubelet --config=/etc/kubernetes/kubelet.yaml --bootstrap-kubeconfig=/etc/kubernetes/bootstrap.kubeconfig \
-        --kubeconfig=/var/lib/kubelet/kubeconfig --hostname-override={id} --node-ip={address}
+        --kubeconfig=/var/lib/kubelet/kubeconfig --hostname-override={id} --node-ip={address} $RESOLV_CONF $CGROUP_DRIVER
       Restart=always
       RestartSec=2
 

@@ -121,5 +121,6 @@ systemd:
   IPAddressDeny=: "Whom to admit is the operator's to know; `unit:Service` takes `IPAddressDeny: any` and `IPAddressAllow`"
   PrivateUsers=: In a user namespace root's files would be nobody's, and the group that reads keys is mapped away
   DeviceAllow=: "`PrivateDevices` leaves `/dev/null`, `/dev/random` and their like, which every program needs"
-  SystemCallFilter=~@privileged: "Of the API server only, `chown`: where its audit log begins anew, it gives the new file the owner of the old one, which is itself"
+  SystemCallFilter=~@privileged: "Only `chown`, for the API server and etcd: both call it when they rotate a log file"
+  ProcSubset=: Without `/proc/sys`, Go limits each listen queue to 128 connections
   RootDirectory=/RootImage=: The binaries are those of the node; `ProtectSystem=strict` lets it write nowhere else

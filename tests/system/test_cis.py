@@ -118,7 +118,7 @@ def test_systemd_counts_nothing_against_the_unit_but_what_is_justified(cluster, 
     node = cluster.nodes[0]
     said = node.exec(["systemd-analyze", "security", "--no-pager", f"{component}.service"]).stdout
     allowed, reasons = 1.2, set(hardening.table()["systemd"])
-    if component == "kube-apiserver":
+    if component in ("kube-apiserver", "etcd"):
         allowed = 1.4
     else:
         reasons.remove("SystemCallFilter=~@privileged")

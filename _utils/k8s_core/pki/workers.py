@@ -28,7 +28,7 @@ SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfi
 AGAIN = "rm -f /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"  # with a new CA
 
 GUIDE = """\
-{name} can join. It needs containerd, a network for pods, and kubelet and kube-proxy in /usr/local/bin or /usr/bin.
+{name} can join. It needs containerd, nft, a network for pods, and kubelet and kube-proxy in /usr/local/bin or /usr/bin.
 If it is a minion:
 
   salt {name} state.apply kubernetes_controller.worker
