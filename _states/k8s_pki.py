@@ -53,6 +53,8 @@ def managed(
     __context__[UNDO] = {}
     try:
         shared.refuse_strangers(pki)
+        if warnings := material.misplaced_keys(pki):
+            ret["warnings"] = warnings
         act = material.differences if __opts__["test"] else material.make
         found = act(pki, force=force, exists=exists, dropped=dropped, mark=mark)
         __context__[UNDO] = {path: change.undo for path, change in found.items() if change.undo}

@@ -1150,11 +1150,10 @@ def test_what_is_declared_no_more_is_kept_and_leaves_the_shares(node, apply, tes
     assert declared_no_more(tmp_path, "kubernetes-ca.crt")
 
 
-def test_an_etcd_that_is_managed_no_more_leaves_no_pairs_in_the_shares(node, apply, testmode, pki, tmp_path):
+def test_an_etcd_that_is_managed_no_more_leaves_no_pairs_in_the_shares(node, apply, testmode, pki, bring, tmp_path):
     node.state("k8s_pki.managed", **pki())
     brought = tmp_path / "pki/brought"
-    for name in ("etcd-ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"):
-        (brought / name).write_text("brought")
+    bring()
     before = declared_no_more(tmp_path, "etcd-*.key")
     assert len(before) == 2
     layer = {"etcd": {"managed": False, "servers": ["https://10.8.0.9:2379"]}}

@@ -558,14 +558,16 @@ def test_what_was_brought_and_is_exchanged_is_kept_from_the_share(core, resolve,
     pki = resolve(ONE, layer, node=None)["pki"]
     brought = tmp_path / "pki/brought"
     brought.mkdir(parents=True)
-    for name in ("front-proxy-ca.crt", "front-proxy-client.crt", "front-proxy-client.key"):
-        (brought / name).write_text(f"the first {name}")
+    first = authorities["front-proxy"]
+    client = first.issue("front-proxy-client")
+    for name, text in {"ca.crt": first.crt, "client.crt": client.crt, "client.key": client.key}.items():
+        (brought / f"front-proxy-{name}").write_text(text)
     core["pki.material.make"](pki)
-    (brought / "front-proxy-ca.crt").write_text("another")
+    (brought / "front-proxy-ca.crt").write_text(authorities["etcd"].crt)
     core["pki.material.make"](pki)
     (path,) = core["pki.archive.listed"](str(tmp_path / "pki"))
     assert path.endswith(f"hosts/controller-1/{PKI}/front-proxy-ca.crt")
-    assert Path(path).read_text() == "the first front-proxy-ca.crt"
+    assert Path(path).read_text() == first.crt
 
 
 @pytest.mark.parametrize("name", ["authorities/kubernetes-ca.key", "shared/service-account.key", "shared/encryption-key1"])

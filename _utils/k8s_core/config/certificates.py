@@ -21,6 +21,10 @@ MARK = "cluster.json"  # which says that the cluster exists (pki/founding.py)
 NAME = re.compile(r"(\*\.)?\w([\w.-]*\w)?")  # DNS has no underscore, but programs take it
 SIGNER_KEY = "signer-ca.key"  # the only key of a CA that controllers can have
 LONGEST_NAME = 64  # of a subject: ub-common-name of X.520
+# What a file is used as. In the place of a SERVER_AUTHORITY, clients can trust the server's self-signed certificate.
+AUTHORITY, SERVER_AUTHORITY, CERTIFICATE = "authority", "server authority", "certificate"
+PUBLIC_KEY, PRIVATE_KEY, SECRET = "public key", "private key", "secret"
+CERTIFICATE_NAME = re.compile(r"\.(crt|cert?)$|(^|[-_.])(cas?|cafile|certs?|certfile|certificates?)($|[-_.])")  # file or flag
 
 
 def runs(cfg: Config, key: str) -> bool:
@@ -62,6 +66,42 @@ def used(cfg: Config) -> set[str]:
     """Return the names of all material that components refer to."""
     rows = [row for key in CONTROL_PLANE if runs(cfg, key) for row in cfg[key]["files"].values()]
     return {name for row in rows for name in of_row(cfg, row)}
+
+
+def kinds(cfg: Config) -> dict[str, list[str]]:
+    """
+    Return what each file of the shares is used as: {name of the file: kinds}. ``pki:files`` can give one file several uses.
+
+    Other material than the formula's is a certificate if its name, or the file or flag that it ends up in, says so and no flag
+    reads a key from it. Anything else has no kind.
+    """
+    uses: dict[str, list[str]] = {}
+    for key in filter(lambda key: runs(cfg, key), CONTROL_PLANE):
+        for name, row in cfg[key]["files"].items():
+            flags = [flag for flag, value in cfg[key]["settings"].items() if f"{{live}}/{name}" in str(value)]
+            for reference in of_row(cfg, row):
+                role = "key" if reference == row.get("kubeconfig", {}).get("key") else "certificate"
+                uses.setdefault(reference, []).extend([role] if "kubeconfig" in row else flags or [name])
+    result: dict[str, list[str]] = {}
+    for reference, names in sorted(uses.items()):
+        result.setdefault(file_name(cfg, reference), []).append(_kind(cfg, reference, names))
+    return {name: [] if "" in found else sorted({*found}) for name, found in result.items()}
+
+
+def _kind(cfg: Config, reference: str, uses: list[str]) -> str:
+    base, suffix = os.path.splitext(reference)
+    authority = _authority(cfg, reference)
+    if reference in encryption_keys(cfg["encryption"]):
+        return SECRET
+    if suffix == ".key":
+        return PRIVATE_KEY if authority or base in (*cfg["pki"]["certificates"], "service-account") else ""
+    if authority:
+        return SERVER_AUTHORITY if base == "etcd-ca" and not authority["managed"] else AUTHORITY
+    if suffix == ".pub" or {*uses} == {"service-account-key-file"}:
+        return PUBLIC_KEY
+    needs_key = any("key" in name for name in uses)
+    named = any(map(CERTIFICATE_NAME.search, (reference, *uses)))
+    return CERTIFICATE if suffix == ".crt" or (named and not needs_key) else ""
 
 
 def made(cfg: Config) -> dict[str, dict[str, Any]]:
@@ -115,7 +155,8 @@ def deliveries(cfg: Config) -> list[Delivery]:
                 found.append(_delivery(cfg, reference, minion, f"{share}/{file_name(cfg, reference)}"))
     if pki["authorities"]["kubernetes"]["managed"]:
         found.append(_delivery(cfg, "kubernetes-ca.crt", None, f"{pki['directory']}/admin/kubernetes-ca.crt"))
-    return found
+    by_name = kinds(cfg)
+    return [{**row, "kinds": by_name.get(row["name"], []) if row["minion"] else [AUTHORITY]} for row in found]
 
 
 def by_hand(cfg: Config) -> list[str]:

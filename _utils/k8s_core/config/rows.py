@@ -133,6 +133,7 @@ class Delivery(TypedDict, total=False):
     target: str
     sources: list[str]  # the first one that is there counts
     beside: list[str]  # what counts too, while a CA or key is exchanged
+    kinds: list[str]  # what the file is used as, see ``certificates.kinds``
 
 
 class Pki(TypedDict, total=False):

@@ -19,6 +19,7 @@ from k8s_core.config.rows import Row
 from k8s_core.generation import checksums, coming, disk, script
 from k8s_core.generation.disk import File, Files
 from k8s_core.pki import kubeconfig, pem
+from k8s_core.pki.contents import public_part
 from k8s_core.system import files, messages, run
 from k8s_core.system.errors import ToCome
 from k8s_core.system.loader import __opts__, __pillar__
@@ -148,6 +149,7 @@ def _file(row: Row, name: str, file: dict[str, Any]) -> Files:
         content = _pillar(file["pillar"])
         if content is None:
             raise CommandExecutionError(f"pillar {file['pillar']}: {NO_TEXT}")
+        content = public_part(name, content) if name.endswith("ca.crt") else content  # pods get the controller manager's
         return {name: _entry(row, content, mode)._replace(secret=True)}
     else:
         text = file["text"]
@@ -208,7 +210,7 @@ def _material(row: Row, reference: str) -> str:
             f"pillar {row['pki']['pillar']}:{name}{renamed} is missing, {row['name']} needs it. {messages.make_pki()} If "
             f"it is a file of your own, first put it into {row['pki']['directory']}/brought/ (docs/files.md)."
         )
-    return text.strip() + "\n"
+    return public_part(reference, text).strip() + "\n"  # one file of the share may be both a certificate and its key
 
 
 def _pillar(reference: str) -> str | None:

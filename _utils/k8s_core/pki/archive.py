@@ -269,7 +269,7 @@ def _misfit(directory: str, name: str, text: str) -> str | None:
         return f"another key than {witness}" if witness and _read(witness).strip() != text.strip() else None
     if name.endswith(".key") and (problem := pem.key_problem(text)):
         return problem
-    found = pem.public_keys(text)
+    found = list(dict.fromkeys(pem.public_keys(text)))
     if len(found) != 1:
         return f"expected one key or certificate, found {len(found)}"
     if witness and found != pem.public_keys(_read(witness))[:1]:

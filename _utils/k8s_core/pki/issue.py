@@ -6,15 +6,14 @@ import os
 from typing import Any, cast
 
 from cryptography import x509
-from cryptography.exceptions import UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import ec, rsa
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes as Private
 from cryptography.x509.oid import NameOID
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.config.rows import Certificate, Pki
-from k8s_core.pki import pem
+from k8s_core.pki import contents, pem
 from k8s_core.system import files
 
 CURVES: dict[int, ec.EllipticCurve] = {256: ec.SECP256R1(), 384: ec.SECP384R1(), 521: ec.SECP521R1()}
@@ -69,7 +68,7 @@ def cross_half(pki: Pki, name: str, present: str, following: str) -> str:
     days, key = pki["authorities"][name]["days_valid"], own.public_key()
     builder = _builder(own.subject, signer.subject, key, days, min(signer.not_valid_after_utc, own.not_valid_after_utc))
     builder = _for_authority(builder, key, path_length=0).add_extension(_identifier(signer), critical=False)
-    return pem_of(builder.sign(read_key(f"{present}.key"), hashes.SHA256()))
+    return _sign(builder, read_key(f"{present}.key"))
 
 
 def has_ended(path: str) -> bool:
@@ -107,7 +106,7 @@ def distinguished_name(common_name: str, organization: str | None = None) -> x50
 def authority_certificate(name: x509.Name, days_valid: float, key: Private) -> str:
     # Below it there may be one other CA: the next one, as ``cross_half`` signs it during a rotation.
     builder = _for_authority(_builder(name, name, key.public_key(), days_valid), key.public_key(), path_length=1)
-    return pem_of(builder.sign(key, hashes.SHA256()))
+    return _sign(builder, key)
 
 
 def leaf_certificate(pki: Pki, row: Certificate) -> str:
@@ -149,7 +148,7 @@ def leaf(
     builder = builder.add_extension(_identifier(signer), critical=False)
     if names:
         builder = builder.add_extension(names, critical=False)
-    return pem_of(builder.sign(read_key(f"{base}.key"), hashes.SHA256()))
+    return _sign(builder, read_key(f"{base}.key"))
 
 
 def general_names(row: Certificate) -> list[x509.GeneralName]:
@@ -174,25 +173,25 @@ def new_key(pki: Pki) -> str:
     return key.private_bytes(encoding, form, serialization.NoEncryption()).decode()
 
 
-def read_text(path: str) -> str:
+def read_text(path: str, expected: str = "PEM") -> str:
     try:
         with open(path, encoding="utf-8", newline="") as handle:
             return handle.read()
     except UnicodeDecodeError:
-        raise CommandExecutionError(f"{path}: not a text (DER?). Put PEM there.") from None
+        raise CommandExecutionError(f"{path}: not a text{' (DER?)' * (expected == 'PEM')}. Put {expected} there.") from None
 
 
 def read_key(path: str) -> Private:
+    text = read_text(path)
     try:
-        return cast(Private, serialization.load_pem_private_key(read_text(path).encode(), password=None))
-    except (ValueError, TypeError, UnsupportedAlgorithm) as exc:
-        kind = type(exc).__name__
-        raise CommandExecutionError(f"{path}: not a usable private key ({kind}). Restore it from a backup.") from exc
+        return cast(Private, contents.private_key(text))
+    except CommandExecutionError as exc:
+        raise CommandExecutionError(f"{path}: {exc}. Correct the file, or restore it from a backup.") from exc
 
 
 def read_certificate(path: str) -> x509.Certificate:
     try:
-        return x509.load_pem_x509_certificate(read_text(path).encode())
+        return x509.load_pem_x509_certificate(contents.without_private_keys(read_text(path)).encode())
     except ValueError as exc:
         raise CommandExecutionError(f"{path}: not a PEM certificate. Restore it from a backup.") from exc
 
@@ -209,6 +208,10 @@ def pem_of(certificate: x509.Certificate) -> str:
 def public_pem(key: Private) -> str:
     encoding, form = serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
     return key.public_key().public_bytes(encoding, form).decode()
+
+
+def _sign(builder: x509.CertificateBuilder, key: Private) -> str:
+    return pem_of(builder.sign(key, None if isinstance(key, ed25519.Ed25519PrivateKey) else hashes.SHA256()))
 
 
 def _identifier(authority: x509.Certificate) -> x509.AuthorityKeyIdentifier:

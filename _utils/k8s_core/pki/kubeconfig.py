@@ -10,7 +10,7 @@ import yaml
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.config.rows import Certificate, Config
-from k8s_core.pki import archive, issue, pem
+from k8s_core.pki import archive, contents, issue, pem
 from k8s_core.system import files, messages, net
 from k8s_core.system.errors import ToCome
 from k8s_core.system.loader import __pillar__, __salt__
@@ -36,6 +36,7 @@ def render(server: str, cluster: str, user: str, authority: str, certificate: st
         True (default): the credentials are inside the file. False: it names their paths.
     """
     if embed:
+        authority, certificate = map(contents.without_private_keys, (authority, certificate))
         data = [base64.b64encode(text.encode()).decode() for text in (authority, certificate, key)]
         names = ("certificate-authority-data", "client-certificate-data", "client-key-data")
     else:

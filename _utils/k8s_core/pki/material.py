@@ -19,9 +19,9 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.config import certificates
 from k8s_core.config.rows import Certificate, Config, Delivery, Pki
-from k8s_core.pki import archive, founding, issue, links, pem, rotation, workers
+from k8s_core.pki import archive, contents, founding, issue, links, pem, rotation, workers
 from k8s_core.pki.founding import Mark
-from k8s_core.system import files
+from k8s_core.system import files, messages
 
 END = "-----END CERTIFICATE-----\n"
 ANOTHER_KEY = "it does not belong to the key"
@@ -150,7 +150,7 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     _refuse_if_lost(pki, exists)
     deliveries = [row for row in pki["deliveries"] if row["name"] != founding.FILE]
     for delivery in deliveries:  # before anything is written
-        _source(delivery)
+        _bundle(_source(delivery), delivery)
     of_workers = {workers.share(pki, worker) for worker in workers.names(pki)}
     yield from _directories(pki, {os.path.dirname(row["target"]) for row in pki["deliveries"]} | of_workers)
     for name, authority in pki["authorities"].items():
@@ -198,15 +198,19 @@ def _pair(pki: Pki, name: str) -> Iterator[Step]:
             _refuse_if_known(pki, path)
         yield Step(path, "missing", lambda: files.write(path, issue.public_half(pki, name, key_path)))
     elif os.path.exists(key_path) and path not in exchanged and not (issue.is_pair if is_authority else _is_half)(key_path, path):
+        if is_authority and _is_half(key_path, path):
+            raise CommandExecutionError(f"{path}: the certificate of {key_path} is not the first in this file. Put it first.")
         raise CommandExecutionError(
             f"{key_path} is not the key of {path}. Restore the one that is wrong from a backup{_how_to_restore(pki, key_path)}."
         )
+    elif is_authority and path not in exchanged and not contents.is_authority(issue.read_certificate(path)):
+        raise CommandExecutionError(f"{path}: the first certificate is not a CA. Put the certificate and key of a CA there.")
 
 
 def _is_half(key: str, public: str) -> bool:
     """Tell whether a file of public keys has that of a private key; both are paths."""
-    own = pem.public_keys(issue.read_text(key))
-    return bool(own) and own[0] in pem.public_keys(issue.read_text(public))
+    own = pem.public_keys(issue.public_pem(issue.read_key(key)))
+    return own[0] in pem.public_keys("".join(block.text for block in contents.blocks(issue.read_text(public))))
 
 
 def _encryption(pki: Pki) -> Iterator[Step]:
@@ -344,9 +348,36 @@ def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:
             yield Step(path, REMOVED, functools.partial(_put_in_place, pki, path, None), "removed")
 
 
+def read(path: str, row: Delivery) -> str:
+    """Return what may be handed out of a source of ``row``. Raises CommandExecutionError with path and cause."""
+    kinds = tuple(row.get("kinds", ()))
+    text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM")
+    try:
+        return contents.select(text, kinds)
+    except CommandExecutionError as exc:
+        raise CommandExecutionError(f"{path}: {exc}. Correct the file, or restore it from a backup.") from exc
+
+
+def misplaced_keys(pki: Pki) -> list[str]:
+    """Return warnings about private keys in files of certificates or public keys: in sources, and in what was handed out."""
+    rows = [row for row in pki["deliveries"] if {*row.get("kinds", ())} - {certificates.SECRET}]
+    rows = [row for row in rows if certificates.PRIVATE_KEY not in row["kinds"]]
+    sources = {path for row in rows for path in row["sources"] if contents.has_private_key(files.text(path))}
+    shares = [row["target"] for row in rows]
+    shares += [f"{workers.share(pki, worker)}/{name}" for worker in workers.names(pki) for name in ("ca.crt", "client-ca.crt")]
+    exposed = [path for path in shares if contents.has_private_key(files.text(path))]
+    warnings = [f"{path} contains a private key, which is not handed out. Remove it from this file." for path in sorted(sources)]
+    if exposed:
+        warnings.append(
+            f"A private key was handed out in {messages.some(exposed, 5)}. Nodes, pods and kubeconfigs may have copies of it. "
+            "Rotate that CA or key after this rollout."
+        )
+    return warnings
+
+
 def _bundle(source: str, row: Delivery) -> str:
     """Return the content of ``source`` and of the files that a rotation puts beside it, each once; "" before it is made."""
-    texts = [issue.read_text(path) for path in (source, *row.get("beside", ())) if os.path.exists(path)]
+    texts = [read(path, row) for path in (source, *row.get("beside", ())) if os.path.exists(path)]
     if len(set(texts)) == 1:
         return texts[0]
     return "".join(dict.fromkeys(text.strip() + "\n" for text in texts))
@@ -393,7 +424,9 @@ def _is_brought(pki: Pki, path: str) -> bool:
     """Tell whether a file is the copy of one of its name in ``brought/``, or in a directory there."""
     name, brought = glob.escape(os.path.basename(path)), glob.escape(f"{pki['directory']}/brought")
     places = [*glob.iglob(f"{brought}/{name}"), *glob.iglob(f"{brought}/*/{name}")]
-    return any(issue.read_text(one) == issue.read_text(path) for one in places if os.path.isfile(one))
+    copy = issue.read_text(path)
+    texts = [issue.read_text(one) for one in places if os.path.isfile(one)]
+    return any({*contents.blocks(copy)} <= {*contents.blocks(text)} if contents.blocks(copy) else text == copy for text in texts)
 
 
 def _how_to_restore(pki: Pki, path: str) -> str:

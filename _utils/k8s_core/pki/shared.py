@@ -6,7 +6,7 @@ from collections.abc import Collection
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.config.rows import Delivery, Pki
-from k8s_core.pki import issue, pem
+from k8s_core.pki import material, pem
 
 SIGNS, ACCEPTS = "service-account.key", "service-account.pub"
 Texts = dict[str, dict[str, tuple[str, str]]]  # by minion and name: the path of a brought file, and its text
@@ -24,7 +24,7 @@ def refuse_strangers(pki: Pki) -> None:
     for row in [] if pki["encryption"]["managed"] and pki["service_account"]["managed"] else pki["deliveries"]:
         path = next(filter(os.path.isfile, _brought(pki, row)), None)
         if row["minion"] and path:
-            texts.setdefault(row["minion"], {})[row["name"]] = path, issue.read_text(path)
+            texts.setdefault(row["minion"], {})[row["name"]] = path, material.read(path, row)
     found = [] if pki["encryption"]["managed"] else _of_secrets(pki, texts)
     found += [] if pki["service_account"]["managed"] else _of_tokens(pki, texts)
     if found:

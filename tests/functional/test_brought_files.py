@@ -1,0 +1,235 @@
+"""The master hands out of each brought file only what belongs in it."""
+
+import base64
+import re
+from types import SimpleNamespace
+
+import pytest
+import yaml
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
+
+from k8s_core.pki import issue, kubeconfig, pem
+
+BOM = "\ufeff"
+FRONT_PROXY = {"pki": {"authorities": {"front-proxy": {"managed": False}}}}
+
+
+@pytest.fixture
+def master(node, resolve, tmp_path):
+    """The master of a cluster of one."""
+    root = tmp_path / "pki"
+
+    def config(*layers):
+        one = {"controllers": {"controller-2": None, "controller-3": None}, "pki": {"directory": str(root)}}
+        return resolve(one, *layers, node=None)
+
+    def put(files):
+        for name, text in files.items():
+            (root / name).parent.mkdir(parents=True, exist_ok=True)
+            (root / name).write_bytes(text if isinstance(text, bytes) else text.encode())
+
+    return SimpleNamespace(
+        root=root,
+        config=config,
+        put=put,
+        apply=lambda *layers, test=False: node.state("k8s_pki.managed", str(root), test=test, pki=config(*layers)["pki"]),
+        share=lambda name: (root / "hosts/controller-1/kubernetes_controller_pki" / name).read_bytes().decode(),
+        leaks=lambda: [path for path in root.glob("[ha][od]*/**/*.crt") if "PRIVATE" in path.read_text()],
+    )
+
+
+@pytest.fixture
+def proxy(master, authorities):
+    """A brought front-proxy CA with a client."""
+    ca = authorities["front-proxy"]
+    client = ca.issue("front-proxy-client")
+    master.put({"brought/front-proxy-ca.crt": ca.crt})
+    master.put({"brought/front-proxy-client.crt": client.crt, "brought/front-proxy-client.key": client.key})
+    return SimpleNamespace(ca=ca, client=client)
+
+
+def encrypted(key):
+    private = serialization.load_pem_private_key(key.encode(), None)
+    passphrase = serialization.BestAvailableEncryption(b"passphrase")
+    return private.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, passphrase).decode()
+
+
+WITH_KEY = {
+    "key last": lambda ca: ca.crt + ca.key,
+    "pkcs12": lambda ca: f"Bag Attributes\n    localKeyID: 01\n{ca.key}Bag Attributes\n{ca.crt}",
+    "no line break": lambda ca: ca.crt.strip() + ca.key,
+    "encrypted": lambda ca: ca.crt + encrypted(ca.key),
+    "cut off": lambda ca: ca.crt + ca.key[:-30],
+    "commented out": lambda ca: ca.crt + re.sub(r"(?m)^", "# ", ca.key),
+    "text dump": lambda ca: f"Private-Key: (256 bit)\npriv:\n    00:01\n{ca.crt}",
+}
+
+
+@pytest.mark.parametrize("form", WITH_KEY)
+def test_ca_key_stays_on_master(master, node, authorities, form):
+    ca = authorities["kubernetes"]
+    master.put({"authorities/kubernetes-ca.crt": WITH_KEY[form](ca), "authorities/kubernetes-ca.key": ca.key})
+    ret = master.apply()
+    assert ret.result, ret.comment
+    assert f"{master.root}/authorities/kubernetes-ca.crt" in ret.warnings[0]
+    assert node.state("k8s_pki.worker", "worker-1", cfg=master.config(), address="10.8.0.201").result
+    assert master.share("kubernetes-ca.crt") == ca.crt
+    assert (master.root / "admin/kubernetes-ca.crt").read_text() == ca.crt
+    assert (master.root / "hosts/worker-1/kubernetes_worker/ca.crt").read_text() == ca.crt
+    assert master.leaks() == []
+    assert master.apply().changes == {}
+
+
+def test_rotation_bundle_has_no_key(master, node, authorities):
+    ca = authorities["kubernetes"]
+    master.put({"authorities/kubernetes-ca.crt": ca.crt + ca.key, "authorities/kubernetes-ca.key": ca.key})
+    master.apply()
+    for step in ("trust", "sign"):
+        node.core["pki.rotation.advance"](master.config()["pki"], ["kubernetes"], step)
+        assert master.apply().result
+        assert len(pem.certificates(master.share("kubernetes-ca.crt"))) == 2
+        assert master.leaks() == []
+
+
+def test_exposed_key_is_withdrawn_and_reported(master, node, testmode):
+    master.apply()
+    node.state("k8s_pki.worker", "worker-1", cfg=master.config(), address="10.8.0.201")
+    key = (master.root / "authorities/kubernetes-ca.key").read_text()
+    exposed = [*master.root.glob("*/**/kubernetes-ca.crt"), *master.root.glob("hosts/worker-1/*/*ca.crt")]
+    for path in exposed:
+        path.write_text(path.read_text() + key)
+    ret = master.apply(test=testmode)
+    assert set(ret.changes) == {str(path) for path in exposed if path.parent.name != "authorities"}
+    assert "hosts/worker-1" in ret.warnings[-1] and "hosts/controller-1" in ret.warnings[-1]
+    assert len(master.leaks()) == (4 if testmode else 0)
+
+
+@pytest.mark.parametrize(
+    "form",
+    [
+        lambda a, b: BOM + a + b,
+        lambda a, b: a + BOM + b,
+        lambda a, b: a.strip() + b,
+        lambda a, b: (a + b).replace("\n", "\r"),
+        lambda a, b: a + re.sub(r"(?m)^(?=.)", "  ", b),
+    ],
+    ids=["BOM", "BOM inside", "no line break", "CR", "indented"],
+)
+def test_both_cas_arrive(master, proxy, authorities, form):
+    master.put({"brought/front-proxy-ca.crt": form(proxy.ca.crt, authorities["etcd"].crt)})
+    assert master.apply(FRONT_PROXY).result
+    assert master.share("front-proxy-ca.crt") == proxy.ca.crt + authorities["etcd"].crt
+
+
+@pytest.mark.parametrize(
+    "form",
+    [str.strip, lambda text: text.replace("\n", "\r\n"), lambda text: f"Bag Attributes\nsubject=CN = x\n{text}\n\n"],
+    ids=["no last line break", "CRLF", "explanations"],
+)
+def test_clean_files_are_byte_identical(master, proxy, form):
+    parameters = "-----BEGIN EC PARAMETERS-----\nBggqhkjOPQMBBw==\n-----END EC PARAMETERS-----\n"
+    files = {"ca.crt": proxy.ca.crt, "client.crt": proxy.client.crt + proxy.ca.crt, "client.key": parameters + proxy.client.key}
+    master.put({f"brought/front-proxy-{name}": form(text) for name, text in files.items()})
+    ret = master.apply(FRONT_PROXY)
+    assert (ret.result, ret.warnings) == (True, [])
+    assert {name: master.share(f"front-proxy-{name}") for name in files} == {name: form(text) for name, text in files.items()}
+
+
+def test_chain_has_leaf_first_and_key_file_one_key(master, proxy):
+    ca, client = proxy.ca, proxy.client
+    master.put({"brought/controller-1/front-proxy-client.crt": ca.crt + ca.key + client.crt + client.key})
+    master.put({"brought/front-proxy-client.key": client.key + client.crt + ca.key})
+    assert master.apply(FRONT_PROXY).result
+    assert master.share("front-proxy-client.crt") == client.crt + ca.crt
+    assert master.share("front-proxy-client.key") == client.key
+
+
+@pytest.mark.parametrize("place", ["brought", "shared"])
+def test_public_key_file_gets_public_half(master, material, place):
+    master.put({f"{place}/service-account.{suffix}": material["service-account.key"] for suffix in ("key", "pub")})
+    assert master.apply({"pki": {"service_account": {"managed": place == "shared"}}}).result
+    assert master.share("service-account.pub") == material["service-account.pub"]
+
+
+@pytest.mark.parametrize(
+    ("layer", "stripped"),
+    [
+        ({"controller_manager": {"files": {"ca.crt": {"pki": ["kubernetes-ca.crt", "own.pem"]}}}}, True),
+        ({"apiserver": {"files": {"x": {"pki": ["own.pem"]}}, "settings": {"peer-ca-file": "{live}/x"}}}, True),
+        ({"apiserver": {"files": {"x": {"pki": ["own.pem"]}}, "settings": {"tls-sni-cert-key": "{live}/x,{live}/x"}}}, False),
+    ],
+    ids=["in a CA file", "in a CA flag", "certificate and key"],
+)
+def test_own_material_is_judged_by_its_use(master, authorities, layer, stripped):
+    ca = authorities["etcd"]
+    master.put({"brought/own.pem": ca.crt + ca.key})
+    assert master.apply(layer).result
+    assert master.share("own.pem") == ca.crt + ca.key * (not stripped)
+
+
+@pytest.mark.parametrize(
+    ("name", "content", "cause"),
+    [
+        ("front-proxy-ca.crt", lambda proxy: proxy.client.crt, "not a CA"),
+        ("front-proxy-ca.crt", lambda proxy: proxy.ca.key, "found PRIVATE KEY"),
+        ("front-proxy-ca.crt", lambda proxy: proxy.ca.crt + proxy.ca.crt[:200], "incomplete"),
+        ("front-proxy-ca.crt", lambda proxy: proxy.ca.crt.replace("MII", "AAA", 1), "not a PEM certificate"),
+        ("front-proxy-client.crt", lambda proxy: "", "no PEM block"),
+        ("front-proxy-client.key", lambda proxy: encrypted(proxy.client.key), "encrypted"),
+        ("front-proxy-client.key", lambda proxy: proxy.client.crt, "found CERTIFICATE"),
+        ("encryption-key1", lambda proxy: bytes(range(200, 232)), "base64"),
+    ],
+)
+def test_unusable_file_is_refused_first(master, proxy, material, helpers, name, content, cause):
+    master.put({"brought/encryption-key1": material["encryption-key1"]})
+    master.put({f"brought/{name}": content(proxy)})
+    before = helpers.tree(master.root)
+    ret = master.apply(FRONT_PROXY, {"pki": {"encryption": {"managed": False}}})
+    assert ret.result is False
+    assert ret.comment.startswith(f"{master.root}/brought/{name}: ") and cause in ret.comment
+    assert set(helpers.tree(master.root)) - set(before) <= {f"{master.root}/.lock"}
+
+
+@pytest.mark.parametrize(
+    ("pair", "cause"),
+    [
+        (lambda ca, leaf: (leaf.crt, leaf.key), "not a CA"),
+        (lambda ca, leaf: (leaf.crt + ca.crt, leaf.key), "not a CA"),
+        (lambda ca, leaf: (leaf.crt + ca.crt, ca.key), "first"),
+        (lambda ca, leaf: (ca.crt, encrypted(ca.key)), "encrypted"),
+    ],
+)
+def test_unusable_ca_signs_nothing(master, proxy, pair, cause):
+    certificate, key = pair(proxy.ca, proxy.client)
+    master.put({"authorities/kubernetes-ca.crt": certificate, "authorities/kubernetes-ca.key": key})
+    ret = master.apply()
+    assert ret.result is False
+    assert ret.comment.startswith(f"{master.root}/authorities/kubernetes-ca.") and cause in ret.comment
+    assert not list(master.root.glob("hosts/*/*/*"))
+
+
+def test_ed25519_ca_signs(master):
+    key = ed25519.Ed25519PrivateKey.generate()
+    certificate = issue.authority_certificate(x509.Name.from_rfc4514_string("CN=ca"), 10, key)
+    text = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption())
+    master.put({"authorities/kubernetes-ca.crt": certificate, "authorities/kubernetes-ca.key": text})
+    assert master.apply().result
+    assert pem.problems(master.share("apiserver.crt"), authority=certificate) == []
+
+
+def test_kubeconfig_has_no_ca_key(master, proxy):
+    master.put({"brought/ca": BOM + proxy.ca.crt + proxy.ca.key, "brought/pair": proxy.client.crt + proxy.client.key})
+    paths = [f"{master.root}/brought/{name}" for name in ("ca", "pair", "pair")]
+    document = yaml.safe_load(kubeconfig.from_references("https://10.8.0.101:6443", "kubernetes", "admin", *paths))
+    assert base64.b64decode(document["clusters"][0]["cluster"]["certificate-authority-data"]).decode() == proxy.ca.crt
+    assert base64.b64decode(document["users"][0]["user"]["client-certificate-data"]).decode() == proxy.client.crt
+
+
+@pytest.mark.parametrize("row", [{}, {"ca.crt": {"pki": None, "pillar": "kubernetes_controller_pki:kubernetes-ca.crt"}}])
+def test_generation_drops_key_of_an_old_share(node, rows, authorities, row):
+    manager = rows({"controller_manager": {"files": row}})["kube-controller-manager"]
+    clean = node.core["generation.build.digest"](manager)
+    node.opts["pillar"]["kubernetes_controller_pki"]["kubernetes-ca.crt"] += authorities["kubernetes"].key
+    assert node.core["generation.build.digest"](manager) == clean
