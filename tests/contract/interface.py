@@ -3,7 +3,8 @@ Writes the public interface of a commit as YAML, for test_contract.py. After eac
 
     python tests/contract/interface.py COMMIT
 
-The source is parsed, not imported, so any commit can be read.
+The source is parsed, not imported, so any commit can be read. Also copy the record of a rollout by that release to
+releases/VERSION.record.json. tests/system/test_bare_takeover.py then takes over a cluster of that release, too.
 """
 
 import argparse
@@ -20,6 +21,7 @@ import yaml
 ROOT = Path(__file__).parents[2]
 RELEASES = Path(__file__).parent / "releases"
 CORE = "_utils/k8s_core"
+SOURCES = ("_*/**/*.py", "kubernetes_controller/**/*")
 HEADER = "# Written by tests/contract/interface.py. A release does not change: never edit this file to make a test pass.\n"
 # Where the fields of each JSON document are defined, as FILE:NAME. Places that a commit lacks are passed over, so when a
 # definition moves, add its new place and keep the old one.
@@ -71,6 +73,7 @@ def describe(root: Path) -> dict[str, Any]:
         "metrics": metrics(root),
         "alerts": alerts(root),
         "command_line_pillar": command_line_pillar(root),
+        "top_level_pillar": sorted(top_level_pillar(root, *SOURCES) & top_level_pillar(root, "README.md", "docs/*.md")),
         "rollout_ignore": rollout_ignore(root),
         "pillar": defaults,
     }
@@ -149,7 +152,14 @@ def alerts(root: Path) -> list[str]:
 def command_line_pillar(root: Path) -> list[str]:
     """Return the top-level keys that orchestrations take from ``pillar={...}``."""
     text = "".join(path.read_text() for path in (root / "kubernetes_controller/orchestrate").iterdir())
-    return sorted(set(re.findall(r'\bpillar\.get\("(\w+)"', text)))
+    declared = [name for table in definitions(root, f"{CORE}/rollout/runs.py:ARGUMENTS") for name in field_names(table)]
+    return sorted({*re.findall(r'\bpillar\.get\("(\w+)"', text), *declared})
+
+
+def top_level_pillar(root: Path, *patterns: str) -> set[str]:
+    """Return the formula's top-level pillar keys that the files matching ``patterns`` name."""
+    text = "".join(path.read_text() for pattern in patterns for path in root.glob(pattern) if path.is_file())
+    return set(re.findall(r"\bkubernetes_(?:controller|worker)(?:_[a-z]+)*\b", text))
 
 
 def rollout_ignore(root: Path) -> list[str]:

@@ -20,8 +20,8 @@ sys.path.append(str(Path(__file__).parents[1] / "contract"))
 import interface  # noqa: E402
 
 RELEASES = interface.releases()
-# What the first rollout after the update may restart. The upgrade steps in CHANGELOG.md must announce it.
-RESTARTS = {"0.1.0": {"etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"}}
+# What the first rollout after the update may change of a component. The upgrade steps in CHANGELOG.md must announce it.
+ANNOUNCED = {"0.1.0": {"unit", "flags", "files"}, "0.2.0": {"unit"}}
 PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", "/srv/release"
 OLD_KUBECONFIG = "root/old-kubeconfig"
 HOME = "/var/lib/kubernetes"
@@ -133,9 +133,11 @@ def test_old_records_open(old, bare_shared):
 
 
 def test_deploy_restarts_only_what_is_announced(old, deploy, bare_shared):
-    restarted = bare_shared.renewed(old.processes)
-    assert {component for _, component in restarted} <= RESTARTS.get(old.version, set())
-    assert sorted((row["node"], row["component"]) for row in deploy["rows"] if row["process"]) == sorted(restarted)
+    rows = [row for row in deploy["rows"] if row["process"]]
+    for row in rows:
+        reasons = set(row["changes"]) & {"release", "unit", "flags", "files", "damage"}
+        assert reasons and reasons <= ANNOUNCED.get(old.version, set()), row
+    assert sorted((row["node"], row["component"]) for row in rows) == sorted(bare_shared.renewed(old.processes))  # each once
     assert private_keys(bare_shared) == old.keys
     salt_run(bare_shared, "k8s_rollout.plan")  # status 0: nothing is left to do
 

@@ -259,6 +259,9 @@ command_line_pillar:
   - force
   - scheduled
   - until
+top_level_pillar:
+  - kubernetes_controller
+  - kubernetes_controller_pki
 rollout_ignore:
   - downgrade
   - etcd

@@ -274,6 +274,12 @@ command_line_pillar:
   - overlap
   - scheduled
   - until
+top_level_pillar:
+  - kubernetes_controller
+  - kubernetes_controller_cluster
+  - kubernetes_controller_clusters
+  - kubernetes_controller_pki
+  - kubernetes_worker
 rollout_ignore:
   - api-port
   - audiences
