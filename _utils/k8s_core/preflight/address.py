@@ -41,7 +41,7 @@ def _moved_port(address: str, port: int, live_port: int | None) -> list[str]:
     return [
         f"kubernetes_controller:endpoint:port: {port} is declared, {live_port} is live: nothing would listen there any more, and "
         f"each kubelet and kubeconfig that leads to it would be refused. Keep {live_port}. If you change it all the same, lead "
-        f"all clients to {address}, port {port}, at once (docs/workers.md, Lead workers to another address). "
+        f"all clients to {address}, port {port}, at once (docs/workers.md, Point workers to another address). "
         f"{messages.override('api-port')}"
     ]
 

@@ -346,8 +346,7 @@ def _lost_keys(row: Row, directory: str) -> list[str]:
             lost.setdefault((kind, key, what), []).append(resource)
     return [
         f"kubernetes_controller:encryption: {kind} key {key} of the live configuration is {what} for {', '.join(resources)}: "
-        "nobody could read what it encrypted. Put it back. To replace it, see docs/operations.md, "
-        '"Rotate encryption keys".'
+        "nobody could read what it encrypted. Put it back. To replace it, see docs/encryption.md."
         for (kind, key, what), resources in sorted(lost.items())
     ]
 

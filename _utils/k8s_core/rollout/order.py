@@ -178,7 +178,7 @@ def _needed(cfg: Config, leaving: dict[str, list[str]]) -> str:
     return "\n".join(
         f"kubernetes_controller:controllers: {minion} is not declared any more, but workers find the API servers only there "
         f"({messages.some(relying[minion], 5)}), and would be NotReady. Declare it again, give the API servers an address that "
-        "stays (kubernetes_controller:endpoint), and roll out. Then lead the workers there (docs/workers.md, Lead workers to "
+        "stays (kubernetes_controller:endpoint), and roll out. Then lead the workers there (docs/workers.md, Point workers to "
         f"another address), and take {minion} out. {messages.override('names')}"
         for minion, serves in serving.items()
         if serves is True  # where none runs, nothing is lost by it
