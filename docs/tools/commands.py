@@ -1,0 +1,86 @@
+"""Write docs/commands.md from the signatures and docstrings of the commands. Needs only the standard library."""
+
+import ast
+import re
+import textwrap
+from collections.abc import Iterator
+from pathlib import Path
+
+ROOT = Path(__file__).parents[2]
+PAGE = ROOT / "docs/commands.md"
+# The execution functions meant for operators. The others serve the formula's states, or are aliases.
+FUNCTIONS = (
+    "k8s_health.status",
+    "k8s_health.metrics",
+    "k8s_certificate.expiry",
+    "k8s_component.retry",
+    "k8s_component.start",
+    "k8s_etcd.members",
+    "k8s_encryption.live",
+    "k8s_encryption.left",
+    "k8s_preflight.publish",
+    "k8s_review.listed",
+    "k8s_config.load",
+    "k8s_rotation.status",
+    "k8s_archive.listed",
+    "k8s_archive.restore",
+)
+HEADER = """\
+# Commands
+
+<!-- Generated from the docstrings by `python3 docs/tools/commands.py`. Do not edit. -->
+
+Run these on the salt-master. Pass arguments in the order shown, or as `name=value`. `salt-run -d NAME` prints the same text for a
+runner, and `salt MINION sys.doc NAME` for an execution function.
+
+| Exit status | Meaning |
+|---|---|
+| 0 | success |
+| 1 | failed, refused, stopped, or not confirmed |
+| 2 | `plan`: something would change; `last`: the rollout is still running |
+| 3 | a rotation has paused; run it again when its message says so |
+"""
+ARGUMENT = re.compile(r"^(\w+(?:, \w+)*)\n((?: {4}.+\n?)+)", re.M)
+
+
+def functions(path: Path) -> Iterator[tuple[str, ast.FunctionDef]]:
+    for node in ast.parse(path.read_text()).body:
+        if isinstance(node, ast.FunctionDef) and not node.name.startswith("_"):
+            yield f"{path.stem}.{node.name}", node
+
+
+def signature(function: ast.FunctionDef) -> str:
+    """Return the arguments as the command line takes them, such as ``AUTHORITY [until=None]``."""
+    names = [argument.arg for argument in function.args.args]
+    required = len(names) - len(function.args.defaults)
+    defaults = map(ast.unparse, function.args.defaults)
+    optional = [f"[{name}={default}]" for name, default in zip(names[required:], defaults, strict=True)]
+    return " ".join([*map(str.upper, names[:required]), *optional])
+
+
+def argument_item(match: re.Match[str]) -> str:
+    names = ", ".join(f"`{name}`" for name in match[1].split(", "))
+    return f"- {names}: {' '.join(match[2].split())}\n"
+
+
+def section(name: str, function: ast.FunctionDef) -> str:
+    text, _, example = (ast.get_docstring(function) or "").partition("CLI Example:")
+    text = ARGUMENT.sub(argument_item, text.replace("``", "`")).strip()
+    text = re.sub(r"\bdocs/([\w-]+\.md)", r"[\1](\1)", text)
+    example = textwrap.dedent(example.partition(".. code-block:: bash")[2]).strip()
+    usage = f"{name} {signature(function)}".strip()
+    return f"### {name}\n\n`{usage}`\n\n{text}\n\n```bash\n{example}\n```\n"
+
+
+def render() -> str:
+    runners = [pair for path in sorted(ROOT.glob("_runners/*.py"), reverse=True) for pair in functions(path)]
+    modules = dict(pair for path in ROOT.glob("_modules/*.py") for pair in functions(path))
+    parts = [HEADER]
+    for title, commands in ("Runners", runners), ("Execution functions", [(name, modules[name]) for name in FUNCTIONS]):
+        index = " · ".join(f"[{name}](#{name.replace('.', '')})" for name, _ in commands)
+        parts += [f"## {title}\n\n{index}\n", *(section(*command) for command in commands)]
+    return "\n".join(parts)
+
+
+if __name__ == "__main__":
+    PAGE.write_text(render())
