@@ -103,6 +103,15 @@ def test_each_command_names_a_function_an_option_a_part_or_a_verb_that_exists(do
     assert wrong == []
 
 
+def values_without_effect(declared, resolved, path=()):
+    """Yield the path of each declared value that the resolved configuration does not have."""
+    for key, value in declared.items():
+        if isinstance(value, dict):
+            yield from values_without_effect(value, resolved.get(key) or {}, (*path, key))
+        elif resolved.get(key) != value:
+            yield (*path, key)
+
+
 @EACH
 def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve):
     given = [yaml.safe_load(text.replace("age1…", AGE)) for words, text in blocks(document) if words.startswith("yaml")]
@@ -111,8 +120,8 @@ def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve
     for pillar in given:
         declared = (pillar or {}).get("kubernetes_controller")
         if declared:
-            answer = resolve({key: value for key, value in declared.items() if key not in ("controllers", "interface")})
-            assert "errors" not in answer, (declared, answer)
+            layer = {key: value for key, value in declared.items() if key not in ("controllers", "interface")}
+            assert list(values_without_effect(layer, resolve(layer))) == []  # resolve raises if it refuses the pillar
 
 
 def test_the_reference_has_each_override_and_no_other():
