@@ -60,9 +60,14 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("system")
             if not scenarios.find(SCENARIOS, item.nodeid):
                 item.add_marker("long")
-    items.sort(key=lambda item: any(name.startswith("bare") for name in getattr(item, "fixturenames", ())))
+    items.sort(key=wipes_the_lab)
     if config.getoption("scenarios", False):
         select_scenarios(config, items)
+
+
+def wipes_the_lab(item):
+    fixtures = getattr(item, "fixturenames", ())
+    return any(name.startswith("bare") for name in fixtures) or ("lab" in fixtures and "watched_rollout" not in fixtures)
 
 
 def select_scenarios(config, items):
@@ -437,7 +442,7 @@ def lab():
     yield from boot()
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
 def larger_lab():
     """A lab of five controllers; who needs it has it in the place of ``lab``."""
     yield from boot("-5", count=5)
