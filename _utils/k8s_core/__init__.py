@@ -14,10 +14,21 @@ import sys
 import threading
 import time
 
+import salt.version
+
 if sys.version_info < (3, 10):  # noqa: UP036 (a minion may be older than this formula; Salt passes the sentence on)
     raise ImportError(
         f"Salt runs with Python {sys.version_info[0]}.{sys.version_info[1]} there, and this formula needs 3.10 or newer. Upgrade "
         "Salt: its own packages have that since 3006."
+    )
+
+# Older releases lack parts of the loader and of RunnerClient that the formula uses. map.jinja has the same limits, for machines
+# that have no modules yet.
+SALT = tuple(salt.version.__version_info__[:2])
+if SALT < (3006, 10) or (3007,) <= SALT < (3007, 2):
+    raise ImportError(
+        f"Salt {salt.version.__version__} runs there, and this formula needs 3006.10, 3007.2 or a later release of their series, "
+        "or 3008; on the master 3008.2 or newer. Upgrade Salt."
     )
 
 QUIET_S = 1  # a sync writes one file after another, and Python's cache of bytecode takes two versions of one second for the same
@@ -36,7 +47,11 @@ def renew(caller: str) -> None:
 
     Code that already runs goes on with what it has.
     """
-    root = os.path.dirname(os.path.dirname(os.path.realpath(caller)))
+    root, kind = os.path.split(os.path.dirname(os.path.realpath(caller)))
+    if kind.endswith("runners") and SALT < (3008, 2):
+        raise ImportError(
+            f"This master runs Salt {salt.version.__version__}, and this formula needs 3008.2 or newer. Upgrade Salt."
+        )
     home = next(filter(os.path.isdir, [f"{root}/utils/{__name__}", f"{root}/_utils/{__name__}"]), __path__[0])
     with LOCK:
         while (found := _files(home)) != IMPORTED:

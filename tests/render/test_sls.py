@@ -474,14 +474,13 @@ def test_a_node_without_the_modules_is_synced_first_or_says_so(rendering, sls, t
 
 
 @pytest.mark.parametrize("sls", CONFIGURED)
-def test_modules_of_another_version_are_synced_too_but_only_once(rendering, defaults, declared, sls):
+def test_stale_modules_are_synced_once(rendering, declared, sls):
     master = "orchestrate" in sls
     one = rendering(master=master)
-    older = yaml.safe_dump({**defaults, "version": "9.9.9"})
-    one.fake("cp.get_file_str", return_value=older)
+    one.fake("config.synced.is_stale", return_value=True)
     assert next(iter(next(iter(one.render(sls)[1].values())))) == "saltutil.sync_utils"
     one = rendering(master=master, pillar={"kubernetes_controller": declared, "kubernetes_controller_synced": True})
-    one.fake("cp.get_file_str", return_value=older)
+    one.fake("config.synced.is_stale", return_value=True)
     ((_, body),) = one.render(sls)[1].items()
     assert list(body) == ["test.configurable_test_state"]
 

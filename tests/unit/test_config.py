@@ -641,11 +641,10 @@ def loaded(minion, declared):
     """Return a function: k8s_config.load on a minion whose tap0 has controller-1's address."""
     facts = {"tap0": {"up": True, "inet": [{"address": "10.8.0.101"}], "inet6": [{"address": "fd00::1"}]}, "lo": {"up": True}}
 
-    def load(layer=None, defaults=None, synced_now=False, secondary=(), drop=(), **kw):
+    def load(layer=None, defaults=None, secondary=(), drop=(), **kw):
         facts["tap0"]["secondary"] = list(secondary)
-        again = {"kubernetes_controller_synced": True} if synced_now else {}
         known = {key: value for key, value in declared.items() if key not in drop}
-        one = minion({"kubernetes_controller": {**known, **(layer or {})}, **again}, **kw)
+        one = minion({"kubernetes_controller": {**known, **(layer or {})}}, **kw)
         one.fake("network.interfaces", return_value=facts)
         one.fake("config.downloads.notes", return_value=[])  # nothing is installed here
         return one.core["config.pillar.load"](defaults)
@@ -790,8 +789,8 @@ def test_load_tells_faults_instead_of_raising(loaded):
     assert loaded({"interface": "eth9"})["errors"][0].startswith("kubernetes_controller:interface: ")
 
 
-def test_modules_of_another_version_than_the_defaults_are_stale(loaded, defaults):
-    assert loaded(defaults={**defaults, "version": "9.9.9"})["stale"] is True
+def test_defaults_of_another_version_are_an_error(loaded, defaults):
+    assert "sync" in loaded(defaults={**defaults, "version": "9.9.9"})["errors"][0]
 
 
 class Broken(dict):
@@ -802,15 +801,8 @@ class Broken(dict):
 
 
 @pytest.mark.parametrize("master", [False, True], ids=["node", "master"])
-@pytest.mark.parametrize(
-    ("synced", "test", "stale"),
-    [(False, False, True), (True, False, False), (False, True, False), (True, True, False)],
-    ids=["first round", "synced", "testmode", "synced testmode"],
-)
-def test_what_is_not_understood_is_an_error_unless_a_sync_may_heal_it(loaded, defaults, master, synced, test, stale):
-    answer = loaded(defaults=Broken(defaults), synced_now=synced, test=test, master=master)
-    assert answer.get("stale", False) is stale
-    (sentence,) = answer["errors"]
+def test_what_is_not_understood_is_an_error(loaded, defaults, master):
+    (sentence,) = loaded(defaults=Broken(defaults), master=master)["errors"]
     assert sentence.startswith("the pillar of kubernetes_controller is not understood (KeyError in merge.py, over, line ")
     assert "saltutil.sync_all" in sentence
     assert "c2VjcmV0" not in sentence

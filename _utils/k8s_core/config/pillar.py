@@ -23,10 +23,9 @@ from k8s_core.config.schema import CONTROL_PLANE, PILLAR, ConfigError
 from k8s_core.system import messages
 from k8s_core.system.loader import __context__, __grains__, __opts__, __pillar__, __salt__
 
-VERSION = "0.2.0"  # of the formula; modules of another version than defaults.yaml are synced before they are used
+VERSION = "0.2.0"  # of the formula
 DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
 KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
-SYNCED = "kubernetes_controller_synced"  # in the pillar of a round whose modules this run has synced
 OUTDATED = (
     "this salt-master caches pillars (pillar_cache: True), and gave this run an old one of {id}. That copy is deleted now: run "
     "this again."
@@ -247,7 +246,7 @@ def outdated() -> bool:
 
 
 def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
-    """Return what ``pillar`` means here, or ``errors``; ``stale`` if a sync of the modules may mend them."""
+    """Return what ``pillar`` means here, or ``errors``."""
     if defaults is None:
         saltenv = __opts__.get("saltenv") or "base"
         text = __salt__["cp.get_file_str"](DEFAULTS, saltenv=saltenv)
@@ -257,7 +256,7 @@ def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster
             }
         defaults = __salt__["slsutil.deserialize"]("yaml", text)
     if defaults.get("version") != VERSION:
-        return {"stale": True, "errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
+        return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
     node = None if of_cluster or __opts__.get("__role") == "master" else _node()
     try:
         if node is None:
@@ -268,9 +267,8 @@ def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster
         return {**cfg, "notes": said}
     except ConfigError as exc:
         return {"errors": exc.errors}
-    except Exception as exc:  # noqa: BLE001 (a fault of ours; or modules that are older than the defaults, which a sync heals)
-        stale = {} if __opts__.get("test") or SYNCED in __pillar__ else {"stale": True}
-        return {**stale, "errors": [f"the pillar of {PILLAR} is not understood ({_place(exc)}); {OURS}"]}
+    except Exception as exc:  # noqa: BLE001 (a fault of ours; or, outside of an SLS, modules that are older than the defaults)
+        return {"errors": [f"the pillar of {PILLAR} is not understood ({_place(exc)}); {OURS}"]}
 
 
 def _node() -> dict[str, Any]:

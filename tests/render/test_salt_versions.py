@@ -1,0 +1,47 @@
+"""A Salt that is too old is refused in one sentence: by every SLS, and by the import of modules and runners."""
+
+import runpy
+
+import pytest
+import salt.version
+import yaml
+
+MINIONS = {(3005, 5): False, (3006, 9): False, (3006, 10): True, (3007, 1): False, (3007, 2): True, (3008, 0): True}
+MASTERS = {(3006, 30): False, (3007, 17): False, (3008, 1): False, (3008, 2): True, (3009, 0): True}
+CASES = [(False, *case) for case in MINIONS.items()] + [(True, *case) for case in MASTERS.items()]
+
+
+@pytest.fixture(scope="module")
+def machines(new_minion):
+    return {master: new_minion(synced=False, master=master) for master in (False, True)}
+
+
+@pytest.mark.parametrize(("master", "version", "supported"), CASES)
+def test_sls(machines, monkeypatch, master, version, supported):
+    monkeypatch.setitem(machines[master].opts["grains"], "saltversioninfo", list(version))
+    text, states = machines[master].render("kubernetes_controller.orchestrate.deploy" if master else "kubernetes_controller")
+    assert ("saltutil.sync_utils" in text) is supported
+    if not supported:
+        assert len(states) == 1
+        assert "runs Salt {}.{}".format(*version) in text
+
+
+@pytest.mark.parametrize(("master", "version", "supported"), CASES)
+def test_import(helpers, monkeypatch, master, version, supported):
+    monkeypatch.setattr(salt.version, "__version_info__", version)
+
+    def load():
+        renew = runpy.run_path(str(helpers.root / "_utils/k8s_core/__init__.py"))["renew"]
+        renew.__globals__.update(__path__=["/nonexistent"], _files=lambda _: {})
+        renew(str(helpers.root / ("_runners" if master else "_modules") / "k8s_csr.py"))
+
+    if supported:
+        load()
+    else:
+        with pytest.raises(ImportError, match="3008.2"):
+            load()
+
+
+def test_formula_names_the_oldest_master(helpers):
+    oldest = min(version for version, supported in MASTERS.items() if supported)
+    assert yaml.safe_load((helpers.root / "FORMULA").read_text())["minimum_version"] == "{}.{}".format(*oldest)

@@ -1,0 +1,123 @@
+"""After the formula was updated on the file server, no SLS runs on the modules of before: real master, minion and salt-call."""
+
+import itertools
+import json
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+import salt.client
+import yaml
+
+PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")
+SLS = "kubernetes_controller.encryption"
+EDITIONS = itertools.count()
+GRAINS = {"enable_fqdns_grains": False, "enable_gpu_grains": False}
+pytestmark = pytest.mark.xdist_group("stale modules")  # one master for all of them
+
+
+@pytest.fixture(scope="module")
+def checkout(tmp_path_factory, helpers):
+    directory = tmp_path_factory.mktemp("checkout")
+    for part in PARTS:
+        shutil.copytree(helpers.root / part, directory / part, ignore=shutil.ignore_patterns("__pycache__"))
+    return directory
+
+
+@pytest.fixture(scope="module")
+def file_server(checkout):
+    return {"file_roots": {"base": [str(checkout)], "prod": [str(checkout)]}, "fileserver_list_cache_time": 0}
+
+
+@pytest.fixture(scope="module")
+def master(salt_factories, file_server):
+    master = salt_factories.salt_master_daemon("stale", overrides=file_server)
+    with master.started():
+        yield master
+
+
+@pytest.fixture(scope="module")
+def minion(master):
+    """Return a function that runs a job on a minion whose jobs share one process."""
+    daemon = master.salt_minion_daemon("node", overrides={**GRAINS, "multiprocessing": False})
+    with daemon.started(), salt.client.get_local_client(mopts=dict(master.config)) as client:
+        client.cmd("node", "saltutil.sync_all", timeout=180)
+        yield lambda function, *arguments: client.cmd("node", function, arguments, timeout=180)["node"]
+
+
+@pytest.fixture(scope="module")
+def masterless(file_server, tmp_path_factory):
+    directory = tmp_path_factory.mktemp("masterless")
+    (directory / "minion").write_text(yaml.safe_dump({**file_server, **GRAINS, "id": "node", "root_dir": str(directory)}))
+
+    def call(*arguments):
+        command = [Path(sys.executable).with_name("salt-call"), "--local", "--out=json", "-c", directory, *arguments]
+        return json.loads(subprocess.run(command, capture_output=True, text=True, check=False).stdout)["local"]
+
+    call("saltutil.sync_all")
+    return call
+
+
+def pull(checkout, path="_utils/k8s_core/config/pillar.py"):
+    """Update a file so that loading the configuration fails with a new marker, which is returned."""
+    marker = f"edition-{next(EDITIONS)}."
+    with (checkout / path).open("a") as file:
+        file.write(f"\n\ndef load(*args, **kwargs):\n    return {{'errors': ['{marker}']}}\n")
+    return marker
+
+
+def comments(states):
+    assert isinstance(states, dict), states
+    return " ".join(state["comment"] for state in states.values())
+
+
+def syncs(states):
+    return [key for key in states if key.startswith("saltutil_")]
+
+
+@pytest.mark.parametrize("kind", ["minion", "masterless"])
+def test_apply_uses_the_updated_core(request, checkout, kind):
+    call = request.getfixturevalue(kind)
+    marker = pull(checkout)
+    assert marker in comments(call("state.apply", SLS))
+    assert not syncs(call("state.apply", SLS))
+
+
+def test_every_kind_of_file_counts(checkout, minion):
+    minion("saltutil.sync_utils")
+    for path in ("_modules/k8s_health.py", "_states/k8s_health.py", "_utils/k8s_core/system/added.py"):
+        pull(checkout, path)
+        assert minion("k8s_formula.stale") is True, path
+        minion(f"saltutil.sync{path.partition('/')[0]}")
+        assert minion("k8s_formula.stale") is False, path
+
+
+def test_modules_from_before_this_check_are_synced(checkout, minion, tmp_path):
+    shutil.move(checkout / "_modules/k8s_formula.py", tmp_path)
+    minion("saltutil.sync_modules")
+    shutil.move(tmp_path / "k8s_formula.py", checkout / "_modules")
+    marker = pull(checkout)
+    assert marker in comments(minion("state.apply", SLS))
+
+
+def test_dry_run_syncs_nothing(checkout, minion):
+    pull(checkout)
+    assert "`salt node saltutil.sync_all`" in comments(minion("state.apply", SLS, "test=True"))
+    assert minion("k8s_formula.stale") is True
+
+
+def test_other_environment_names_the_sync(checkout, minion):
+    marker = pull(checkout)
+    assert "`salt node saltutil.sync_all saltenv=base,prod`" in comments(minion("state.apply", SLS, "saltenv=prod"))
+    minion("saltutil.sync_utils", "saltenv=base,prod")
+    assert marker in comments(minion("state.apply", SLS, "saltenv=prod"))
+
+
+def test_orchestration_uses_the_updated_core(checkout, master):
+    run = master.salt_run_cli(timeout=180).run
+    for kind in ("utils", "modules", "states"):
+        run(f"saltutil.sync_{kind}")
+    marker = pull(checkout)
+    assert marker in run("state.orchestrate", "kubernetes_controller.orchestrate.pki").stdout
