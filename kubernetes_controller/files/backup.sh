@@ -43,14 +43,19 @@ cd "$scratch"
 
 for ETCDCTL_ENDPOINTS in $servers; do
   export ETCDCTL_ENDPOINTS
-  size=$(etcdctl endpoint status --write-out=json 2>/dev/null | sed -n 's/.*"dbSize": *\([0-9]*\).*/\1/p') || continue
+  size=$(etcdctl endpoint status --write-out=json 2>>"$scratch.log" | sed -n 's/.*"dbSize": *\([0-9]*\).*/\1/p') || continue
   [ -n "$size" ] || continue
   free=$(df --output=avail -B1 "$DIRECTORY" | tail -n 1)
   [ "$free" -gt $((size * 22 / 10 + 67108864)) ] || fail "$DIRECTORY has $free bytes free, too little for a copy of etcd's $size"
-  etcdctl --command-timeout=1800s snapshot save snapshot.db >/dev/null && break
+  etcdctl --command-timeout=1800s snapshot save snapshot.db >/dev/null 2>>"$scratch.log" && break
   rm -f snapshot.db
 done
-[ -e snapshot.db ] || fail "no member of etcd gives its data: $(echo "$servers" | tr '\n' ' ')"
+if [ ! -e snapshot.db ]; then
+  cat "$scratch.log" >&2
+  ! grep -Eq 'etcdserver: (permission denied|user name)' "$scratch.log" ||
+    fail "etcd denies the snapshot. Grant the role root to the user that is the common name of $ETCDCTL_CERT"
+  fail "no member of etcd gives its data: $(echo "$servers" | tr '\n' ' ')"
+fi
 facts=$(lesser "$TOOLS/etcdutl" snapshot status snapshot.db --write-out=json)
 keys=$(echo "$facts" | sed -n 's/.*"totalKey": *\([0-9]*\).*/\1/p')
 [ "${keys:-0}" -gt 0 ] || fail "the snapshot is not good: $facts"

@@ -59,7 +59,7 @@ def take(row: Row, directory: str | None = None) -> run.Companion:
         holder.end()
         if not isinstance(exc, CommandExecutionError):
             raise
-        if isinstance(exc, Held):
+        if isinstance(exc, Held | etcdctl.PermissionDenied):
             way = messages.override("turn")
         elif any(one.full for one in room.ask(row)):
             way = f"A full etcd has no room for a lock. {room.WAY} {messages.override('turn')}"
@@ -153,7 +153,9 @@ def _wait_for_turn(row: Row, waiting: run.Companion, directory: str | None) -> N
         if line:
             return
         if line is not None or not waiting.runs():
-            raise CommandExecutionError(f"etcd does not give the turn: {waiting.end() or 'no reason given'}")
+            reason = waiting.end() or "no reason given"
+            etcdctl.raise_if_denied(row, etcdctl.whole(row, directory), reason)
+            raise CommandExecutionError(f"etcd does not give the turn: {reason}")
         try:
             who, heard = etcdctl.get(row, key, directory).get(key) or "somebody", time.monotonic()
         except CommandExecutionError as exc:

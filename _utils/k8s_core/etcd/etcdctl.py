@@ -14,13 +14,14 @@ import urllib.parse
 from collections.abc import Sequence
 from typing import Any
 
+from cryptography.x509.oid import NameOID
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.config.rows import ApiRow, Row, Settings
 from k8s_core.etcd.types import State
 from k8s_core.generation import disk
-from k8s_core.pki import founding
-from k8s_core.system import https, net, run
+from k8s_core.pki import founding, pem
+from k8s_core.system import files, https, net, run
 
 TIMEOUT_S, MOMENT_S, AGAIN_S = 3, 0.3, 60
 WAITED: dict[str, float] = {}  # ``since``: when this process last began to wait for a member that does not run
@@ -30,6 +31,11 @@ VARIABLES = ("ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY
 Access = dict[str, str]  # the environment in which etcdctl reaches somebody
 # What etcdctl says of a full etcd: all members answer well, and take no writes. ``etcd/room`` looks after that.
 NO_SPACE = re.compile(r"alarm:NOSPACE|Active Alarm\(s\): (NOSPACE ?)+$")
+DENIED = re.compile(r"etcdserver: (permission denied|user name not found|user name is empty)")
+
+
+class PermissionDenied(CommandExecutionError):
+    """etcd has authentication enabled, and the user of this node's certificate lacks a permission."""
 
 
 def environment(row: Row, directory: str | None = None) -> Access:
@@ -182,7 +188,7 @@ def ask(row: Row, arguments: Sequence[str], access: Access, partly: bool = False
     timeout_s
         How long etcd may take, in seconds (default 3).
 
-    Raises CommandExecutionError with etcd's own reason.
+    Raises CommandExecutionError with etcd's own reason; PermissionDenied with the permissions that the formula needs.
     """
     program = _installed(row["etcdctl"])
     _expect_one(servers(access))
@@ -192,8 +198,24 @@ def ask(row: Row, arguments: Sequence[str], access: Access, partly: bool = False
     except run.Failed as exc:
         raise CommandExecutionError(f"{program}: {exc.reason}") from exc
     if answer.returncode and not (partly and answer.stdout.strip()):
-        raise CommandExecutionError(_reason(answer.stderr + answer.stdout))
+        reason = _reason(answer.stderr + answer.stdout)
+        raise_if_denied(row, access, reason)
+        raise CommandExecutionError(reason)
     return answer.stdout
+
+
+def raise_if_denied(row: Row, access: Access, reason: str) -> None:
+    """Raise PermissionDenied, naming the user and what to grant, if ``reason`` is etcd's refusal of a user."""
+    if not (match := DENIED.search(reason)):
+        return
+    subject = pem.certificates(files.text(access["ETCDCTL_CERT"]))[0].subject
+    user = next((str(name.value) for name in subject.get_attributes_for_oid(NameOID.COMMON_NAME)), "")
+    raise PermissionDenied(
+        f"{match[0]}. With authentication enabled, etcd takes the client certificate's common name as the user, if it runs with "
+        f"--client-cert-auth. The user {user!r} needs readwrite on the prefix {os.path.dirname(row['turn']['key']).rstrip('/')}/ "
+        f"for the restart lock, and the role root for snapshots (rehearsals, upgrades, backups): `etcdctl user grant-role {user} "
+        "root` grants both"
+    )
 
 
 def _expect_one(urls: list[str]) -> None:

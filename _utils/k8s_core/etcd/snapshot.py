@@ -45,8 +45,8 @@ def save(row: Row, target: str, max_mib: int | None = None, directory: str | Non
     verified
         Whether it has to be whole, and to have something in it (default False: whoever restores it will see).
 
-    Raises CommandExecutionError with the pillar key when the data is too large, and Unanswered when etcd cannot be asked, with
-    how to make it answer.
+    Raises CommandExecutionError with the pillar key when the data is too large, Unanswered when etcd cannot be asked, with how
+    to make it answer, and etcdctl.PermissionDenied.
     """
     environment = etcdctl.environment(row, directory)
     servers = etcdctl.servers(environment)
@@ -56,6 +56,8 @@ def save(row: Row, target: str, max_mib: int | None = None, directory: str | Non
         asked = etcdctl.at(environment, server)
         try:
             size = _size_mib(row, asked)
+        except etcdctl.PermissionDenied:
+            raise
         except CommandExecutionError as exc:
             complaint = str(exc)
             continue
@@ -64,6 +66,7 @@ def save(row: Row, target: str, max_mib: int | None = None, directory: str | Non
             try:
                 _of_all_data([row["etcdctl"], "snapshot", "save", DRAFT], place, account, asked)
             except run.Failed as exc:
+                etcdctl.raise_if_denied(row, asked, exc.reason)
                 complaint = exc.reason
                 continue
             if verified:

@@ -25,6 +25,7 @@ from k8s_core.config.rows import Row
 from k8s_core.etcd import etcdctl
 from k8s_core.etcd import snapshot as etcd_snapshot
 from k8s_core.generation import disk, owners, script
+from k8s_core.pki import issue
 from k8s_core.rehearsal import room
 from k8s_core.system import confined, files, run
 from k8s_core.system.loader import __context__
@@ -37,6 +38,7 @@ SLICE = "kubernetes_rehearsal.slice"  # beside system.slice: one with a hyphen w
 SPARE_S = 60  # beyond the rehearsal's own deadlines; an abandoned process ends by itself
 ETCD_URL = "http://127.0.0.1:12379"
 PEER_URL = "http://127.0.0.1:12380"
+ADMIN_URL = "https://127.0.0.1:12381"
 # What would make a copy behave otherwise than the cluster: calls to what cannot be reached, policies that are not made for
 # what a rehearsal writes. (A key has the name of the resource, not of its API group.) The leases of leaders go, too.
 LEFT_OUT = (
@@ -48,6 +50,7 @@ LEFT_OUT = (
 # Most of the data are in these, and components keep all of them in memory. They need those of kube-system only.
 BULKY = ("configmaps", "secrets")
 BUT_THE_SYSTEMS = (("/", "/kube-system/"), ("/kube-system0", "0"))  # ranges without their ends; "0" follows "/"
+START_S = 50  # until an etcd has opened a large copy
 DELETE_S = 60  # one request may delete some 100,000 objects
 # Flags of an etcd that nobody keeps. A copy of full data has room for what a rehearsal writes.
 THROW_AWAY: dict[str, str | None] = {"unsafe-no-fsync": "true", "quota-backend-bytes": "-1"}
@@ -184,7 +187,7 @@ def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: li
     leases
         The leases of leaders (list), each as NAMESPACE/NAME.
     """
-    inside = ["ip", "netns", "exec", NAMESPACE, *run.as_account(etcdctl.reader(environment)), program]
+    inside = _etcdctl(program, environment)
     _bounded([*inside, "alarm", "disarm"], environment)
     keys = [f"--prefix '{prefix}/{part}'" for part in (*LEFT_OUT, *(f"leases/{lease}" for lease in leases))]
     done = _delete(inside, environment, keys)
@@ -264,7 +267,7 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
     return _start_unit(row["unit_name"], script.unit_text(unit))
 
 
-def start_plain_etcd(row: Row, data: str) -> str:
+def start_plain_etcd(row: Row, data: str) -> None:
     """
     Start a throw-away etcd without TLS on the sandbox's loopback, for a cluster whose etcd this formula does not manage.
 
@@ -272,11 +275,19 @@ def start_plain_etcd(row: Row, data: str) -> str:
         The row of kube-apiserver: its user and its sandbox are used.
     data
         What ``restore`` returned.
+
+    A snapshot carries etcd's users and whether it authenticates them, and a client without TLS has no user. So authentication is
+    disabled in the copy, through a second listener, as the user root, which every etcd with authentication has.
     """
     etcd = os.path.join(os.path.dirname(row["etcdctl"]), "etcd")
+    certificate, key = _root_credentials(row["group"])
     flags = {
         "data-dir": data,
-        "listen-client-urls": ETCD_URL,
+        "listen-client-urls": f"{ETCD_URL},{ADMIN_URL}",
+        "client-cert-auth": "true",
+        "trusted-ca-file": certificate,
+        "cert-file": certificate,
+        "key-file": key,
         "advertise-client-urls": ETCD_URL,
         "listen-peer-urls": PEER_URL,
         "initial-advertise-peer-urls": PEER_URL,
@@ -295,7 +306,10 @@ def start_plain_etcd(row: Row, data: str) -> str:
         **_lesser(row),
     }
     unit = {"Unit": {"Description": "Rehearsal of an etcd"}, "Service": service}
-    return _start_unit(UNIT.format("etcd"), script.unit_text(unit))
+    _start_unit(UNIT.format("etcd"), script.unit_text(unit))
+    access = etcdctl.access_to(ADMIN_URL, None, certificate, key)
+    options = ["--insecure-skip-tls-verify", f"--dial-timeout={START_S}s", f"--command-timeout={START_S}s"]
+    _bounded([*_etcdctl(row["etcdctl"], access), "auth", "disable", *options], access)
 
 
 def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -306,6 +320,19 @@ def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         The function and its arguments.
     """
     return confined.in_network(f"/run/netns/{NAMESPACE}", function, *args, **kwargs)
+
+
+def _root_credentials(group: str) -> tuple[str, str]:
+    """Write a throw-away self-signed certificate of etcd's user root, readable by a group. Return its path and its key's."""
+    certificate, key = f"{room.WHERE}/root.crt", f"{room.WHERE}/root.key"
+    files.write(key, issue.new_key({"algorithm": "ec", "key_size_bits": 256}), "0640", group=group)
+    files.write(certificate, issue.authority_certificate(issue.distinguished_name("root"), 1, issue.read_key(key)), "0644")
+    return certificate, key
+
+
+def _etcdctl(program: str, access: etcdctl.Access) -> list[str]:
+    """Return the command that starts etcdctl in the sandbox's network."""
+    return ["ip", "netns", "exec", NAMESPACE, *run.as_account(etcdctl.reader(access)), program]
 
 
 def _allow(settings: dict[str, str]) -> None:

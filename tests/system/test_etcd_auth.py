@@ -1,0 +1,151 @@
+"""An external etcd with authentication enabled: real binaries on the loopback, no nodes."""
+
+import contextlib
+import gzip
+import os
+import socket
+import subprocess
+import time
+from types import SimpleNamespace
+
+import pytest
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.component import turn
+from k8s_core.etcd import etcdctl, snapshot
+from k8s_core.generation import store
+from k8s_core.rehearsal import room, sandbox
+from k8s_core.system import run
+
+GRANTS = {"objects": ["/registry/"], "locks": ["/registry/", "/kubernetes_controller/"]}  # user: its prefixes
+
+
+def free_url(scheme):
+    with socket.create_server(("127.0.0.1", 0)) as listener:
+        return f"{scheme}://127.0.0.1:{listener.getsockname()[1]}"
+
+
+@contextlib.contextmanager
+def running(command):
+    with subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL) as process:
+        try:
+            yield
+        finally:
+            process.kill()
+
+
+@pytest.fixture(scope="module")
+def server(real_binaries, authorities, tmp_path_factory):
+    """The URL of an etcd whose users are those of GRANTS, and ``admin`` with the role root."""
+    directory, url = tmp_path_factory.mktemp("auth"), free_url("https")
+    pair = authorities["etcd"].issue("root", ["serverAuth", "clientAuth"], ["127.0.0.1"])
+    paths = [str(directory / name) for name in ("ca", "crt", "key")]
+    for name, text in {"ca": authorities["etcd"].crt, "crt": pair.crt, "key": pair.key}.items():
+        (directory / name).write_text(text)
+    flags = {"data-dir": directory / "data", "listen-client-urls": url, "advertise-client-urls": url, "client-cert-auth": "true"}
+    flags |= dict(zip(("trusted-ca-file", "cert-file", "key-file"), paths, strict=True))
+    flags |= {"listen-peer-urls": free_url("http")}
+    commands = ["put /registry/pods/a kept", "put /registry/secrets/default/a dropped", "role add root"]
+    for user in ("root", "admin"):
+        commands += [f"user add {user} --no-password", f"user grant-role {user} root"]
+    for user, prefixes in GRANTS.items():
+        commands += [f"user add {user} --no-password", f"role add {user}", f"user grant-role {user} {user}"]
+        commands += [f"role grant-permission {user} --prefix readwrite {prefix}" for prefix in prefixes]
+    with running([real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in flags.items())]):
+        for command in [*commands, "auth enable"]:
+            arguments = [real_binaries["etcdctl"], "--dial-timeout=60s", "--command-timeout=60s", *command.split()]
+            subprocess.run(arguments, env=etcdctl.access_to(url, *paths), check=True)
+        yield url
+
+
+@pytest.fixture
+def api_server(node, rows, real_binaries, authorities, server, monkeypatch):
+    """Return a function: the row of a live API server whose client certificate names this user of etcd."""
+    monkeypatch.setattr(run, "_lesser", lambda _: [])  # the slice needs systemd
+
+    def make(user):
+        pair = authorities["etcd"].issue(user)
+        material = {"apiserver-etcd-client.crt": pair.crt, "apiserver-etcd-client.key": pair.key}
+        node.opts["pillar"]["kubernetes_controller_pki"] |= material
+        row = rows({"etcd": {"managed": False, "servers": [server]}})["kube-apiserver"]
+        row["etcdctl"] = str(real_binaries["etcdctl"])
+        store.promote(row["home"], node.core["generation.store.prepare"](row))
+        return row
+
+    return make
+
+
+@pytest.fixture
+def loopback_sandbox(tmp_path, monkeypatch):
+    """The sandbox's etcd as a plain process on the loopback, without systemd and a network namespace."""
+    for name, scheme in {"ETCD_URL": "http", "PEER_URL": "http", "ADMIN_URL": "https"}.items():
+        monkeypatch.setattr(sandbox, name, free_url(scheme), raising=False)
+    monkeypatch.setattr(room, "WHERE", str(tmp_path))
+    monkeypatch.setattr(sandbox, "_etcdctl", lambda program, access: [*run.as_account(etcdctl.reader(access)), program])
+    with contextlib.ExitStack() as stack:
+
+        def start_unit(_, text):
+            stack.enter_context(running(text.partition("ExecStart=")[2].splitlines()[0].split()))
+
+        monkeypatch.setattr(sandbox, "_start_unit", start_unit)
+        yield SimpleNamespace(access=etcdctl.access_to(sandbox.ETCD_URL), peer_url=sandbox.PEER_URL)
+
+
+def test_rehearsal_can_use_the_copy(api_server, loopback_sandbox, tmp_path):
+    row = api_server("admin")
+    data = sandbox.restore(row, snapshot.save(row, str(tmp_path / "copy.db")), "default", loopback_sandbox.peer_url)
+    sandbox.start_plain_etcd(row, data)
+    sandbox.leave_out(loopback_sandbox.access, row["etcdctl"], "/registry", [])
+    assert etcdctl.ask(row, ["get", "--prefix", "/"], loopback_sandbox.access).split() == ["/registry/pods/a", "kept"]
+    assert "Authentication Status: true" in etcdctl.ask(row, ["auth", "status"], etcdctl.environment(row))
+
+
+def test_rehearsal_on_empty_data(api_server, loopback_sandbox):
+    row = api_server("objects")
+    sandbox.start_plain_etcd(row, sandbox.restore(row, None, "default"))
+    assert etcdctl.ask(row, ["get", "--prefix", "/"], loopback_sandbox.access) == ""
+
+
+@pytest.mark.parametrize("user", ["objects", "unknown"])
+def test_denied_lock_names_user_and_prefix(node, api_server, user):
+    with pytest.raises(CommandExecutionError, match=f"'{user}' needs readwrite on the prefix /kubernetes_controller/ ") as error:
+        node.modules.run(turn.take, api_server(user))
+    assert "k8s_health.status" not in str(error.value)
+
+
+def test_prefix_is_enough_for_lock_and_health(node, api_server, server):
+    row = api_server("locks")
+    node.modules.run(turn.take, row).end()
+    assert etcdctl.complaints(row) == {server: None}
+
+
+@pytest.mark.parametrize("user", ["locks", "unknown"])
+def test_denied_snapshot_names_the_role(api_server, tmp_path, user):
+    row = api_server(user) | {"snapshots": {"directory": str(tmp_path / "snapshots"), "keep": 1}}
+    with pytest.raises(CommandExecutionError, match=f'etcdctl user grant-role {user} root.*"keep": 0'):
+        snapshot.keep(row, "upgrade")
+    assert os.listdir(tmp_path / "snapshots") == []
+
+
+def scheduled_backup(row, directory, root):
+    environment = {
+        "PATH": os.environ["PATH"], "NODE": "controller-1", "ADDRESS": "127.0.0.1", "DELAY_S": "0", "API": row["home"],
+        "TOOLS": os.path.dirname(row["etcdctl"]), "KEY": f"/kubernetes_controller/backup-{time.time_ns()}",
+        "DIRECTORY": str(directory), "KEEP": "1", "RECIPIENTS": "", "COMMAND": "",
+    }  # fmt: skip
+    script = root / "kubernetes_controller/files/backup.sh"
+    return subprocess.run(["sh", script], env=environment, capture_output=True, text=True, check=False)
+
+
+def test_scheduled_backup_with_the_role(api_server, tmp_path, helpers):
+    result = scheduled_backup(api_server("admin"), tmp_path / "backups", helpers.root)
+    assert result.returncode == 0, result.stderr
+    (backup,) = (tmp_path / "backups").iterdir()
+    assert b"/registry/pods/a" in gzip.decompress(backup.read_bytes())
+
+
+def test_denied_scheduled_backup_names_the_role(api_server, tmp_path, helpers):
+    result = scheduled_backup(api_server("locks"), tmp_path / "backups", helpers.root)
+    assert result.returncode == 1
+    assert "role root" in result.stderr.splitlines()[-1]
+    assert os.listdir(tmp_path / "backups") == []
