@@ -90,7 +90,8 @@ def release_refusals(components: Components, others: dict[str, Neighbour]) -> li
     ignore = next((row["ignore"] for row in components.values()), [])
     releases = {minion: answer.release for minion, answer in others.items()}
     unsaid = [name for name, row in components.items() if not row["release_said"] and not live[name]]
-    return versions.version_refusals(declared, live, releases, ignore) + versions.left_open(declared, unsaid, releases)
+    errors = versions.version_refusals(declared, live, releases, ignore) + versions.left_open(declared, unsaid, releases)
+    return errors + (versions.check_etcd_upgrade(components["etcd"]) if "etcd" in components else [])
 
 
 def etcd(components: Components, directory: str | None = None) -> list[str]:

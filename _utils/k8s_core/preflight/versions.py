@@ -1,14 +1,21 @@
 """Releases and clocks: how far the declared releases and this node's clock may differ from the others."""
 
-from collections.abc import Collection
+import re
+from collections.abc import Collection, Mapping
 
 from k8s_core.component import neighbours
 from k8s_core.component.neighbours import Neighbour
 from k8s_core.config.releases import minor
 from k8s_core.config.rows import Row
 from k8s_core.config.schema import API, API_CLIENTS
+from k8s_core.etcd import etcdctl, survey
 from k8s_core.generation import disk
 from k8s_core.system import messages
+from k8s_core.system.loader import __opts__
+
+# The oldest release from which etcd's upgrade guides allow a rolling upgrade to a minor release.
+# https://etcd.io/docs/v3.7/upgrades/
+ETCD_UPGRADES_FROM = {"3.6": "3.5.32", "3.7": "3.6.11"}
 
 
 def version_refusals(
@@ -45,6 +52,43 @@ def version_refusals(
     if "skew" not in ignore:
         found += _skew(declared, live, others)
     return found
+
+
+def check_etcd_upgrade(row: Row) -> list[str]:
+    """Return ``etcd_upgrade_refusals`` for this node's member and the others that answer, if its minor release is to change."""
+    live = disk.release(row["home"])
+    if not live or minor(live) >= minor(row["release"]):
+        return []
+    urls = [url for url in etcdctl.others(row) if not etcdctl.closed(url)]
+    others = {url: status["version"] for url, status in survey.statuses(row, etcdctl.environment(row), urls).items()}
+    return etcd_upgrade_refusals(row["release"], {__opts__["id"]: live, **others}, row["ignore"])
+
+
+def etcd_upgrade_refusals(release: str, members: Mapping[str, str], ignore: Collection[str] = ()) -> list[str]:
+    """
+    Return a sentence, as a list, if members run a patch release from which etcd does not support the upgrade to ``release``.
+
+    members
+        {name or URL: release} of the members of etcd.
+    """
+    oldest = ETCD_UPGRADES_FROM.get(".".join(release.split(".")[:2]))
+    if not oldest or "skew" in ignore:
+        return []
+    outdated = [
+        f"{member} runs {version}"
+        for member, version in members.items()
+        if minor(version) == minor(oldest) and _numbers(version) < _numbers(oldest)
+    ]
+    if not outdated:
+        return []
+    return [
+        f"kubernetes_controller:etcd:release: etcd supports the upgrade to {release} only from {oldest} or later, but "
+        f"{', '.join(outdated)}. Roll out the latest {oldest.rpartition('.')[0]} release first. {messages.override('skew')}"
+    ]
+
+
+def _numbers(release: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", release)[:3]]
 
 
 def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[str, str | None]) -> list[str]:

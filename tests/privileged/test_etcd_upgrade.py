@@ -1,0 +1,37 @@
+"""etcd's upgrade guides demand a least patch release of all members."""
+
+import pytest
+
+from k8s_core.preflight.versions import etcd_upgrade_refusals
+
+
+@pytest.mark.parametrize(
+    ("release", "members", "outdated"),
+    [
+        ("3.7.3", {"a": "3.6.4"}, "a runs 3.6.4"),
+        ("3.7.3", {"a": "3.6.16", "b": "3.6.10", "c": "3.7.3"}, "b runs 3.6.10"),
+        ("3.7.0-rc.0", {"a": "3.6.9"}, "a runs 3.6.9"),
+        ("3.6.16", {"a": "3.5.21"}, "a runs 3.5.21"),
+        ("3.7.3", {"a": "3.6.11", "b": "3.7.0"}, None),
+        ("3.6.16", {"a": "3.6.4", "b": "3.5.32"}, None),
+    ],
+)
+def test_patch_release(core, release, members, outdated):
+    errors = etcd_upgrade_refusals(release, members)
+    assert [error.partition(", but ")[2].partition(". ")[0] for error in errors] == ([outdated] if outdated else [])
+
+
+def test_override():
+    assert etcd_upgrade_refusals("3.7.3", {"a": "3.6.4"}, ["skew"]) == []
+
+
+@pytest.mark.parametrize(
+    ("live", "other", "refused"), [("3.6.4", "3.6.16", True), ("3.6.16", "3.6.4", True), ("3.6.16", "3.6.11", False)]
+)
+def test_preflight_counts_all_members(node, rows, live, other, refused):
+    row = rows({"etcd": {"release": live}})["etcd"]
+    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.fake("etcd.etcdctl.closed", return_value=None)
+    node.fake("etcd.survey.statuses", side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
+    errors = node.core["preflight.check.release_refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
+    assert ["3.6.11" in error for error in errors] == [True] * refused
