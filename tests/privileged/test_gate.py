@@ -194,7 +194,7 @@ def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_fro
     with pytest.raises(ValueError, match=r"^/readyz said 500 ") as told:
         expect_ok(row, {})
     assert str(told.value).endswith(f"[-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld")
-    reason.assert_called_once_with(row, "/readyz/kms-providers")
+    reason.assert_called_once_with(row, "/readyz/kms-providers", probe=True)
     reason.side_effect = OSError("timed out")
     with pytest.raises(ValueError, match=r"\[-\]kms-providers failed: reason withheld"):
         expect_ok(row, {})

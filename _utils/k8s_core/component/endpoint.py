@@ -20,7 +20,8 @@ from k8s_core.system import https, net, processes
 # The API server believes the names that its own front proxy certificate presents (requestheader flags), so the
 # formula needs no credentials beyond those that the API server has.
 FORMULA_USER = {"X-Remote-User": schema.FORMULA, "X-Remote-Group": "system:masters"}
-LARGE: dict[str, Any] = {"whole_s": 60, "most_mib": 1024}  # a page of a list may have 500 objects of more than 1 MiB
+REQUEST_S = 65  # an API server may wait for webhooks until its own request timeout, 60 s by default, and then says why
+LARGE: dict[str, Any] = {"whole_s": REQUEST_S, "most_mib": 1024}  # a page of a list may have 500 objects of more than 1 MiB
 HEADS = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"  # of a list: the API server reads all, and tells names
 STRANGER = (401, 403)  # the answers without a certificate if anonymous requests are off, or have no rights
 
@@ -43,6 +44,7 @@ def api(
     content_type: str = "application/json",
     session: https.Session | None = None,
     accept: str = "application/json",
+    probe: bool = False,
 ) -> https.Answer:
     """
     Ask this node's API server with the formula's rights, by its front proxy certificate. Returns status and body.
@@ -53,6 +55,8 @@ def api(
         An ``https.Session``, for many requests (default: a connection for this one).
     accept
         The form of the answer, for instance ``HEADS`` (default: JSON).
+    probe
+        True: give up after a short silence, for reads that no webhook delays and that tell whether the server is well.
 
     Raises CommandExecutionError when the API server has no front proxy certificate, and OSError when it does not answer.
     """
@@ -69,13 +73,15 @@ def api(
         raise CommandExecutionError("the API server has no certificate by which it can be told from others (flag tls-cert-file)")
     headers = {**FORMULA_USER, "Content-Type": content_type, "Accept": accept}
     where, ask = (*place(row, flags), path, _authority(row, flags)), session.request if session else https.request
-    return ask(*where, (certificate, key), method=method, body=body, headers=headers, **LARGE)
+    return ask(
+        *where, (certificate, key), method=method, body=body, headers=headers, silence_s=None if probe else REQUEST_S, **LARGE
+    )
 
 
 def told(row: ApiRow, path: str) -> dict[str, Any] | None:
     """Return what this node's API server says at a path (dict), or None if it does not answer with 200; see ``api``."""
     try:
-        answer = api(row, path)
+        answer = api(row, path, probe=True)
         return json.loads(answer["body"]) if answer["status"] == 200 else None
     except (OSError, ValueError, CommandExecutionError):
         return None

@@ -211,7 +211,7 @@ def _with_reason(row: Row, line: str) -> str:
     name = line.removeprefix("[-]").partition(" ")[0]
     if row["name"] == API and not name.startswith("poststarthook/"):  # of these it says only that they have not finished
         with contextlib.suppress(OSError, CommandExecutionError):
-            answer = endpoint.api(row, f"{row['probe']['path'].partition('?')[0]}/{name}")
+            answer = endpoint.api(row, f"{row['probe']['path'].partition('?')[0]}/{name}", probe=True)
             if answer["status"] == 500:
                 return line.replace("reason withheld", answer["body"].strip().removeprefix("internal server error: ")[:500])
     return line
@@ -224,7 +224,7 @@ def _first_certificate(path: str) -> bytes:
 
 
 def _formula_gets(row: ApiRow, path: str) -> str:
-    answer = endpoint.api(row, path)
+    answer = endpoint.api(row, path, probe=True)
     if answer["status"] != 200:
         raise ValueError(f"{path} said {answer['status']} {answer['body'].strip()[:200]}")
     return answer["body"]

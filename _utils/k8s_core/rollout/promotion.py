@@ -206,7 +206,7 @@ def _waits(row: Row) -> bool:
             return any(map(etcdctl.closed, etcdctl.neighbours(row)))
         if row["name"] == "kube-apiserver":
             return row["etcd_managed"] and any(said is not None for said in etcdctl.complaints(row).values())
-        return row["api"] is not None and endpoint.api(row["api"], "/readyz")["status"] != 200
+        return row["api"] is not None and endpoint.api(row["api"], "/readyz", probe=True)["status"] != 200
     except Exception:  # noqa: BLE001 (whatever it is, what it needs does not answer)
         return True
 

@@ -12,7 +12,7 @@ import urllib.parse
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypedDict
 
-TIMEOUT_S = 5  # for a whole request, and for each silence in one that may take longer
+TIMEOUT_S = 5  # to connect; by default also for a whole request, and for each silence in one that may take longer
 MIB = 1 << 20
 PIECE = 1 << 16  # bytes that are read at once
 Greeting = Literal["refused", "taken", "none"]  # see ``greet``
@@ -42,13 +42,14 @@ class _Socket(ssl.SSLSocket):
     """A TLS connection on which nothing is sent or received after ``until`` (of ``time.monotonic``)."""
 
     until = 0.0
+    silence_s: float = TIMEOUT_S
 
     def send(self, *args: Any, **words: Any) -> int:
-        self.settimeout(_left(self.until))
+        self.settimeout(_left(self.until, self.silence_s))
         return super().send(*args, **words)
 
     def recv_into(self, *args: Any, **words: Any) -> int:
-        self.settimeout(_left(self.until))
+        self.settimeout(_left(self.until, self.silence_s))
         return super().recv_into(*args, **words)
 
 
@@ -83,6 +84,7 @@ class Session:
         headers: Mapping[str, str] | None = None,
         whole_s: float | None = None,
         most_mib: int = 1,
+        silence_s: float | None = None,
     ) -> Answer:
         """
         Make one request.
@@ -96,9 +98,11 @@ class Session:
         method, body, headers
             What is asked (default: GET, without a body).
         whole_s
-            Seconds until the whole answer must be there (default: ``TIMEOUT_S``, which is also how long any silence may last).
+            Seconds until the whole answer must be there (default: ``TIMEOUT_S``).
         most_mib
             Size in MiB of the largest answer that is taken (default 1).
+        silence_s
+            Seconds for which the server may be silent once it has completed the handshake (default: ``TIMEOUT_S``).
 
         Raises NoAnswer.
         """
@@ -111,7 +115,7 @@ class Session:
             if connection.sock is None:  # it is new, or the server ended it with its last answer
                 connection.sock = _open(address, port, authority, pair, until)
             assert isinstance(connection.sock, _Socket)
-            connection.sock.until = until
+            connection.sock.until, connection.sock.silence_s = until, silence_s or TIMEOUT_S
             data = None if body is None else body.encode()  # http.client would take another code than UTF-8
             connection.request(method, urllib.parse.quote(path, safe=string.punctuation), data, dict(headers or {}))
             certificate = connection.sock.getpeercert(binary_form=True)
@@ -178,12 +182,12 @@ def _open(address: str, port: int, authority: str | None, pair: Sequence[str] | 
         raise
 
 
-def _left(until: float) -> float:
+def _left(until: float, silence_s: float | None = None) -> float:
     """Return how long a silence may last now, in seconds."""
     left = until - time.monotonic()
     if left <= 0:
         raise TimeoutError("the answer did not come to its end in time")
-    return min(left, TIMEOUT_S)
+    return min(left, silence_s or TIMEOUT_S)
 
 
 def _read(answer: http.client.HTTPResponse, most_mib: int) -> bytes:
