@@ -2,10 +2,16 @@
 Former versions of the master's irreplaceable files.
 """
 
+import os
+
+from salt.exceptions import CommandExecutionError, SaltInvocationError
+
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.pki import archive
+from k8s_core.pki import archive, fingerprints
+from k8s_core.rollout import cluster, keys, minions
+from k8s_core.system.loader import __context__, __opts__
 
 
 def listed(directory: str, name: str = "**") -> list[str]:
@@ -37,8 +43,8 @@ def restore(directory: str, name: str, source: str | None = None) -> str:
     source
         Absolute path of the file in a backup (default: the latest copy on this master that fits).
 
-    Raises CommandExecutionError when the source does not fit what is left (the key of a certificate, the certificate of a
-    key). A file that is there and another is kept first.
+    Fails, with the cause and exit status 1, if the source does not fit what is left (the key of a certificate, the certificate of
+    a key), or is another encryption key than the controllers use. A file that is there and another is kept first.
 
     CLI Example:
 
@@ -47,4 +53,17 @@ def restore(directory: str, name: str, source: str | None = None) -> str:
         salt-run salt.cmd k8s_archive.restore /srv/kubernetes_controller/pki authorities/kubernetes-ca.key
         salt-run salt.cmd k8s_archive.restore /srv/kubernetes_controller/pki shared/encryption-key1 /backup/key1
     """
-    return archive.restore(directory, name, source)
+    if __opts__.get("__role") != "master":
+        return archive.restore(directory, name, source)
+
+    def live(text: str) -> bool | None:
+        nodes = list(cluster.known({"directory": directory}).get("nodes", ()))
+        reports = keys.reports(minions.ask(nodes, "k8s_controller.holds")).values()
+        used = {report["encryption"].get(os.path.basename(name)) for report in reports} - {None}
+        return fingerprints.of_secret(text) in used if used else None
+
+    try:
+        return archive.restore(directory, name, source, live)
+    except (CommandExecutionError, SaltInvocationError) as exc:  # salt-run would print a traceback
+        __context__["retcode"] = 1
+        return f"ERROR: {exc}"

@@ -13,9 +13,10 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.config import pillar
 from k8s_core.config.rows import Config, Pki
-from k8s_core.pki import archive, kubeconfig, material, rotation, shared
+from k8s_core.pki import archive, fingerprints, kubeconfig, material, rotation, shared
 from k8s_core.pki import workers as joined
 from k8s_core.pki.founding import Mark
+from k8s_core.rollout import keys
 from k8s_core.system import files, messages
 from k8s_core.system.loader import __context__, __opts__
 
@@ -23,7 +24,13 @@ UNDO = "k8s_pki_undo"  # of what the last ``managed`` changed because the pillar
 
 
 def managed(
-    name: str, pki: Pki, force: bool = False, exists: str = "", dropped: bool = False, mark: Mark | None = None
+    name: str,
+    pki: Pki,
+    force: bool = False,
+    exists: str = "",
+    dropped: bool = False,
+    mark: Mark | None = None,
+    masterless: bool = False,
 ) -> dict[str, Any]:
     """
     Ensure that the CAs, keys and certificates of a cluster exist as declared, and that each minion has its share, no more.
@@ -41,6 +48,10 @@ def managed(
         Encryption keys that the pillar does not name are in use nowhere, so shares lose them (default False).
     mark
         The mark to hand out, which says whether the cluster exists (dict, see ``cluster.seen``; default: the present one stays).
+    masterless
+        This machine is a controller that makes its own certificates (default False).
+
+    No key is generated under a name that controllers use, as they reported to ``k8s_controllers.agreed`` earlier in the run.
 
     .. code-block:: yaml
 
@@ -53,7 +64,11 @@ def managed(
     __context__[UNDO] = {}
     try:
         shared.refuse_strangers(pki)
-        if warnings := material.misplaced_keys(pki):
+        reports = _keys_in_use(masterless)
+        if material.begun(pki) or not exists:  # else the whole directory is lost, which is reported as that
+            material.refuse_if_in_use(pki, reports)
+        wrong = fingerprints.encryption_errors(pki, fingerprints.read(name), reports) if reports else []
+        if warnings := [*material.misplaced_keys(pki), *(f"{name}/{error} See {fingerprints.RUNBOOK}." for error in wrong)]:
             ret["warnings"] = warnings
         act = material.differences if __opts__["test"] else material.make
         found = act(pki, force=force, exists=exists, dropped=dropped, mark=mark)
@@ -311,6 +326,12 @@ def withdrawn(name: str, pki: Pki) -> dict[str, Any]:
     said = f"The files of worker {name} {'would be' if __opts__['test'] else 'were'} kept and removed."
     changes = {path: {"old": "handed out", "new": "removed"} for path in found}
     return ret | {"result": None if __opts__["test"] else True, "changes": changes, "comment": said}
+
+
+def _keys_in_use(masterless: bool) -> fingerprints.Reports:
+    if masterless:
+        return {__opts__["id"]: keys.in_use(pillar.components())}
+    return keys.reports(__context__.get("k8s_controllers_heard", {}))
 
 
 def _said(name: str, exc: Exception) -> str:

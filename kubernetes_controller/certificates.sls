@@ -12,6 +12,7 @@ The certificates of a cluster without a master are as declared:
     - name: {{ cfg.pki.directory }}
     - pki: {{ cfg.pki | json }}
     - exists: {{ ("kube-apiserver of this formula is live here (" ~ live ~ ")" if salt["file.is_link"](live) else "") | json }}
+    - masterless: True
 {%- if cfg.admin.kubeconfig %}
 {{- kubeconfig("The operator has a kubeconfig on this machine", cfg) }}
     - require:

@@ -25,6 +25,7 @@ from k8s_core.etcd import etcdctl, room, snapshot
 from k8s_core.generation import disk
 from k8s_core.preflight import published
 from k8s_core.rehearsal import sandbox, stamps, steps
+from k8s_core.rollout import keys
 from k8s_core.system import files, processes, run
 
 NAME = re.compile(r"\d{8}T\d{6}Z")
@@ -101,7 +102,8 @@ def check(components: Components, order: Order) -> dict[str, Any]:
 def known(components: Components, order: Order) -> dict[str, Any]:
     """
     Return the progress of this node, its live generations, the revision of its data (0 for none), ``whole``: whether all is
-    live that can serve restored data, and ``joins``: whether the declared API server has more keys to read them with.
+    live that can serve restored data, and ``joins``: whether the declared API server has more keys to read them with;
+    and the ``keys`` in use.
 
     Those that are live name the declared addresses of all members, so one that is live at a former address would not be found. A
     rollout then starts what is declared.
@@ -111,7 +113,8 @@ def known(components: Components, order: Order) -> dict[str, Any]:
     listens, found = (_peer_urls(flags) for flags in (disk.flags(row["home"]), row["settings"]))
     whole = len(live) == len(components) and bool(listens & found)
     joins = whole and API in components and stored.joins(components[API])
-    return {**data.noted(row, order["name"]), "live": live, "whole": whole, "joins": joins, "revision": _revision(row)}
+    facts = {"revision": _revision(row), "keys": keys.in_use(components)}
+    return {**data.noted(row, order["name"]), "live": live, "whole": whole, "joins": joins, **facts}
 
 
 def rehearse(components: Components, order: Order) -> dict[str, Any]:

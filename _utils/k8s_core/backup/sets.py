@@ -2,7 +2,7 @@
 Sets on the master: one dated file that a whole cluster can be rebuilt from.
 
 It is a tar archive with ``etcd.db.gz`` (a verified snapshot), ``pki/`` (the master's directory of certificates), ``pillar.sls``
-and ``facts.json`` (when, from whom, and the releases with their checksums).
+and ``facts.json`` (when, from whom, the releases with their checksums, and fingerprints of the keys that were in use).
 """
 
 import contextlib
@@ -11,6 +11,7 @@ import io
 import json
 import math
 import os
+import shlex
 import shutil
 import tarfile
 import time
@@ -22,10 +23,12 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.backup import transfer
 from k8s_core.config import clusters, pillar
+from k8s_core.config.certificates import encryption_keys
 from k8s_core.config.rows import Config, Pki
 from k8s_core.config.schema import PILLAR
 from k8s_core.encryption import configuration
-from k8s_core.pki import material
+from k8s_core.pki import fingerprints, material
+from k8s_core.rollout import keys, minions
 from k8s_core.system import files
 from k8s_core.system.loader import __pillar__
 
@@ -47,9 +50,39 @@ def provide(directory: str) -> None:
         ) from exc
 
 
+def survey(cfg: Config, test: bool) -> tuple[list[str], fingerprints.Reports, list[str]]:
+    """
+    Return the controllers that can give a snapshot, the best first; the keys that they use; and warnings about the others.
+
+    Raises CommandExecutionError if there is none, or if the master does not have their keys.
+    """
+    controllers, pki = cfg["controllers"], cfg["pki"]
+    answers, problems = minions.gather(list(controllers), test, {})
+    problems = [*problems, *minions.faults(controllers, answers)]
+    unsynced = [node for node, answer in answers.items() if isinstance(answer, str)]
+    problems += [f"{node}: {minions.why_unknown(answers[node])}" for node in unsynced if not test]
+    usable = {
+        node: answer for node, answer in answers.items() if isinstance(answer, dict) and answer.get("controllers") == controllers
+    }
+    if not usable and not (test and unsynced):
+        raise CommandExecutionError("\n".join(problems))
+    reports = keys.reports(usable)
+    if errors := fingerprints.errors(pki, fingerprints.read(pki["directory"]), reports):
+        raise CommandExecutionError(
+            "\n".join([f"{pki['directory']} does not have the keys of the cluster, so the set could not be restored.", *errors])
+            + f"\nPut them back first: {fingerprints.RUNBOOK}."
+        )
+    stopped = [node for node, answer in usable.items() if cfg["etcd"]["managed"] and "etcd" not in answer["runs"]]
+    problems += [f"{node}: etcd does not run." for node in stopped]
+    # A member that is cut off from the others still gives a snapshot, of old data. The leader has the latest.
+    nodes = sorted(usable, key=lambda node: (not usable[node]["member"].get("leads"), node in stopped))
+    return nodes, reports, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
+
+
 def make(cfg: Config) -> dict[str, Any]:
-    """Make a set now. Returns its ``path`` and ``mib``, and the ``node`` that gave the snapshot."""
-    directory, nodes, faults = cfg["backups"]["sets"], list(cfg["controllers"]), []
+    """Make a set now. Returns its ``path`` and ``mib``, the ``node`` that gave the snapshot, and ``warnings`` (list)."""
+    directory, faults = cfg["backups"]["sets"], []
+    nodes, reports, warnings = survey(cfg, test=False)
     provide(directory)
     began = time.time()
     _remove(_unfinished(directory), before=began - ABANDONED_S)
@@ -64,8 +97,9 @@ def make(cfg: Config) -> dict[str, Any]:
             except CommandExecutionError as exc:
                 faults.append(str(exc))
                 continue
-            _write(cfg, target, scratch, {**saved, "node": node, "made": _said(began)})
-            return {"path": target, "mib": round(os.path.getsize(target) / (1 << 20), 1), "node": node}
+            _write(cfg, target, scratch, {**saved, "node": node, "made": _said(began), "keys": reports})
+            mib = round(os.path.getsize(target) / (1 << 20), 1)
+            return {"path": target, "mib": mib, "node": node, "warnings": [*warnings, *faults]}
     finally:
         _remove([path for path in _unfinished(directory) if name in path])
     raise CommandExecutionError("\n".join(faults))
@@ -148,6 +182,61 @@ def certificates(file: str, pki: Pki) -> int:
     return written
 
 
+def verify(file: str, pki: Pki, live: fingerprints.Reports | None = None) -> None:
+    """
+    Raise CommandExecutionError if a set does not have the keys that its cluster used. Anything but a set passes.
+
+    live
+        What controllers use now. Sets of earlier releases have only the names of the encryption keys. Their keys are compared
+        with those of the same names on the controllers, or else on the master: a rehearsal reads the data with these.
+    """
+    if not os.path.isfile(file) or not _is_set(file):
+        return
+    texts, facts = {path: data.decode(errors="replace") for path, _, data in _of_directory(file)}, _facts(file)
+    reports = facts.get("keys")
+    if not reports and live:
+        names = encryption_keys(facts["encryption"]) if "encryption" in facts else pki["encryption_keys"]
+        reports = _expected(pki, [name for name in names if "encryption" in facts or f"shared/{name}" in texts], live)
+    if errors := fingerprints.errors(pki, texts, reports or {}):
+        raise CommandExecutionError(
+            "\n".join([f"{file} does not have the keys of its data, so it cannot rebuild the cluster. In its pki/:", *errors])
+            + f"\nMake a new backup. To restore only its data, with the keys of this master: `tar -xf {shlex.quote(file)} "
+            f"{SNAPSHOT}`, and restore that file."
+        )
+
+
+def refuse_newer(file: str, pki: Pki) -> None:
+    """Raise CommandExecutionError if the master would generate an encryption key under a name that a set has or uses."""
+    if not pki["encryption"]["managed"] or not os.path.isfile(file) or not _is_set(file):
+        return
+    names = {path.removeprefix("shared/") for path, _, _ in _of_directory(file)}
+    names |= {*encryption_keys(_facts(file).get("encryption", []))}
+    for name in pki["encryption_keys"]:
+        if name in names and not os.path.exists(f"{pki['directory']}/shared/{name}"):
+            raise CommandExecutionError(
+                f"{pki['directory']}/shared/{name} is missing, but the cluster of {file} had this key, so none was generated. "
+                f"Put it back first: {fingerprints.RUNBOOK}."
+            )
+
+
+def _expected(pki: Pki, names: list[str], live: fingerprints.Reports) -> fingerprints.Reports:
+    texts, reports = fingerprints.read(pki["directory"]), {}
+    for node, report in live.items():
+        paths = {name: fingerprints.secret_path(pki, texts, name, node) for name in names}
+        known = {name: fingerprints.of_secret(texts[path]) for name, path in paths.items() if path in texts}
+        known |= report["encryption"]
+        reports[node] = fingerprints.InUse(encryption={name: known[name] for name in names if name in known}, trusted={})
+    return reports
+
+
+def _facts(file: str) -> dict[str, Any]:
+    try:
+        with tarfile.open(file) as archive:
+            return json.loads(_member(archive, FACTS).read())
+    except (tarfile.TarError, KeyError, ValueError) as exc:
+        raise CommandExecutionError(f"{file}: {exc}. Is it a complete file of `salt-run k8s_rollout.backup`?") from exc
+
+
 def lost_keys(file: str, pki: Pki) -> list[str]:
     """
     Return the names of the encryption keys in a set that the master does not have: it could not read the Secrets of that set.
@@ -159,8 +248,8 @@ def lost_keys(file: str, pki: Pki) -> list[str]:
         return []
     known = {files.text(path) for path in glob.glob(f"{glob.escape(pki['directory'])}/shared/*")}
     shared = {inner: data.decode(errors="replace") for inner, _, data in _of_directory(file) if inner.startswith("shared/")}
-    keys = {os.path.basename(inner): text for inner, text in shared.items() if not inner.startswith("shared/service-account")}
-    return sorted(name for name, text in keys.items() if text not in known)
+    secrets = {os.path.basename(inner): text for inner, text in shared.items() if not inner.startswith("shared/service-account")}
+    return sorted(name for name, text in secrets.items() if text not in known)
 
 
 def undeclared_keys(file: str, encryption: list[configuration.Entry]) -> list[str]:
@@ -174,8 +263,7 @@ def undeclared_keys(file: str, encryption: list[configuration.Entry]) -> list[st
     """
     if not file or not _is_set(file):
         return []
-    with tarfile.open(file) as archive:
-        then = configuration.flat(json.loads(_member(archive, FACTS).read()).get("encryption", []))
+    then = configuration.flat(_facts(file).get("encryption", []))
     now, found = configuration.flat(encryption), set()
     for resource, pairs in then.items():
         writes = configuration.provider_identity(pairs[0])
@@ -219,6 +307,7 @@ def _write(cfg: Config, target: str, snapshot: str, facts: dict[str, Any]) -> No
     facts = {key: facts[key] for key in ("made", "node", "revision", "totalKey", "hash", "binaries")} | {
         "formula": pillar.VERSION,
         "encryption": facts.get("encryption", []),
+        "keys": facts.get("keys", {}),
     }
     _remove([f"{target}.part"])
     with open(f"{target}.part", "xb", opener=files.private) as file, tarfile.open(fileobj=file, mode="w") as archive:

@@ -98,8 +98,9 @@ def judged(answers: dict[str, Any], names: Collection[str]) -> list[str]:
 
     return [
         f"{node}: it reports an encryption key that this master never had. Compare `salt {node} k8s_encryption.live` "
-        "with kubernetes_controller:encryption. If it is yours, name it there, behind the others; if not, somebody may have "
-        "taken over a controller (docs/eviction.md)."
+        "with kubernetes_controller:encryption. If it is yours, put it back on this master (docs/runbook.md, The master is "
+        "older than the cluster) and name it there, behind the others; if not, somebody may have taken over a controller "
+        "(docs/eviction.md)."
         for node, said in answers.items()
         if not is_answer(said)
     ]

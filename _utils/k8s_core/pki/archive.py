@@ -151,8 +151,14 @@ def candidates(directory: str, name: str) -> list[str]:
     return [path for path in found if _witness(directory, name) and not _misfit(directory, name, _read(path))]
 
 
-def restore(directory: str, name: str, source: str | None = None) -> str:
-    """Put a lost CA, key or certificate of the master back; see ``k8s_archive.restore``."""
+def restore(directory: str, name: str, source: str | None = None, live: Callable[[str], bool | None] | None = None) -> str:
+    """
+    Put a lost CA, key or certificate of the master back; see ``k8s_archive.restore``.
+
+    live
+        Tells whether a text is the encryption key that controllers use under this name; None if none says. Their word counts more
+        than a share, which is only the master's own copy.
+    """
     if not RESTORABLE.fullmatch(name):
         raise SaltInvocationError(f"{name}: expected authorities/NAME or shared/NAME, a path below {directory}.")
     path = os.path.join(directory, name)
@@ -163,7 +169,7 @@ def restore(directory: str, name: str, source: str | None = None) -> str:
             "Give the path of the file in your backup."
         )
     text = _read(source)
-    misfit = _misfit(directory, name, text)
+    misfit = _misfit(directory, name, text, live)
     if misfit:
         raise CommandExecutionError(f"{source}: {misfit}. {path} is as it was.")
     if not os.path.isdir(directory):
@@ -257,7 +263,7 @@ def _witness(directory: str, name: str) -> str | None:
     return next((half for half in halves if os.path.exists(half)), None)
 
 
-def _misfit(directory: str, name: str, text: str) -> str | None:
+def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | None] | None = None) -> str | None:
     """Return why ``text`` cannot be the file ``name``, or None. The text itself is never in the answer."""
     witness = _witness(directory, name)
     if not name.endswith((".key", ".crt", ".pub")):
@@ -266,6 +272,8 @@ def _misfit(directory: str, name: str, text: str) -> str | None:
                 raise ValueError
         except ValueError:
             return "not an encryption key (base64)"
+        if live and (in_use := live(text)) is not None:
+            return None if in_use else "another key than the controllers use under this name"
         return f"another key than {witness}" if witness and _read(witness).strip() != text.strip() else None
     if name.endswith(".key") and (problem := pem.key_problem(text)):
         return problem

@@ -19,7 +19,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.config import certificates
 from k8s_core.config.rows import Certificate, Config, Delivery, Pki
-from k8s_core.pki import archive, contents, founding, issue, links, pem, rotation, workers
+from k8s_core.pki import archive, contents, fingerprints, founding, issue, links, pem, rotation, workers
 from k8s_core.pki.founding import Mark
 from k8s_core.system import files, messages
 
@@ -391,6 +391,31 @@ def _refuse_if_lost(pki: Pki, exists: str) -> None:
             f"{pki['directory']} has none of the cluster's CAs and keys, but {exists}. A cluster never gets new ones in their "
             "place: mount the directory, or restore all of it from the backup, and run this again. (If you want a new cluster "
             'with new CAs: docs/runbook.md, "The master has lost its keys".)'
+        )
+
+
+def refuse_if_in_use(pki: Pki, reports: fingerprints.Reports) -> None:
+    """Raise CommandExecutionError if ``make`` would generate a CA or key in the place of one that controllers use."""
+    directory, absent = pki["directory"], {}
+    for name in pki["encryption_keys"] if pki["encryption"]["managed"] else ():
+        path = f"{directory}/shared/{name}"
+        if not os.path.exists(path) and (nodes := fingerprints.users(reports, name)):
+            _refuse_if_known(pki, path)
+            absent[path] = nodes
+    for name in rotation.managed(pki):
+        paths = rotation.paths_of(directory, name)
+        if os.path.exists(paths["public"]) or os.path.exists(paths["mark"]):
+            continue
+        if name == rotation.SERVICE_ACCOUNT and os.path.exists(paths["key"]):  # its public half is derived, not generated
+            continue
+        if nodes := fingerprints.strangers(fingerprints.read(directory), reports, name):
+            _refuse_if_known(pki, paths["public"])
+            absent[paths["public"]] = nodes
+    if absent:
+        raise CommandExecutionError(
+            "".join(f"{path} is missing, but in use on {', '.join(nodes)}.\n" for path, nodes in absent.items())
+            + "This master is older than the cluster, or has lost files. Nothing was generated. Restore them from a newer "
+            f"backup, or copy them from a controller: {fingerprints.RUNBOOK}."
         )
 
 

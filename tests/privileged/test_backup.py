@@ -523,6 +523,7 @@ def test_a_backup_that_fails_leaves_the_masters_disk_as_it_was(node, resolve, tm
 
         return write
 
+    node.fake("backup.sets.survey", return_value=(list(cfg["controllers"]), {}, []))
     monkeypatch.setattr(names["transfer"], "ask", lambda nodes, *_: dict.fromkeys(nodes, {}))
     monkeypatch.setattr(names["transfer"], "fetch", writes("fetch"))
     monkeypatch.setitem(names, "_write", writes("_write"))
