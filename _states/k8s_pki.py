@@ -67,7 +67,7 @@ def managed(
         reports = _keys_in_use(masterless)
         if material.begun(pki) or not exists:  # else the whole directory is lost, which is reported as that
             material.refuse_if_in_use(pki, reports)
-        wrong = fingerprints.encryption_errors(pki, fingerprints.read(name), reports) if reports else []
+        wrong = fingerprints.errors(pki, fingerprints.read(name), reports) if reports else []
         if warnings := [*material.misplaced_keys(pki), *(f"{name}/{error} See {fingerprints.RUNBOOK}." for error in wrong)]:
             ret["warnings"] = warnings
         act = material.differences if __opts__["test"] else material.make

@@ -55,6 +55,12 @@ def test_older_master_is_refused_until_it_has_the_key(cluster, code_blocks):
     assert key.read_text().strip() == original
 
 
+def test_backup_with_a_member_down(cluster):
+    cluster.nodes[0].exec(["systemctl", "stop", "etcd"])
+    done = attempt(cluster, "k8s_rollout.backup")
+    assert (done.returncode, "controller-1: etcd" in done.stdout, bool(last_set(cluster))) == (0, True, True)
+
+
 @pytest.fixture(scope="module")
 def backup(cluster):
     """A set that was made while a controller was down."""

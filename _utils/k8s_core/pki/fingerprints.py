@@ -59,11 +59,10 @@ def strangers(texts: Texts, reports: Reports, name: str) -> list[str]:
 
 def errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
     """Return a sentence for each key in use that ``texts`` lacks, or has in another version."""
-    return [*encryption_errors(pki, texts, reports), *_pair_errors(pki, texts, reports)]
+    return [*_encryption_errors(pki, texts, reports), *_pair_errors(pki, texts, reports)]
 
 
-def encryption_errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
-    """Return the ``errors`` of encryption keys."""
+def _encryption_errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
     nodes: dict[str, list[str]] = {}
     for node, report in reports.items():
         for name, fingerprint in report["encryption"].items():
