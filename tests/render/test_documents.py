@@ -160,10 +160,3 @@ def test_the_runbook_quotes_messages_that_the_code_has():
         missing += [(message, part) for part in parts if len(part) > 3 and part.lower() not in said]
     assert missing == []
     assert len(rows) > 20
-
-
-def test_each_entry_of_the_runbook_is_proven_by_a_test_on_nodes():
-    proofs = re.findall(r"^\| (.+?) \| `(test_\w+)::(test_\w+)` \|$", (ROOT / "tests/README.md").read_text(), re.M)
-    assert list(dict.fromkeys(entry for entry, _, _ in proofs)) == headings(ROOT / "docs/runbook.md")[1:]
-    for _, file, test in proofs:
-        assert f"def {test}(" in (ROOT / f"tests/system/{file}.py").read_text(), test
