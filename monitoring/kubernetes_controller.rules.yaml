@@ -12,6 +12,14 @@ groups:
           summary: "{{ $labels.instance }}: the check {{ $labels.check }} fails"
           run: salt 'controller-*' k8s_health.status
 
+      - alert: ControllerAddressHolderCount
+        expr: kubernetes_controller_endpoint_holders != 1
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.instance }}: {{ $value }} machines hold the shared address {{ $labels.address }}, expected 1"
+          run: salt 'controller-*' k8s_health.status
+
       - alert: ControllerHealthUnknown
         expr: >-
           time() - kubernetes_controller_asked_timestamp_seconds > 600

@@ -14,6 +14,7 @@ tests:
       - {series: 'up{job="etcd", instance="c:2381"}', values: "1x1500"}
       - {series: 'kubernetes_controller_healthy{instance="a:9100", check="kube-apiserver"}', values: "1x1500"}
       - {series: 'kubernetes_controller_asked_timestamp_seconds{instance="a:9100"}', values: "0+60x1500"}
+      - {series: 'kubernetes_controller_endpoint_holders{instance="a:9100", address="10.8.0.100"}', values: "1x1500"}
       - {series: 'kubernetes_controller_pending{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_cut_off{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_failed{instance="a:9100", component="etcd"}', values: "0x1500"}
@@ -43,6 +44,7 @@ tests:
       - {series: 'kubernetes_controller_healthy{instance="a:9100", check="kube-apiserver"}', values: "0x1500"}
       - {series: 'kubernetes_controller_healthy{instance="a:9100", check="certificates of etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_asked_timestamp_seconds{instance="a:9100"}', values: "0x1500"}
+      - {series: 'kubernetes_controller_endpoint_holders{instance="a:9100", address="10.8.0.100"}', values: "3x1500"}
       - {series: 'kubernetes_controller_pending{instance="a:9100", component="etcd"}', values: "1x1500"}
       - {series: 'kubernetes_controller_cut_off{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_failed{instance="a:9100", component="etcd"}', values: "0x1500"}
@@ -68,6 +70,7 @@ tests:
       - expr: 'count by (alertname) (ALERTS{alertstate="firing"})'
         eval_time: 1490m
         exp_samples:
+          - {labels: '{alertname="ControllerAddressHolderCount"}', value: 1}
           - {labels: '{alertname="ControllerCAEnds"}', value: 1}
           - {labels: '{alertname="ControllerCertificateEnded"}', value: 1}
           - {labels: '{alertname="ControllerCertificateEnds"}', value: 1}
@@ -90,6 +93,16 @@ tests:
             exp_annotations:
               summary: "a:9100: the check kube-apiserver fails"
               run: salt 'controller-*' k8s_health.status
+
+  - name: a handover of the shared address is silent, a lasting lack of a holder is not
+    interval: 1m
+    input_series:
+      - {series: 'kubernetes_controller_endpoint_holders{instance="a:9100", address="10.8.0.100"}', values: "1 0 2 1 1 0x5"}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="ControllerAddressHolderCount", alertstate="firing"})', eval_time: 2m, exp_samples: []}
+      - expr: 'count(ALERTS{alertname="ControllerAddressHolderCount", alertstate="firing"})'
+        eval_time: 9m
+        exp_samples: [{labels: "{}", value: 1}]
 
   - name: a node that tells nothing at all is noticed
     interval: 1m
