@@ -15,6 +15,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.rollout import changes, summary
 from k8s_core.rollout.output import printable
 from k8s_core.rollout.record import Data, Progress, TableRow
+from k8s_core.system.files import account
 from k8s_core.system.files import write as to_disk
 
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
@@ -100,7 +101,7 @@ def write(source: str, data: Data, path: str | None) -> str:
     try:
         to_disk(path, build(data, summary.verdict(data)), mode="600")
     except OSError as exc:
-        raise CommandExecutionError(f"{path} cannot be written: {exc.strerror}") from exc
+        raise CommandExecutionError(f"{path} cannot be written: {exc.strerror} (salt-run runs as {account()})") from exc
     return path
 
 

@@ -11,6 +11,7 @@ import glob
 import grp
 import json
 import os
+import pathlib
 import pwd
 import re
 import tempfile
@@ -176,6 +177,22 @@ def refuse_closed(directories: Iterable[str]) -> None:
 def account() -> str:
     """Return the name of the account that this process runs as."""
     return _name(pwd.getpwuid, os.geteuid())
+
+
+def access_advice(denied: str, directory: str) -> str:
+    """
+    Return the sentence that tells how this process, which is not root's, gets access to a path.
+
+    directory
+        What is to belong to its account altogether. If ``denied`` is unrelated to it, that path's own directory counts.
+    """
+    if not holds(directory, denied) and not holds(denied, directory):
+        directory = os.path.dirname(denied)
+    for parent in reversed(pathlib.Path(directory).parents):
+        if parent.is_dir() and not os.access(parent, os.X_OK, effective_ids=True):
+            return f"Use a directory outside of {parent}, or let {account()} enter it"
+    command = f"chown -R {account()}" if os.path.isdir(directory) else f"install -d -m 0700 -o {account()}"
+    return f"As root, run `{command} {directory}`"
 
 
 def _name(look_up: Callable[[int], Any], number: int) -> str:
