@@ -70,6 +70,7 @@ def test_its_data_move_to_members_that_the_formula_manages(bare_shared, code_blo
         one.exec(["bash", "-ec", blocks["bash external: every controller, stop"]])
     node.exec(["bash", "-ec", blocks["bash external: one controller, snapshot"]])
     (master.root / "root/etcd.db").write_bytes((node.root / "root/etcd.db").read_bytes())
+    master.exec(["bash", "-ec", "cd /root\n" + blocks["bash external: master, file"]])
     for one in bare_shared.nodes:
         one.exec(["systemctl", "stop", UNIT], check=False)
     bare_shared.pillar({"etcd": {"managed": True}})
