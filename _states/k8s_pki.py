@@ -337,10 +337,9 @@ def _keys_in_use(masterless: bool) -> fingerprints.Reports:
 def _said(name: str, exc: Exception) -> str:
     """Return an error in words; a ValueError is what cryptography says of names, dates and addresses."""
     if isinstance(exc, PermissionError) and os.geteuid():
-        account = files.account()
+        advice = files.access_advice(str(exc.filename), name)
         return (
-            f"{exc.filename}: the salt-master runs as {account}, who has no access to it. As root, run `chown -R {account} "
-            f"{name}`, and run this again."
+            f"{exc.filename}: the salt-master runs as {files.account()}, who has no access to it. {advice}, and run this again."
         )
     declared = f"{name}: cannot be made as kubernetes_controller:pki declares: {exc}. Correct that key."
     return declared if isinstance(exc, ValueError) else str(exc)
