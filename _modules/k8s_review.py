@@ -6,7 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.component import review
-from k8s_core.config import pillar
+from k8s_core.config import arguments, pillar
 
 
 def listed(since: str = "") -> dict[str, list[str]]:
@@ -28,4 +28,5 @@ def listed(since: str = "") -> dict[str, list[str]]:
 
         salt controller-1 k8s_review.listed since=2026-12-17
     """
-    return review.listed(pillar.api_server(), str(since))
+    since = arguments.parse({"since": arguments.past_time}, {"since": since})["since"] if since else ""
+    return review.listed(pillar.api_server(), since)
