@@ -8,6 +8,9 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.component import pods as running
+from k8s_core.config import pillar
+from k8s_core.preflight import trust as trusted
 from k8s_core.rollout import cluster, inventory
 from k8s_core.rollout import issuers as issuance
 from k8s_core.rollout import kubelets as workers
@@ -21,6 +24,22 @@ def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -
 def report() -> dict[str, Any]:
     """What this controller knows of its cluster; see ``k8s_core.rollout.cluster.report``."""
     return cluster.report()
+
+
+def serving() -> bool | None:
+    """Whether this controller's API server is ready; see ``k8s_core.rollout.inventory.serving``."""
+    return inventory.serving()
+
+
+def trust() -> trusted.Report:
+    """The CAs and keys that this controller accepts and signs with, as fingerprints; see ``k8s_core.preflight.trust.Report``."""
+    return trusted.report(pillar.valid(fresh=True)["components"])
+
+
+def pods(signed: dict[str, str | None]) -> dict[str, Any]:
+    """The pods that depend on a former CA or key; see ``k8s_core.component.pods.survey``."""
+    pillar.refresh()
+    return running.survey(pillar.api_server(), signed)
 
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:

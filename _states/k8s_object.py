@@ -9,7 +9,7 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import objects
+from k8s_core.component import discovery, objects
 from k8s_core.config import pillar
 from k8s_core.config.rows import ApiRow
 from k8s_core.generation import difference
@@ -50,6 +50,39 @@ def applied(name: str, api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
             return ret | {"result": None, "comment": f"{what}: not known while {why} ({exc})."}
         return ret | {"result": False, "changes": {}, "comment": f"{what}: {exc}"}
     return ret | {"comment": f"{what} was applied."}
+
+
+def cluster_info(name: str, api: ApiRow) -> dict[str, Any]:
+    """
+    Ensure that the ConfigMap ``kube-public/cluster-info`` has the CAs of this node's API server, if it exists.
+
+    name
+        A sentence.
+    api
+        The row of kube-apiserver in the configuration's ``components``.
+
+    .. code-block:: yaml
+
+        kubeadm join gets the present CA:
+          k8s_object.cluster_info:
+            - api: {{ cfg.components["kube-apiserver"] | json }}
+    """
+    ret = {"name": name, "result": True, "changes": {}, "comment": "kube-public/cluster-info is current, or does not exist."}
+    try:
+        kubeconfig = discovery.updated_kubeconfig(api)
+        if kubeconfig is None:
+            return ret
+        if not __opts__["test"]:
+            discovery.write(api, kubeconfig)
+    except (CommandExecutionError, OSError) as exc:
+        if __opts__["test"] and (why := _not_knowable(exc)):
+            return ret | {"result": None, "comment": f"kube-public/cluster-info: not known while {why} ({exc})."}
+        return ret | {"result": False, "comment": f"kube-public/cluster-info: {exc}"}
+    return ret | {
+        "result": None if __opts__["test"] else True,
+        "changes": {"certificate-authority-data": {"old": "other CAs", "new": "those of the API server"}},
+        "comment": f"kube-public/cluster-info {'would get' if __opts__['test'] else 'got'} the present CA.",
+    }
 
 
 def _not_knowable(exc: Exception) -> str:

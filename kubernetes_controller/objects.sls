@@ -19,4 +19,12 @@ include:
     - require:
       - k8s_component: kube-apiserver runs as declared
 {%- endfor %}
+{%- if not cfg.objects.values() | selectattr("metadata.name", "equalto", "cluster-info") | list %}
+
+Machines that join by kube-public/cluster-info get the present CA:
+  k8s_object.cluster_info:
+    - api: {{ cfg.components["kube-apiserver"].api | json }}
+    - require:
+      - k8s_component: kube-apiserver runs as declared
+{%- endif %}
 {%- endif %}

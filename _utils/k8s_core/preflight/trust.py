@@ -8,7 +8,7 @@ same key. What clients hold on to (``clients``) is not secret and is compared as
 import glob
 import hashlib
 import os
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, TypedDict
 
 from salt.exceptions import CommandExecutionError
 
@@ -30,6 +30,7 @@ PRESENTS = {
 }
 TRUSTS_ETCD = {"kube-apiserver": ("etcd-cafile",), "etcd": ("trusted-ca-file", "peer-trusted-ca-file")}
 SHARED = ("encryption", "issuers", "service-account")  # what clients meet at each API server, whoever wrote or signed it
+ROTATED = ("service-account", "client-ca", "serving-ca", "front-proxy-ca", "etcd-ca")
 WHERE = {"encryption": "encryption", "issuers": "apiserver:settings:service-account-issuer"}
 WAYS = {
     "encryption": (
@@ -68,6 +69,27 @@ class Thing(NamedTuple):
     fingerprint: str
     said: str  # for the operator
     resource: str = ""  # that is encrypted
+
+
+class Report(TypedDict):
+    """The fingerprints of the CAs and service-account keys in the live generations of a node."""
+
+    accepts: dict[str, list[str]]  # by kind
+    signs: list[str]
+
+
+def report(components: Components) -> Report:
+    accepted = accepts(components)
+    signs = {thing.fingerprint for row in components.values() for thing in writes(row).values() if thing.kind in ROTATED}
+    return {"accepts": {kind: accepted[kind] for kind in ROTATED}, "signs": sorted(signs)}
+
+
+def fingerprints(text: str) -> dict[str, str]:
+    """Return by kind what a ``Report`` has of a CA's certificate, or of the public key of service accounts."""
+    if authorities := pem.authorities(text):
+        return {kind: _marked(kind, authorities[0]) for kind in ROTATED if kind != "service-account"}
+    keys = pem.public_keys(text)
+    return {"service-account": _marked("service-account", keys[0])} if keys else {}
 
 
 def writes(row: Row, directory: str | None = None) -> dict[str, Thing]:

@@ -9,6 +9,7 @@ import os
 from collections.abc import Collection
 from typing import Any
 
+from k8s_core.component import endpoint
 from k8s_core.config import pillar, rendering, schema
 from k8s_core.config.rows import Config
 from k8s_core.etcd import datadir, members, transition
@@ -32,6 +33,7 @@ def holds(known: transition.Known | None = None, lost: Collection[str] = ()) -> 
     - ``errors``: sentences (list); if there are any, all that follows is missing
     - ``unrendered``: True if Salt cannot render the pillar
     - ``notes``: sentences (list) on what the operator may not mean
+    - ``test``: whether Salt makes a test run of every state run here that does not say ``test=False``
     - ``controllers``: as the pillar declares them
     - ``files``: of each file that the master handed out a SHA-256 with a label before it, never the content
     - ``runs``: those of API server and etcd (list) whose units run
@@ -50,6 +52,7 @@ def holds(known: transition.Known | None = None, lost: Collection[str] = ()) -> 
     files = {name: text for name, text in given.items() if isinstance(text, (str, bytes))} if isinstance(given, dict) else {}
     marks = {name: mark(text) for name, text in files.items()}
     told = {"errors": [], "notes": cfg.get("notes", []), "controllers": cfg["controllers"], "files": marks}
+    told["test"] = bool(__opts__.get("test")) or __salt__["config.get"]("test", omit_opts=True) is True
     return {"formula": formula(), **told, **_runs(cfg), "member": members.standing(known, lost) if known is not None else {}}
 
 
@@ -62,6 +65,12 @@ def _runs(cfg: Config) -> dict[str, Any]:
         "data": "etcd" in cfg["components"] and datadir.has_data(cfg["components"]["etcd"]),
         "due": decision.due(),
     }
+
+
+def serving() -> bool | None:
+    """Tell whether this controller's API server is ready; None if it has none."""
+    api = pillar.components(fresh=True).get(schema.API)
+    return endpoint.serves(api) if api and disk.links(api["home"])["live"] else None
 
 
 def formula() -> str:

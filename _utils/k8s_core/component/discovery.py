@@ -1,0 +1,55 @@
+"""The CAs in the ConfigMap ``kube-public/cluster-info``, by which ``kubeadm join`` and others come to trust a cluster."""
+
+import base64
+import json
+
+import yaml
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.component import endpoint
+from k8s_core.config.rows import ApiRow
+from k8s_core.pki import pem
+from k8s_core.system import files
+
+PATH = "/api/v1/namespaces/kube-public/configmaps/cluster-info"
+FIELD = "certificate-authority-data"
+
+
+def updated_kubeconfig(api: ApiRow) -> str | None:
+    """Return the kubeconfig of the ConfigMap with the live CAs of the API server; None if there is nothing to update."""
+    flags = endpoint.live_flags(api)
+    if flags and not {"tls-cert-file", "proxy-client-cert-file", "requestheader-client-ca-file"} <= {*flags}:
+        return None  # the formula cannot ask such an API server
+    response = endpoint.api(api, PATH)
+    if response["status"] == 404:
+        return None
+    if response["status"] != 200:
+        raise CommandExecutionError(f"the API server returned status {response['status']}")
+    kubeconfig = json.loads(response["body"]).get("data", {}).get("kubeconfig", "")
+    return with_authorities(kubeconfig, files.text(f"{api['home']}/live/ca.crt"))
+
+
+def with_authorities(kubeconfig: str, bundle: str) -> str | None:
+    """Return a kubeconfig with these CAs in the place of its own; None if it has them, has none, or is no kubeconfig."""
+    authorities = {*pem.authorities(bundle)}
+    try:
+        document = yaml.safe_load(kubeconfig)
+        clusters = [entry["cluster"] for entry in document["clusters"] if FIELD in entry["cluster"]]
+        outdated = [
+            cluster for cluster in clusters if {*pem.authorities(base64.b64decode(cluster[FIELD]).decode())} != authorities
+        ]
+    except (yaml.YAMLError, TypeError, KeyError, ValueError):
+        return None
+    for cluster in outdated:
+        cluster[FIELD] = base64.b64encode(bundle.encode()).decode()
+    return yaml.safe_dump(document) if outdated and authorities else None
+
+
+def write(api: ApiRow, kubeconfig: str) -> None:
+    """Replace the kubeconfig. The controller manager's bootstrap signer signs it again for each bootstrap token."""
+    body = json.dumps({"data": {"kubeconfig": kubeconfig}})
+    response = endpoint.api(api, PATH, method="PATCH", body=body, content_type="application/merge-patch+json")
+    if response["status"] != 200:
+        raise CommandExecutionError(
+            f"the API server refused the update with status {response['status']}: {response['body'][:300]}"
+        )
