@@ -7,7 +7,7 @@ follows, for which everything stops: at no moment are both trusted.
 import datetime
 import os
 import re
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import yaml
@@ -28,7 +28,13 @@ Paths = dict[str, str]  # {role: path} of the files of a pair and of its rotatio
 Moves = Iterator[tuple[str, str, Callable[[], object]]]  # path, why, and the action
 
 
-def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> dict[str, Any]:
+def plan(
+    pki: Pki,
+    authority: str | list[str] | None = None,
+    until: str | None = None,
+    overlap: bool = True,
+    rewound: Mapping[str, str] | None = None,
+) -> dict[str, Any]:
     """
     Return what is left to do in a rotation: ``names``, ``steps`` (after the last one ``end``), ``begins`` (bool), and ``fault``
     (str).
@@ -39,6 +45,8 @@ def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None =
         The last step to take: ``trust`` or ``sign`` (default: all).
     overlap
         False: there is one step, ``drop``, and ``names`` includes what an earlier run without overlap did not finish.
+    rewound
+        The steps at which rotations stand once ``rewind`` was called, by their names.
 
     A rotation that was cut off goes on with the rollout of its present step. ``fault`` is the sentence for the operator if
     nothing can be done, otherwise "". With overlap there is also ``waited`` (bool): whether ``wait`` was called, or is too late.
@@ -61,6 +69,7 @@ def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None =
         return {"names": [], "steps": [], "begins": False, "fault": fault}
     if not overlap:
         return {"names": names, "steps": ["drop", "end"], "begins": not begun, "fault": ""}
+    marks = [{"step": rewound[name]} if rewound and name in rewound else mark for name, mark in zip(names, marks, strict=True)]
     first = min(_number(mark["step"]) or 1 for mark in marks)
     steps = STEPS[first - 1 : _number(until)] if until else (*STEPS[first - 1 :], "end")
     begins, waited = any(not mark["step"] for mark in marks), all("waited" in mark or mark["step"] == "drop" for mark in marks)
@@ -140,10 +149,79 @@ def advance(pki: Pki, names: list[str], step: str) -> dict[str, dict[str, str | 
 
 def wait(pki: Pki, names: list[str]) -> None:
     """Note that the step ``sign`` is rolled out, and that the operator knows who has to follow by hand before the next step."""
+    note(pki, names, {"waited": True})
+
+
+def note(pki: Pki, names: list[str], facts: dict[str, Any]) -> None:
+    """Keep facts with the rotations that are at ``sign``, until their next step."""
     with archive.locked(pki["directory"]):
         for name in names:
             if (mark := _mark(pki["directory"], name)) and mark["step"] == "sign":
-                files.write(paths_of(pki["directory"], name)["mark"], yaml.safe_dump({**mark, "waited": True}))
+                files.write(paths_of(pki["directory"], name)["mark"], yaml.safe_dump({**mark, **facts}))
+
+
+def noted(pki: Pki, name: str, fact: str) -> Any:
+    return (_mark(pki["directory"], name) or {}).get(fact)
+
+
+def signing(directory: str) -> dict[str, str]:
+    """Return the step of each rotation with overlap whose new pair signs: ``sign`` or ``drop``."""
+    marks = {name: _mark(directory, name) for name in _under_way(directory)}
+    return {name: mark["step"] for name, mark in marks.items() if mark and mark["overlap"] and mark["step"] != "trust"}
+
+
+def halves(pki: Pki, name: str) -> list[str]:
+    """Return the paths of the certificates or public keys that a pair has or had, each key once, the newest first."""
+    paths, newest = paths_of(pki["directory"], name), dict[tuple[str, ...], str]()
+    kept = archive.listed(pki["directory"], os.path.relpath(paths["public"], pki["directory"]))
+    for path in (paths["next_public"], paths["public"], paths["former"], *kept):
+        if keys := _keys(path):
+            newest.setdefault(tuple(keys), path)
+    return list(newest.values()) or [paths["public"]]
+
+
+def rewind(pki: Pki, name: str, step: str, former: str) -> None:
+    """
+    Take the files of a rotation back to ``trust`` or ``sign``, by the moves of ``_moves`` in reverse. So if it is cut off, the
+    files are as after a step that was cut off.
+
+    former
+        Path of the certificate or public key that the rotation replaces.
+
+    Raises CommandExecutionError, before anything is changed, if its private key is not kept.
+    """
+    directory, paths = pki["directory"], paths_of(pki["directory"], name)
+    with archive.locked(directory):
+        public, keys = (
+            issue.read_text(former),
+            [paths["key"], *archive.listed(directory, os.path.relpath(paths["key"], directory))],
+        )
+        key = next((issue.read_text(path) for path in keys if _keys(path) == _keys(former)), None)
+        if key is None:
+            raise _lost(f"The private key of {former}")
+        if _step(directory, name) == "drop":
+            files.write(paths["former"], public)
+            if name != SERVICE_ACCOUNT:
+                files.write(paths["cross"], _cross_again(pki, name, public, key))
+            _write_mark(pki, name, "sign")
+        if step == "trust":
+            settle(pki, name)
+            for present, following, text in (("public", "next_public", public), ("key", "next_key", key)):
+                files.write(paths[following], issue.read_text(paths[present]))
+                files.write(paths[present], text)
+            os.unlink(paths["former"])
+            _write_mark(pki, name, "trust")
+
+
+def _cross_again(pki: Pki, name: str, certificate: str, key: str) -> str:
+    """Return the present certificate of a CA as a former pair signs it."""
+    base = f"{pki['directory']}/authorities/{files.SCRATCH}former"  # archive.sweep removes what a kill leaves
+    try:
+        files.write(f"{base}.crt", certificate)
+        files.write(f"{base}.key", key)
+        return issue.cross_half(pki, name, base, os.path.splitext(paths_of(pki["directory"], name)["key"])[0])
+    finally:
+        archive.sweep(pki["directory"])
 
 
 def exchanged(directory: str) -> list[str]:
