@@ -1,6 +1,11 @@
 """Who may be evicted, which keys he had, and what he may have left in the cluster."""
 
+import shutil
+
 import pytest
+
+from k8s_core.pki import material, rotation
+from k8s_core.rollout import eviction
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
 MARK = {"state": "founded", "nodes": NODES}
@@ -42,13 +47,37 @@ def test_all_that_a_machine_had_is_exchanged_once(core, resolve, tmp_path):
     make(cfg["pki"])  # which takes its share away
     every = ["kubernetes", "signer", "etcd", "front-proxy", "service-account"]
     assert had(cfg["pki"], "controller-2") == (True, every)
-    assert had(cfg["pki"], "controller-9") == (False, [])
+    assert had(cfg["pki"], "controller-9") == (False, every)
     keys, logins = core["rollout.eviction.by_hand"](cfg, "controller-2")
     assert keys.startswith("encryption-key1: what etcd stores is encrypted with it.")
     assert "/etc/rclone.conf" in logins
     core["pki.rotation.exchange"](cfg["pki"], every)
     make(cfg["pki"])
     assert had(cfg["pki"], "controller-2") == (True, [])
+
+
+@pytest.fixture
+def without_controller_2(resolve, tmp_path):
+    """The PKI of a cluster from which controller-2 was removed."""
+    for controllers in ({}, {"controller-2": None}):
+        pki = resolve({"controllers": controllers}, {"pki": {"directory": str(tmp_path)}}, node=None)["pki"]
+        material.make(pki)
+    return pki
+
+
+def test_a_former_ca_counts_until_its_rotation_has_ended(without_controller_2):
+    pki = without_controller_2
+    for step in (*rotation.STEPS, "end"):
+        rotation.advance(pki, rotation.managed(pki), step)
+        material.make(pki)
+        assert eviction.had(pki, "controller-2")[1] == ([] if step == "end" else rotation.managed(pki)), step
+
+
+@pytest.mark.parametrize("damage", [lambda share: (share / "etcd-ca.crt").write_text("garbage"), shutil.rmtree])
+def test_a_machine_whose_copies_are_lost_may_have_had_the_ca(without_controller_2, tmp_path, damage):
+    (share,) = tmp_path.glob("kept/*/hosts/controller-2/*")
+    damage(share)
+    assert eviction.had(without_controller_2, "controller-2")[1] == rotation.managed(without_controller_2)
 
 
 def test_a_worker_loses_both_cas_that_it_knows_and_gets_nothing_new(core, resolve, tmp_path):

@@ -1,6 +1,7 @@
 """What an exchange of keys without overlap cuts off, and which keys a machine that was taken over had."""
 
 import glob
+import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
@@ -11,17 +12,18 @@ from k8s_core.pki.founding import Mark
 from k8s_core.rollout import cluster, minions, order, output
 from k8s_core.rollout.record import CONFIRM
 from k8s_core.system import files, messages
-from k8s_core.system.loader import __salt__
+from k8s_core.system.loader import __opts__, __salt__
 
 # What is refused as soon as each pair is exchanged, and the way on.
 ENDS = {
     "kubernetes": "kubeconfigs and kubelets that trust the former kubernetes CA or have a certificate of it, until you hand out "
-    "`admin/kubernetes-ca.crt` and new certificates",
+    "`admin/kubernetes-ca.crt` and new certificates; and pods that ask the API server, until you restart them",
     "signer": "kubelets and users with a certificate that the cluster signed: each kubelet has to join again",
     "etcd": "other clients of etcd, such as your own backups",
     "front-proxy": "aggregated API servers, until they have read the new CA (a minute)",
     rotation.SERVICE_ACCOUNT: "every service account token: restart all pods that ask the API server",
 }
+WORKER_CAS = ("kubernetes", "signer")
 LOGINS = (
     "logins that you stored there, such as `/etc/rclone.conf` for backups, `.netrc` for a mirror, and those of a KMS plugin. "
     "Revoke them where they were issued."
@@ -52,11 +54,15 @@ def evict(cfg: Config, minion: str) -> dict[str, Any]:
 
     Keys that it had and that were exchanged since are not exchanged again.
     """
+    if not minion:
+        return {"names": [], "fault": """Name the machine: pillar='{"evict": "controller-2"}'.""", "said": "", "member": False}
     pki, mark = cfg["pki"], cluster.known(cfg["pki"])
     known, names = had(pki, minion)
     names = names or rotation.exchanged(pki["directory"])
     plan = rotation.plan(pki, names, overlap=False) if names else {"fault": "", "names": []}
     fault = refusal(minion, cfg["controllers"], mark, known) or plan["fault"]
+    if not fault and __opts__.get("open_mode"):
+        fault = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
     if fault:
         return {"names": [], "fault": fault, "said": "", "member": False}
     names = list(plan["names"])
@@ -97,12 +103,30 @@ def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
     Return whether the master ever handed anything to a minion, and which of the CAs and keys in use it knows (list of names).
 
     A machine that had the certificate of a CA had pairs that the CA signed. Of a worker, these are the CAs ``kubernetes`` and
-    ``signer``.
+    ``signer``. A former CA or key is in use until its rotation has ended. If the copy that would tell is gone or unreadable, the
+    machine counts as knowing the present one.
     """
-    copies = _handed(pki, minion)
-    known = {key for copy in copies for key in pem.public_keys(files.text(copy))}  # a worker has them under other names
-    present = {name: files.text(rotation.paths_of(pki["directory"], name)["public"]) for name in rotation.managed(pki)}
-    return bool(copies), [name for name, text in present.items() if known & set(pem.public_keys(text))]
+    copies, steps = _handed(pki, minion), rotation.signing(pki["directory"])
+    known = {key for copy in copies for key in _keys(copy)}  # a worker has them under other names
+    is_worker = bool(copies) and all(copy.split("/")[-2] == workers.KEY for copy in copies)
+    names = []
+    for name in rotation.managed(pki):
+        paths = rotation.paths_of(pki["directory"], name)
+        in_use = [paths["public"], paths["former"], paths["next_public"]]
+        in_use += rotation.halves(pki, name) if steps.get(name) == "drop" else []  # controllers may not have dropped it yet
+        if is_worker:
+            handed_out, evidence = name in WORKER_CAS, _handed(pki, minion, "client-ca.crt")
+        else:
+            handed_out = any(paths["public"] in row["sources"] for row in pki["deliveries"])
+            evidence = _handed(pki, minion, os.path.basename(paths["public"]))
+        unproven = handed_out and not (evidence and all(map(_keys, [paths["public"], *evidence])))
+        if unproven or known & {key for path in in_use for key in _keys(path)}:
+            names.append(name)
+    return bool(copies), names
+
+
+def _keys(path: str) -> list[str]:
+    return pem.public_keys(files.text(path))
 
 
 def by_hand(cfg: Config, minion: str) -> list[str]:

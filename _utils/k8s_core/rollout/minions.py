@@ -8,6 +8,7 @@ from collections.abc import Collection, Sequence
 from typing import Any
 
 import salt.key
+from salt.exceptions import CommandExecutionError
 
 from k8s_core.config import pillar, schema
 from k8s_core.config.rows import Config
@@ -61,7 +62,7 @@ def ask(nodes: list[str], function: str, *arguments: Any, patience_s: float = AN
             if "ret" in one and not str(one["ret"]).startswith(NO_ANSWER):  # what a function answers may be None, too
                 said[node] = one["ret"]
         lacking = [node for node in lacking if node not in said]
-        reachable = _keys().get("minions", ()) if lacking and time.monotonic() < deadline else ()
+        reachable = _keys_if_known().get("minions", ()) if lacking and time.monotonic() < deadline else ()
         silent += [node for node in lacking if node not in reachable]
         lacking = [node for node in lacking if node in reachable]
         time.sleep(PAUSE_S if lacking else 0)
@@ -77,7 +78,7 @@ def silence(node: str, known: dict[str, list[str]] | None = None) -> str:
     known
         Keys (list of minion ids) by their state, as in ``salt-run salt.wheel``'s ``key.list_all`` (default: this master's).
     """
-    known = _keys() if known is None else known
+    known = _keys_if_known() if known is None else known
     state = next((state for state in KEYS if node in known.get(state, ())), None)
     said = f"kubernetes_controller:controllers:{node}: the minion did not answer"
     if state:
@@ -214,7 +215,7 @@ def faults(controllers: dict[str, str], answers: dict[str, Any]) -> list[str]:
     same: dict[str, list[str]] = {}  # sentences, and whom they concern
     for node, answer in answers.items():
         if answer is None:
-            keys = _keys() if keys is None else keys
+            keys = _keys_if_known() if keys is None else keys
             found.append(silence(node, keys))
         elif isinstance(answer, dict):
             for error in (pillar.unrendered(node) if answer.get("unrendered") else []) or answer["errors"]:
@@ -222,6 +223,15 @@ def faults(controllers: dict[str, str], answers: dict[str, Any]) -> list[str]:
             if not answer["errors"] and answer["controllers"] != controllers:
                 same.setdefault(_other_pillar(controllers, answer["controllers"]), []).append(node)
     return found + [f"{', '.join(nodes)}: {error}" for error, nodes in same.items()]
+
+
+def in_test_mode(answers: dict[str, Any]) -> list[str]:
+    """Return a sentence on the minions that have Salt's setting ``test: True``, from what ``hear`` returned; [] for none."""
+    nodes = [node for node, answer in answers.items() if isinstance(answer, dict) and answer.get("test")]
+    return [
+        f"{', '.join(nodes)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
+        "there. Remove it, or add test=False to this salt-run command."
+    ] * bool(nodes)
 
 
 def notes(answers: dict[str, Any]) -> list[str]:
@@ -303,13 +313,20 @@ def rests(node: str, sls: list[str]) -> bool:
 
 
 def accepted() -> list[str]:
-    """Return the minions (ids, list) whose keys this master accepts, or would accept if somebody said so."""
-    return [node for state in ("minions", "minions_pre") for node in _keys().get(state, ())]
+    """
+    Return the minions (ids, list) whose keys this master accepts, or would accept if somebody said so.
+
+    Raises CommandExecutionError if the keys cannot be listed.
+    """
+    keys = _keys()
+    if not keys.get("minions"):  # Salt lists a directory that it cannot read as an empty one
+        raise CommandExecutionError("Cannot list the Salt keys of this master: none is accepted. Check `salt-key -L`.")
+    return [node for state in ("minions", "minions_pre") for node in keys.get(state, ())]
 
 
 def rejected() -> list[str]:
     """Return the minions (ids, list) whose keys this master rejects."""
-    return [*(_keys().get("minions_rejected") or ())]
+    return [*(_keys_if_known().get("minions_rejected") or ())]
 
 
 def reject(node: str) -> None:
@@ -318,23 +335,39 @@ def reject(node: str) -> None:
 
     node
         Its id.
+
+    Raises CommandExecutionError unless the key is rejected afterwards.
     """
-    with salt.key.get_key(__opts__) as keys:
-        keys.reject(match_dict={state: [node] for state in ("minions", "minions_pre")}, include_accepted=True)
+    try:
+        with salt.key.get_key(__opts__) as keys:
+            keys.reject(match_dict={state: [node] for state in ("minions", "minions_pre")}, include_accepted=True)
+    except Exception as exc:  # whatever the master's store of keys raises
+        raise CommandExecutionError(f"Cannot reject the Salt key of {node}: {exc}") from exc
+    if node in accepted():  # Salt only logs a key that it cannot move
+        raise CommandExecutionError(f"The Salt key of {node} is still accepted. Run `salt-key -r {node} --include-accepted`.")
 
 
 def _joined(cfg: Config, authorities: Collection[str]) -> dict[str, bool]:
     """Return the workers that know one of some CAs, each with whether it is a minion of this master."""
     known = joined.names(cfg["pki"]) if {"kubernetes", "signer"} & set(authorities) else []
-    accepted = _keys().get("minions") or () if known else ()
+    accepted = _keys_if_known().get("minions") or () if known else ()
     return {name: name in accepted for name in known}
 
 
 def _keys() -> dict[str, list[str]]:
+    """Return the master's minion keys by their state. Raises CommandExecutionError: no keys are not the same as unknown keys."""
     try:
-        with salt.key.get_key(__opts__) as keys:
+        with salt.key.get_key({**__opts__, "key_cache": ""}) as keys:
             return keys.list_keys()
-    except Exception:  # noqa: BLE001 (a hint; whatever keeps its keys elsewhere)
+    except Exception as exc:  # whatever the master's store of keys raises
+        raise CommandExecutionError(f"Cannot list the Salt keys of this master: {exc}. Check that `salt-key -L` works.") from exc
+
+
+def _keys_if_known() -> dict[str, list[str]]:
+    """Return what ``_keys`` does, for decisions that are safe if no minion seems to have a key."""
+    try:
+        return _keys()
+    except CommandExecutionError:
         return {}
 
 
