@@ -10,12 +10,22 @@ k8s_core.renew(__file__)
 from k8s_core.config import pillar
 from k8s_core.config.rows import Config
 from k8s_core.pki import forecast, kubeconfig, material
-from k8s_core.rollout import cluster, eviction, issuers, minions, order
+from k8s_core.rollout import cluster, eviction, issuers, minions, order, rotating, runs
+
+
+def begin(cfg: Config) -> dict[str, Any]:
+    """The arguments of this run, once it has the lock; see ``k8s_core.rollout.runs.begin``."""
+    return runs.begin(cfg)
 
 
 def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, Any]:
     """How a rollout goes over the controllers; see ``k8s_core.rollout.order.plan``."""
     return order.plan(cfg, scheduled, test)
+
+
+def rotation(cfg: Config, authority: str | list[str] | None, until: str | None = None, test: bool = False) -> dict[str, Any]:
+    """The steps of a rotation that the controllers have yet to complete; see ``k8s_core.rollout.rotating.plan``."""
+    return rotating.plan(cfg, authority, until, test)
 
 
 def exchange(cfg: Config, authority: str | list[str] | None, until: str | None = None) -> dict[str, Any]:

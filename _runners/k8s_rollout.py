@@ -1,34 +1,42 @@
 """Rollouts, as an operator starts them: a line for each step while it runs, and a table at the end."""
 
-import contextlib
 import functools
 import os
 import sys
-from typing import Any
+from typing import Annotated, Any
 
 BESIDE = os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "_utils")
 if BESIDE not in sys.path:  # Salt tells nobody of it, and a master that was never synced has the core there only
     sys.path.insert(0, BESIDE)
 
-from salt.exceptions import CommandExecutionError
-
 import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.backup import restoring
+from k8s_core.config import arguments
 from k8s_core.config import pillar as pillar_of_master
+from k8s_core.config.arguments import Address, Name, Names, OptionalName, Overrides, PastTime, Switch, Test, Until, Url
 from k8s_core.pki import kubeconfig
 from k8s_core.rollout import eviction, orchestration, output, page, summary
 from k8s_core.rollout import fleet as several
 from k8s_core.rollout import plan as planned
-from k8s_core.rollout.record import Data, Name, Once, Test
-from k8s_core.system.loader import __context__, __opts__
+from k8s_core.rollout.command import answer, checked, failed
+from k8s_core.rollout.record import Data
 
 SETS = "/srv/kubernetes_controller/backups"
+Count = Annotated[int, arguments.integer(1, 1000)]
+Days = Annotated[int, arguments.integer(1, 30)]  # nobody can revoke the certificate
 output.quiet()
 
 
-def deploy(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data:
+def _no_test_run(value: object) -> bool:
+    if arguments.boolean(value):
+        raise ValueError("no test run (without confirm, restore only tries the snapshot)")
+    return False
+
+
+@checked(former_order=("pillar", "test"))
+def deploy(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
     """
     Roll the control plane out, with a line for each node and step as it happens and a table at the end.
 
@@ -37,7 +45,7 @@ def deploy(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data
     pillar
         Pillar values for this run (dict), as for ``state.orchestrate``.
     test
-        True: say what would change, and change nothing.
+        True: say what would change, and change nothing. False: change also minions that have ``test: True``.
 
     Runs ``state.orchestrate kubernetes_controller.orchestrate.deploy``. Returns the record, which is also left as JSON
     below ``rollout:record_dir`` on the master; ``--out=json`` prints it on standard output, and the lines go to
@@ -54,10 +62,11 @@ def deploy(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data
         salt-run k8s_rollout.deploy test=True
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
-    return _answer(orchestration.run("deploy", "rollout", _laid_over(pillar, cluster), test))
+    return answer(orchestration.run("deploy", "rollout", _laid_over(pillar, cluster), test))
 
 
-def fleet(names: str | list[str] = "all", at_once: int = 1, pillar: Once = None, test: Test = None) -> Data:
+@checked()
+def fleet(names: Names = "all", at_once: Count = 1, pillar: Overrides = None, test: Test = None) -> Data:
     """
     Roll several clusters out, and begin with no other one after the first failure. There is a line for each.
 
@@ -77,10 +86,11 @@ def fleet(names: str | list[str] = "all", at_once: int = 1, pillar: Once = None,
         salt-run k8s_rollout.fleet
         salt-run k8s_rollout.fleet staging,prod-eu,prod-us at_once=2
     """
-    return _answer(several.deploy(names, int(at_once), pillar, test))
+    return answer(several.deploy(names, at_once, pillar, test))
 
 
-def plan(cluster: Name = None, pillar: Once = None) -> Data:
+@checked()
+def plan(cluster: OptionalName = None, pillar: Overrides = None) -> Data:
     """
     Show what a rollout would do, without changing anything: what differs, why a component reloads or restarts, and in which
     order.
@@ -103,10 +113,11 @@ def plan(cluster: Name = None, pillar: Once = None) -> Data:
     data = orchestration.run(
         "deploy", "plan", asked, True, lambda record: planned.text(record, output.took(), planned.command(asked))
     )
-    return _answer({**data, "retcode": planned.status(data)})
+    return answer({**data, "retcode": planned.status(data)})
 
 
-def renew(cluster: Name = None, force: bool = False, pillar: Once = None, test: Test = None) -> Data:
+@checked(former_order=("force", "pillar", "test"))
+def renew(cluster: OptionalName = None, force: Switch = False, pillar: Overrides = None, test: Test = None) -> Data:
     """
     Renew the certificates that are due, and roll them out.
 
@@ -122,20 +133,22 @@ def renew(cluster: Name = None, force: bool = False, pillar: Once = None, test: 
         salt-run k8s_rollout.renew
         salt-run k8s_rollout.renew force=True
     """
-    return _answer(orchestration.run("renew", "renewal", _laid_over(pillar, cluster, force=force), test))
+    return answer(orchestration.run("renew", "renewal", _laid_over(pillar, cluster), test, force=force))
 
 
+@checked(former_order=("authority", "until", "pillar", "test"))
 def rotate_ca(
-    authority: str | list[str],
-    until: Name = None,
-    overlap: bool = True,
-    confirm: bool = False,
-    cluster: Name = None,
-    pillar: Once = None,
+    authority: Names,
+    until: Until = None,
+    overlap: Switch = True,
+    confirm: Switch = False,
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
     test: Test = None,
+    ignore_pods: Switch = False,
 ) -> Data:
     """
-    Exchange managed CAs: the next one is trusted everywhere, then it signs, then the former is dropped; three rollouts.
+    Replace managed CAs: the next one is trusted everywhere, then it signs, then the former is dropped; three rollouts.
 
     authority
         ``kubernetes``, ``signer``, ``etcd``, ``front-proxy``, a list of them, or ``all``.
@@ -149,6 +162,11 @@ def rotate_ca(
         True: do that. Without it a run with ``overlap=False`` says what would end, changes nothing, and fails.
     cluster, pillar, test
         See ``deploy``, as for all that is printed and kept.
+    ignore_pods
+        True: drop the former CA or key at once, although running pods may still depend on it (default False).
+
+    While pods depend on the former ``kubernetes`` CA, the rotation pauses at ``sign`` with exit status 3 and names them. Restart
+    them, and run the same command again.
 
     CLI Example:
 
@@ -158,18 +176,28 @@ def rotate_ca(
         salt-run k8s_rollout.rotate_ca '["signer", "etcd"]' until=sign
         salt-run k8s_rollout.rotate_ca kubernetes overlap=False confirm=True
     """
-    asked = _laid_over(pillar, cluster, authority=authority, until=until, overlap=overlap, confirm=confirm)
-    return _answer(orchestration.run("rotate_ca", "rotation", asked, test))
+    options: dict[str, Any] = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
+    return answer(orchestration.run("rotate_ca", "rotation", _laid_over(pillar, cluster), test, authority=authority, **options))
 
 
+@checked(former_order=("until", "pillar", "test"))
 def rotate_service_account(
-    cluster: Name = None, until: Name = None, overlap: bool = True, confirm: bool = False, pillar: Once = None, test: Test = None
+    cluster: OptionalName = None,
+    until: Until = None,
+    overlap: Switch = True,
+    confirm: Switch = False,
+    pillar: Overrides = None,
+    test: Test = None,
+    ignore_pods: Switch = False,
 ) -> Data:
     """
-    Exchange the key pair of service-account tokens: the next key is accepted everywhere, then it signs, then the former goes.
+    Replace the key pair of service-account tokens: the next key is accepted everywhere, then it signs, then the former goes.
 
-    cluster, until, overlap, confirm, pillar, test
+    cluster, until, overlap, confirm, pillar, test, ignore_pods
         See ``rotate_ca``.
+
+    While pods have tokens of the former key, the rotation pauses at ``sign`` with exit status 3, and says until when. Then run
+    the same command again.
 
     CLI Example:
 
@@ -177,11 +205,12 @@ def rotate_service_account(
 
         salt-run k8s_rollout.rotate_service_account
     """
-    asked = _laid_over(pillar, cluster, until=until, overlap=overlap, confirm=confirm)
-    return _answer(orchestration.run("rotate_service_account", "rotation", asked, test))
+    options: dict[str, Any] = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
+    return answer(orchestration.run("rotate_service_account", "rotation", _laid_over(pillar, cluster), test, **options))
 
 
-def rotate_issuer(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data:
+@checked()
+def rotate_issuer(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
     """
     Exchange the issuer of service-account tokens: first all API servers accept the declared one, then it signs.
 
@@ -197,10 +226,11 @@ def rotate_issuer(cluster: Name = None, pillar: Once = None, test: Test = None) 
 
         salt-run k8s_rollout.rotate_issuer
     """
-    return _answer(orchestration.run("rotate_issuer", "rotation", _laid_over(pillar, cluster), test))
+    return answer(orchestration.run("rotate_issuer", "rotation", _laid_over(pillar, cluster), test))
 
 
-def rotate_encryption(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data:
+@checked(former_order=("pillar", "test"))
+def rotate_encryption(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
     """
     Re-encrypt stored objects with the declared encryption keys.
 
@@ -213,10 +243,11 @@ def rotate_encryption(cluster: Name = None, pillar: Once = None, test: Test = No
 
         salt-run k8s_rollout.rotate_encryption
     """
-    return _answer(orchestration.run("rotate_encryption", "rotation", _laid_over(pillar, cluster), test))
+    return answer(orchestration.run("rotate_encryption", "rotation", _laid_over(pillar, cluster), test))
 
 
-def defragment(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data:
+@checked()
+def defragment(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
     """
     Let each member of etcd give back the room that its data do not use, one after another, the leader last.
 
@@ -233,11 +264,17 @@ def defragment(cluster: Name = None, pillar: Once = None, test: Test = None) -> 
         salt-run k8s_rollout.defragment
         salt-run k8s_rollout.defragment test=True
     """
-    return _answer(orchestration.run("defragment", "defragmentation", _laid_over(pillar, cluster), test))
+    return answer(orchestration.run("defragment", "defragmentation", _laid_over(pillar, cluster), test))
 
 
+@checked()
 def evict(
-    minion: str, confirm: bool = False, since: str = "", cluster: Name = None, pillar: Once = None, test: Test = None
+    minion: Name,
+    confirm: Switch = False,
+    since: PastTime = "",
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
 ) -> Data:
     """
     Lock out an attacker who was root on a controller or a worker. No key of the cluster that he had is of use to him afterwards.
@@ -262,13 +299,16 @@ def evict(
         salt-run k8s_rollout.evict controller-2
         salt-run k8s_rollout.evict controller-2 confirm=True since=2026-12-17
     """
-    data = orchestration.run("evict", "eviction", _laid_over(pillar, cluster, evict=minion, confirm=confirm), test)
+    data = orchestration.run("evict", "eviction", _laid_over(pillar, cluster), test, evict=minion, confirm=confirm)
     if data["result"] == "ok" and data["nodes"]:
-        output.show(eviction.review(data["nodes"][0], str(since)))
-    return _answer(data)
+        output.show(eviction.review(data["nodes"][0], since))
+    return answer(data)
 
 
-def worker(name: str, address: str, server: str = "", cluster: Name = None, pillar: Once = None, test: Test = None) -> Data:
+@checked()
+def worker(
+    name: Name, address: Address, server: Url = "", cluster: OptionalName = None, pillar: Overrides = None, test: Test = None
+) -> Data:
     """
     Make what a machine needs to join as a worker, in one directory of the master, and say what goes where.
 
@@ -291,12 +331,11 @@ def worker(name: str, address: str, server: str = "", cluster: Name = None, pill
         salt-run k8s_rollout.worker worker-1 10.8.0.201 server=https://127.0.0.1:6443
     """
     asked = _laid_over(pillar, cluster, kubernetes_controller_worker={"name": name, "address": address, "server": server})
-    return _answer(
-        orchestration.run("worker", "preparation", asked, test, functools.partial(orchestration.joined, name, address))
-    )
+    return answer(orchestration.run("worker", "preparation", asked, test, functools.partial(orchestration.joined, name, address)))
 
 
-def backup(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data:
+@checked()
+def backup(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
     """
     Make a dated backup set on the master, in ``backups:sets``. A whole cluster can be rebuilt from it.
 
@@ -312,11 +351,17 @@ def backup(cluster: Name = None, pillar: Once = None, test: Test = None) -> Data
 
         salt-run k8s_rollout.backup
     """
-    return _answer(orchestration.run("backup", "backup", _laid_over(pillar, cluster), test))
+    return answer(orchestration.run("backup", "backup", _laid_over(pillar, cluster), test))
 
 
+@checked(extra={"from": arguments.text, "test": _no_test_run})
 def restore(
-    file: Name = None, confirm: Name = None, former: Name = None, cluster: Name = None, pillar: Once = None, **options: Any
+    file: OptionalName = None,
+    confirm: OptionalName = None,
+    former: OptionalName = None,
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    **options: Any,
 ) -> Data:
     """
     Give all members of etcd the data of a snapshot; the present data are moved aside.
@@ -339,25 +384,30 @@ def restore(
     .. code-block:: bash
 
         salt-run k8s_rollout.restore /srv/kubernetes_controller/backups/kubernetes-20261217T201500Z.tar
-        salt-run k8s_rollout.restore /root/etcd.db confirm=20261217T203000Z
+        salt-run k8s_rollout.restore /srv/kubernetes_controller/backups/etcd.db confirm=20261217T203000Z
         salt-run k8s_rollout.restore from=controller-1
         salt-run k8s_rollout.restore former=20261217T203000Z
     """
-    asked = {"source": restoring.chosen(file, former, options), "confirm": confirm}
-    data = orchestration.run("restore", "restore", _laid_over(pillar, cluster, kubernetes_controller_restore=asked), None)
+    if sum(map(bool, (file, former, options.get("from")))) != 1:
+        return failed("Name one source: FILE, from=CONTROLLER or former=RESTORE.\nNothing was started.")
+    asked = {"source": restoring.chosen(file, former, {"from": options.get("from")}), "confirm": confirm}
+    data = orchestration.run(
+        "restore", "restore", _laid_over(pillar, cluster, kubernetes_controller_restore=asked), options.get("test")
+    )
     if data["result"] == "ok":
         output.show(f"\n{restoring.plan(output.place('backups', 'sets', SETS)).get('said')}")
-    return _answer(data)
+    return answer(data)
 
 
-def emergency_kubeconfig(path: Name = None, days: int = 1, cluster: Name = None) -> str | Data:
+@checked()
+def emergency_kubeconfig(path: OptionalName = None, days: Days = 1, cluster: OptionalName = None) -> str | Data:
     """
     Make a kubeconfig that may do everything, even if RBAC is lost or the operator's own has expired. It needs no controller.
 
     path
         Where to write it (default: ``admin/emergency`` below ``pki:directory``).
     days
-        How long it is valid (default 1). Nobody can take it back before, but by a new CA of the cluster.
+        How long it is valid (1 to 30, default 1). Nobody can take it back before, but by a new CA of the cluster.
     cluster
         See ``deploy``.
 
@@ -373,14 +423,15 @@ def emergency_kubeconfig(path: Name = None, days: int = 1, cluster: Name = None)
         pillar_of_master.choose(cluster)
         cfg = pillar_of_master.cluster(pillar_of_master.declared())
         path = os.path.abspath(path or f"{cfg['pki']['directory']}/admin/emergency")
-        kubeconfig.emergency(cfg, path, int(days))
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return _failed(str(exc))
-    output.show(kubeconfig.EMERGENCY.format(hours=24 * int(days)), aside=True)
+        kubeconfig.emergency(cfg, path, days)
+    except (OSError, ValueError) as exc:
+        return failed(str(exc))
+    output.show(kubeconfig.EMERGENCY.format(hours=24 * days), aside=True)
     return path
 
 
-def last(cluster: Name = None) -> Data:
+@checked()
+def last(cluster: OptionalName = None) -> Data:
     """
     Show the table of the last rollout, renewal or rotation again, not of a test run or a plain ``state.apply``.
 
@@ -397,10 +448,11 @@ def last(cluster: Name = None) -> Data:
     """
     data = output.last_real(cluster)
     output.show(output.printable(data.get("error") or summary.summary(data)))
-    return _answer({**data, "retcode": 2} if "error" not in data and summary.runs(data) else data)
+    return answer({**data, "retcode": 2} if "error" not in data and summary.runs(data) else data)
 
 
-def report(record: str = "last", path: Name = None, cluster: Name = None) -> str | Data:
+@checked()
+def report(record: Name = "last", path: OptionalName = None, cluster: OptionalName = None) -> str | Data:
     """
     Write the record of a rollout as one page of HTML, for a browser or a phone: a time line, what changed, what failed, and the
     certificates by days left. It needs no network and has no script.
@@ -420,30 +472,12 @@ def report(record: str = "last", path: Name = None, cluster: Name = None) -> str
     .. code-block:: bash
 
         salt-run k8s_rollout.report
-        salt-run k8s_rollout.report rollout-20261217T204409Z path=/root/rollout.html
+        salt-run k8s_rollout.report rollout-20261217T204409Z path=/tmp/rollout.html
     """
-    try:
-        return page.write(*output.find(record, cluster), path)
-    except CommandExecutionError as exc:
-        return _failed(str(exc))
+    return page.write(*output.find(record, cluster), path)
 
 
-def _failed(error: str) -> Data:
-    """Show an error, and return it as a dictionary: Salt takes the exit status only from that."""
-    output.show(output.printable(error))
-    return _answer({"retcode": 1, "error": error})
-
-
-def _laid_over(pillar: Once, cluster: Name, **values: Any) -> Once:
-    """Return the pillar of a run with ``values`` in it; if it is not a dictionary, it is returned for Salt to refuse."""
-    values |= {} if cluster is None else {"kubernetes_controller_cluster": str(cluster)}
-    return {**(pillar or {}), **values} if values and isinstance(pillar or {}, dict) else pillar
-
-
-def _answer(data: Data) -> Data:
-    """Return the record as the runner's answer, with its exit status; without ``--out`` Salt is not to print it as well."""
-    __context__["retcode"] = data["retcode"]
-    if not __opts__.get("output"):
-        with contextlib.suppress(KeyError, ReferenceError, AttributeError):
-            globals()["__jid_event__"].print_func = None  # Salt puts it there for each call
-    return data
+def _laid_over(pillar: Overrides, cluster: OptionalName, **values: Any) -> Overrides:
+    """Return the pillar of a run with the cluster's name and ``values`` in it."""
+    values |= {} if cluster is None else {"kubernetes_controller_cluster": cluster}
+    return {**(pillar or {}), **values} if values else pillar

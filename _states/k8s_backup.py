@@ -11,6 +11,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.backup import restoring, sets
 from k8s_core.config.rows import Config, Pki
+from k8s_core.rollout import runs
 from k8s_core.system.loader import __opts__
 
 
@@ -123,6 +124,8 @@ def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
     before = restoring.plan(cfg["backups"]["sets"])
     try:
         plan = restoring.carry_out(cfg, source, name)
+    except runs.Stopped:
+        return ret | {"result": False, "comment": runs.STOPPED, "halt": "stopped"}
     except (CommandExecutionError, OSError) as exc:
         again = "Completed steps are kept: run the same command to continue."
         return ret | {"result": False, "comment": f"{exc}\n{again}"}

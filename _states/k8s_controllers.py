@@ -5,11 +5,12 @@ What an orchestration checks on the controllers, before it changes anything and 
 from typing import Any
 
 import salt.utils.event
+from salt.exceptions import CommandExecutionError
 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.rollout import minions
+from k8s_core.rollout import minions, runs
 from k8s_core.system import messages
 from k8s_core.system.loader import __context__, __opts__, __states__
 
@@ -41,6 +42,7 @@ def agreed(name: str, controllers: dict[str, str]) -> dict[str, Any]:
     unknown = [node for node, answer in answers.items() if isinstance(answer, str)]
     found += minions.faults(controllers, answers)
     if not test:
+        found += [] if runs.current()["test"] is False else minions.in_test_mode(answers)
         found += [f"{node}: {minions.why_unknown(str(answers[node]))}" for node in unknown if not found]
     if found:
         return ret | {"result": False, "comment": "\n".join([*found, "Nothing was changed on the master or on a node."])}
@@ -65,10 +67,13 @@ def rejected(name: str) -> dict[str, Any]:
     """
     back = f"If the machine was reinstalled: `salt-key -d {name}`, and accept its new key."
     ret = {"name": name, "result": True, "changes": {}, "comment": f"No key of {name} is accepted. {back}"}
-    if name not in minions.accepted():
-        return ret
-    if not __opts__["test"]:
-        minions.reject(name)
+    try:
+        if name not in minions.accepted():
+            return ret
+        if not __opts__["test"]:
+            minions.reject(name)
+    except CommandExecutionError as exc:
+        return ret | {"result": False, "comment": f"{exc} No key of the cluster was replaced: {name} would get the new one."}
     return ret | {"result": None if __opts__["test"] else True, "changes": {name: {"old": "accepted", "new": "rejected"}}}
 
 
@@ -157,7 +162,8 @@ def rolled(name: str, node: str, sls: list[str], pillar: dict[str, Any]) -> dict
     """
     if not __opts__["test"] and minions.rests(node, sls):
         return {"name": name, "result": True, "changes": {}, "comment": "nothing to change, so it was left out"}
-    return __states__["salt.state"](name, [node], tgt_type="list", sls=sls, pillar=pillar, expect_minions=True, queue=QUEUE)
+    options = {"sls": sls, "pillar": pillar, "queue": QUEUE, "test": bool(__opts__["test"])}
+    return __states__["salt.state"](name, [node], tgt_type="list", expect_minions=True, **options)
 
 
 def _stays(shares: dict[str, str], lacking: dict[str, list[str]]) -> dict[str, list[str]]:

@@ -4,12 +4,19 @@ Apply an SLS from within a run, so that it renders with the modules that this ru
 
 from typing import Any
 
-from salt.loader.dunder import __opts__, __pillar__, loader_context
+import k8s_core
 
-__salt__ = loader_context.named_context("__salt__")
-ASKED = ("scheduled", "force", "authority", "until", "overlap", "confirm", "evict")
-MEANT = ("kubernetes_controller_cluster", "kubernetes_controller_restore", "kubernetes_controller_worker")
-HANDED_ON = ("kubernetes_controller", *MEANT, *ASKED)
+k8s_core.renew(__file__)
+from k8s_core.rollout import record, runs
+from k8s_core.system.loader import __opts__, __pillar__, __salt__
+
+END = "kubernetes_controller.orchestrate.end"
+MEANT = (
+    "kubernetes_controller",
+    "kubernetes_controller_cluster",
+    "kubernetes_controller_restore",
+    "kubernetes_controller_worker",
+)
 
 
 def applied(name: str, mods: list[str] | None = None, again: bool = False) -> dict[str, Any]:
@@ -25,7 +32,8 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
         which needs all of it. So nothing of it is left to the operator, as a scheduled run otherwise does.
 
     The pillar of this run is handed on, one-run values included. In an orchestration, what is applied belongs to it: its
-    states tell the master's bus of themselves like all others, and what stops the orchestration stops them.
+    states tell the master's bus of themselves like all others, and what stops the orchestration stops them. An SLS
+    that was stopped fails this state, so that nothing builds on a part of it.
 
     .. code-block:: yaml
 
@@ -34,26 +42,32 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
             - name: kubernetes_controller
     """
     mods = mods or [name]
-    pillar = {key: value for key, value in __pillar__.items() if key in HANDED_ON}
+    handed_on = (*MEANT, runs.RUN, *runs.ARGUMENTS) if again else MEANT
+    pillar = {key: value for key, value in __pillar__.items() if key in handed_on}
     if not again:
-        pillar.pop("scheduled", None)
+        pillar[runs.RUN] = {key: runs.current()[key] for key in ("jid", "test")}
     pillar["kubernetes_controller_synced"] = True  # a second round would be endless
     within = {"orchestration_jid": _orchestration(), "__pub_jid": _orchestration()} if _orchestration() else {}
-    answer = __salt__["state.sls"](mods, concurrent=True, test=__opts__["test"], pillar=pillar, **within)
+    answer = __salt__["state.sls"](mods + [END] * bool(within), concurrent=True, test=__opts__["test"], pillar=pillar, **within)
     if not isinstance(answer, dict):
         return {"name": name, "result": False, "changes": {}, "comment": "\n".join(map(str, answer))}
-    states = sorted(answer.values(), key=lambda state: state.get("__run_num__", 0))
+    states = [state for state in answer.values() if state.get("__id__") != record.END]
+    states.sort(key=lambda state: state.get("__run_num__", 0))
     failed = [state for state in states if state["result"] is False]
     ran = [state for state in failed if state.get("__state_ran__", True)]  # others only name what they require
     changes = {state.get("__id__", state["name"]): _short(state["changes"]) for state in states if state["changes"]}
     lines = [f"{_part(state)}: {state['comment']}" for state in ran or failed]
     lines += [line for state in failed for line in _inside(state)]
+    halts = [state.get("halt") for state in ran]
+    if not failed and within and (len(states) == len(answer) or runs.stop_requested()):
+        return {"name": name, "result": False, "changes": changes, "comment": runs.STOPPED, "halt": "stopped"}
     result = None if any(state["result"] is None for state in states) else True
     return {
         "name": name,
         "result": False if failed else result,
         "changes": changes,
         "comment": "\n".join(lines) or f"{', '.join(mods)}: {len(states)} states, {len(changes)} with changes.",
+        **({"halt": halts[0]} if halts and all(halts) else {}),
     }
 
 

@@ -8,7 +8,7 @@
 An external etcd is not defragmented:
 {{- refused("kubernetes_controller:etcd:managed is false, so defragment this etcd yourself, where it runs. Nothing was done.") }}
 {%- else %}
-{%- set plan = salt["k8s_orchestration.plan"](cfg) %}
+{%- set plan = salt["k8s_orchestration.plan"](cfg, false, opts.test) %}
 {%- set once = dict(kubernetes_controller=dict(rollout=dict(cfg.rollout, ignore=plan.ignore))) %}
 {%- set last = namespace(kind="sls", id="kubernetes_controller.orchestrate.controllers") %}
 
@@ -23,6 +23,7 @@ The member of {{ node }} is defragmented:
     - sls: kubernetes_controller.defragment
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ once | json }}
     - require:
       - {{ last.kind }}: {{ last.id }}
@@ -36,6 +37,7 @@ Every component serves, and etcd accepts writes:
     - sls: kubernetes_controller.health
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {kubernetes_controller_mended_before: true}
     - require:
       - {{ last.kind }}: {{ last.id }}

@@ -1,20 +1,20 @@
 {#- salt-run state.orchestrate kubernetes_controller.orchestrate.deploy: from a pillar to a healthy control plane.
     All nodes at once where nothing serves yet, one node after another where something does.
     With `queue`, a step waits while Salt applies something else on a node, such as a scheduled highstate. A number is needed, as `True`
-    would not wait for the answer. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+    would not wait for the answer. With `test`, a minion's own `test: True` skips nothing. -#}
+{%- from "kubernetes_controller/map.jinja" import cfg, run, unready with context %}
 {%- from "kubernetes_controller/macros.jinja" import kubeconfig, refused %}
 {%- if not cfg %}
 {{ unready }}
 {%- else %}
 {%- set nodes = cfg.controllers | list %}
-{%- set plan = salt["k8s_orchestration.plan"](cfg, pillar.get("scheduled", false), opts.test) %}
+{%- set plan = salt["k8s_orchestration.plan"](cfg, run.scheduled, opts.test) %}
 {#- What the operator says for one run has to reach the nodes; that he starts this is what rollout:mode manual waits for. -#}
 {%- set membership = plan.membership %}
 {%- set once = dict(kubernetes_controller=dict(rollout=dict(cfg.rollout, mode=plan.mode, replace=membership.replace)),
                     kubernetes_controller_left=membership.left) %}
 {%- if opts.test %} {#- what the master would make first, which nobody can judge before #}
-{%- do once.update(kubernetes_controller_coming=salt["k8s_orchestration.coming"](cfg, pillar.get("force", false))) %}
+{%- do once.update(kubernetes_controller_coming=salt["k8s_orchestration.coming"](cfg, run.force)) %}
 {%- endif %}
 {%- set etcd_once = dict(once, kubernetes_controller=dict(rollout=dict(once.kubernetes_controller.rollout, ignore=plan.ignore))) %}
 
@@ -77,6 +77,7 @@ Every controller passes preflight and rehearsal:
     - sls: kubernetes_controller.rehearsal
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ once | json }}
     - require:
       - sls: kubernetes_controller.orchestrate.pki
@@ -105,6 +106,7 @@ A refused pillar leaves no certificates:
     - sls: kubernetes_controller.handover
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ once | json }}
     - require:
       - {{ ready.kind }}: {{ ready.id }}
@@ -119,6 +121,7 @@ All controllers are set up at once, as nothing serves yet:
     - sls: kubernetes_controller
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ etcd_once | json }}
     - require:
       - {{ ready.kind }}: {{ ready.id }}
@@ -133,6 +136,7 @@ Lost members leave etcd:
     - sls: kubernetes_controller.members
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ once | json }}
     - require:
       - salt: {{ last.id }}
@@ -162,6 +166,7 @@ New controllers share the address of the cluster:
     - sls: kubernetes_controller.endpoint
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ dict(once, kubernetes_controller_known=true) | json }}
     - require:
       - {{ last.kind }}: {{ last.id }}
@@ -176,6 +181,7 @@ New controllers share the address of the cluster:
     - sls: kubernetes_controller.clean
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ once | json }}
     - require:
       - {{ last.kind }}: {{ last.id }}
@@ -191,6 +197,7 @@ Members that are no longer declared leave etcd:
     - sls: kubernetes_controller.members
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ dict(once, kubernetes_controller_release=true) | json }}
     - require:
       - {{ last.kind }}: {{ last.id }}
@@ -204,6 +211,7 @@ Every component of every controller serves:
     - sls: kubernetes_controller.health
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ dict(once, kubernetes_controller_mended_before=true) | json }}
     - require:
       - {{ last.kind }}: {{ last.id }}

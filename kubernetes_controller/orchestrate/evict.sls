@@ -1,15 +1,15 @@
 {#- salt-run k8s_rollout.evict: a machine that somebody took over, and that `controllers` names no more, loses all that it had: its
     Salt key, its member of etcd, and every key that was on it. It may be a worker, too. Killed anywhere, the same command goes
     on. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{%- from "kubernetes_controller/map.jinja" import cfg, run, unready with context %}
 {%- from "kubernetes_controller/macros.jinja" import refused %}
 {%- from "kubernetes_controller/orchestrate/exchange.jinja" import exchange with context %}
 {%- if not cfg %}
 {{ unready }}
 {%- else %}
-{%- set minion = pillar["evict"] %}
+{%- set minion = run.evict %}
 {%- set plan = salt["k8s_orchestration.evict"](cfg, minion) %}
-{%- if plan.fault or opts.test or not pillar.get("confirm") %}
+{%- if plan.fault or opts.test or not run.confirm %}
 
 The eviction of {{ minion }} is confirmed:
 {{- refused(plan.fault or plan.said) }}
@@ -43,6 +43,7 @@ The master has no files for a worker {{ minion }}:
     - sls: kubernetes_controller.members
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - pillar: {{ dict(kubernetes_controller_release=true, kubernetes_controller=dict(rollout=rollout)) | json }}
     - require:
       - {{ last.requisite }}

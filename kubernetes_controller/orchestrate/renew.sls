@@ -1,13 +1,13 @@
 {#- Certificates that are due are renewed, and taken up by a rollout; with pillar='{"force": true}' all leaf certificates are.
     Fit for a schedule of the master: with pillar='{"scheduled": true}' what else waits is left to rollout:mode. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{%- from "kubernetes_controller/map.jinja" import cfg, run, unready with context %}
 {%- if not cfg %}
 {{ unready }}
 {%- else %}
 
 include:
   - kubernetes_controller.orchestrate.deploy
-{%- if pillar.get("force") %}
+{%- if run.force %}
 
 All leaf certificates are renewed:
   k8s_pki.managed:

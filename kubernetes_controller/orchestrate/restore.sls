@@ -40,6 +40,7 @@ Every controller has the binaries:
     - sls: kubernetes_controller.binaries
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - require:
       - k8s_sls: Every controller answers, and has its certificates
 

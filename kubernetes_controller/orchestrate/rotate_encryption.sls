@@ -53,6 +53,7 @@ rewrite, stored objects are under the new key:
     - sls: kubernetes_controller.encryption
     - expect_minions: True
     - queue: 9
+    - test: {{ opts.test is true }}
     - require:
       - sls: kubernetes_controller.orchestrate.pki
       {%- if last.id %}

@@ -1083,15 +1083,6 @@ def test_an_inner_sls_answers_for_the_outer_state(minion, testmode, tmp_path, fu
     assert list(ret.changes) == (["The pillar of this run is handed on"] if changed else [])
 
 
-@pytest.mark.parametrize("jid", [None, "20261125040000000000"])
-def test_an_inner_sls_of_an_orchestration_belongs_to_it(minion, jid):
-    one = minion({"kubernetes_controller": {}})
-    sls = one.fake("state.sls", return_value={})
-    one.state("k8s_sls.applied", "inner", **({"__orchestration_jid__": jid} if jid else {}))
-    handed = {key: sls.call_args.kwargs.get(key) for key in ("orchestration_jid", "__pub_jid")}
-    assert handed == dict.fromkeys(handed, jid)
-
-
 def test_of_an_inner_sls_the_states_that_only_required_what_failed_are_not_told(minion, tmp_path):
     failing = "This is good:\n  test.fail_without_changes:\n    - comment: It is not.\n"
     (tmp_path / "inner.sls").write_text(f"{failing}And so is this:\n  test.nop:\n    - require:\n      - test: This is good\n")
@@ -1265,5 +1256,5 @@ def test_what_a_run_was_asked_for_is_handed_on_to_the_inner_sls(minion, again):
     one = minion({"kubernetes_controller": {}, "of_another_formula": "yes", **asked})
     sls = one.fake("state.sls", return_value={})
     one.state("k8s_sls.applied", "inner", **({"again": True} if again else {}))
-    handed = {key: value for key, value in asked.items() if again or key != "scheduled"}
+    handed = asked if again else {"kubernetes_controller_run": {"jid": "", "test": None}}
     assert sls.call_args.kwargs["pillar"] == {"kubernetes_controller": {}, "kubernetes_controller_synced": True, **handed}

@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from k8s_core.pki import rotation as rotation_of_core
-from k8s_core.rollout import order
+from k8s_core.rollout import order, runs
 
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
 SLS = {
@@ -81,6 +81,7 @@ def rendering(new_minion, _kept, declared, helpers):
         facts = {"inet": [{"address": addresses.get(name, "10.9.9.9") or "10.9.9.9"}]}
         one.fake("network.interfaces", return_value={"lo": {"inet": [{"address": "127.0.0.1"}]}, "tap0": facts})
         one.fake("rollout.minions.behind", return_value=[])
+        one.fake("config.pillar.present_pillar", return_value=dict(pillar))  # what a test adds later is passed by the command
 
         def holds(node):
             if node in silent or node in stale:
@@ -96,6 +97,7 @@ def rendering(new_minion, _kept, declared, helpers):
         told = {
             "k8s_controller.holds": holds,
             "file.is_link": lambda node: NO_ANSWER if node in silent else node in live,
+            "k8s_controller.trust": lambda node: {"accepts": {}, "signs": []},
             "k8s_controller.issuers": lambda node: issuers,
             "file.directory_exists": lambda node: True,
             "test.ping": lambda node: True,
@@ -222,6 +224,7 @@ def test_the_orchestration_renders_on_the_master(rendering, cluster, serving, te
     assert {name for arguments in flat.values() for name in arguments["tgt"]} == set(nodes_of(declared))
     for state_id, arguments in flat.items():
         assert arguments["expect_minions"] is True, state_id
+        assert "node" in arguments or arguments["test"] is test, f"{state_id} skips a minion that has test: True"
         assert "node" in arguments or type(arguments["queue"]) is int, f"{state_id} fails if Salt applies something else there"
         for name in [arguments["sls"]] if isinstance(arguments["sls"], str) else arguments["sls"]:
             assert name in SLS, f"{state_id}: there is no SLS {name}"
@@ -390,7 +393,8 @@ def test_a_rollout_that_leads_the_operator_nowhere_ends_before_its_first_step(re
 def test_a_scheduled_renewal_leaves_all_but_renewals_to_the_operator_if_the_mode_is_manual(rendering, declared, helpers):
     manual = helpers.over(declared, {"rollout": {"mode": "manual"}})
     for scheduled, expected in ((True, "renewals"), (False, "automatic")):
-        one = rendering(pillar={"kubernetes_controller": manual, "scheduled": scheduled}, master=True, serving=NODES)
+        one = rendering(pillar={"kubernetes_controller": manual}, master=True, serving=NODES)
+        one.opts["pillar"]["scheduled"] = scheduled
         chunks, errors = one.low("kubernetes_controller.orchestrate.renew")
         assert errors == []
         modes = {chunk["pillar"]["kubernetes_controller"]["rollout"]["mode"] for chunk in chunks if "pillar" in chunk}
@@ -548,7 +552,8 @@ def rotation(rendering, tmp_path):
 def test_a_rotation_is_three_changes_of_files_each_before_its_rollout(rotation):
     found = list(rotation(authority=["kubernetes", "etcd"]).values())
     assert [function for function, _ in found] == [
-        "salt.state", *["k8s_pki.rotated", "k8s_sls.applied"] * 3, "k8s_pki.rotated",
+        "salt.state", *["k8s_pki.rotated", "k8s_sls.applied"] * 2, "k8s_rotation.pods_followed",
+        "k8s_pki.rotated", "k8s_sls.applied", "k8s_pki.rotated",
     ]  # fmt: skip
     assert [arguments["step"] for function, arguments in found if "step" in arguments] == ["trust", "sign", "drop", "end"]
     assert {tuple(arguments["authorities"]) for _, arguments in found if "step" in arguments} == {("kubernetes", "etcd")}
@@ -579,7 +584,7 @@ def test_a_rotation_waits_once_for_workers_that_are_no_minions(rotation, tmp_pat
     rotating = {"directory": str(tmp_path)}
     rotation_of_core.wait(rotating, ["signer", "etcd"])
     assert taken(authority="signer")[-1] == "end"
-    assert taken(authority=["signer", "kubernetes"])[-1] == ["worker-2"]
+    assert taken(authority=["signer", "kubernetes"], ignore_pods=True)[-1] == ["worker-2"]
     mark.write_text("{step: drop}")
     assert taken(authority="signer")[-1] == "end"
 
@@ -653,6 +658,7 @@ def test_who_took_over_a_machine_is_put_out_in_one_order_once_that_is_confirmed(
     nodes = [node for node in declared["controllers"] if node != "controller-2"]
     one = rendering({"controllers": {"controller-2": None}, "pki": {"directory": str(tmp_path)}}, master=True, serving=nodes)
     one.opts["pillar"].update(evict="controller-2", confirm=confirm)
+    one.fake("rollout.eviction.had", return_value=(True, []))
     (tmp_path / "cluster.json").write_text(json.dumps({"state": "founded", "nodes": declared["controllers"]}))
     _, high = one.render("kubernetes_controller.orchestrate.evict")
     assert_well_formed("kubernetes_controller.orchestrate.evict", high)
@@ -676,7 +682,7 @@ def test_a_worker_that_is_evicted_is_not_brought_the_new_certificates(rendering,
     (arguments,) = (body["salt.state"] for state_id, body in high.items() if state_id.startswith("Workers that are minions"))
     assert {"tgt": ["worker-2"]} in arguments
     assert {"workers": ["worker-3"]} in high["Workers that are no minions need their new files"]["k8s_pki.cut_off"]
-    one.opts["pillar"]["confirm"] = False
+    one.opts["pillar"][runs.RUN] = {"evict": "worker-1"}
     assert "workers that are no minions of this master: worker-3." in one.render("kubernetes_controller.orchestrate.evict")[0]
 
 
@@ -692,8 +698,19 @@ def test_only_an_orchestration_that_starts_them_again_stops_components(rendering
 
 
 def test_a_test_run_of_a_rotation_rolls_nothing_out(rotation):
-    found = rotation(authority="all", test=True)
+    found = rotation(authority="all", test=True, ignore_pods=True)
     assert [function for function, _ in found.values()] == ["salt.state", *["k8s_pki.rotated"] * 3]
+
+
+@pytest.mark.parametrize("authority", ["kubernetes", "service-account"])
+def test_the_former_key_is_dropped_only_after_pods_have_followed(rotation, authority):
+    states = rotation(authority=authority)
+    ((check, arguments),) = [(name, arguments) for name, (function, arguments) in states.items() if "pods" in function]
+    assert arguments["pause"] is True
+    assert states["drop, the files on the master"][1]["require"] == [{"k8s_rotation": check}]
+    assert rotation(authority=authority, until="sign")[check][1]["pause"] is False
+    assert check not in rotation(authority=authority, ignore_pods=True)
+    assert check not in rotation(authority="front-proxy")
 
 
 @pytest.mark.parametrize("authority", [None, "nonsense", ["etcd", "nonsense"]])

@@ -44,6 +44,7 @@ class Salted:
             "pki": {"directory": str(self.pki)},
             "conf_dir": f"{directory}/node/kubernetes",
             "admin": {"kubeconfig": f"{directory}/admin/config"},
+            "rollout": {"record_dir": f"{directory}/records"},
         }
 
     def pillar(self, declared):
@@ -183,6 +184,7 @@ def test_a_minion_that_was_never_synced_gets_the_modules_by_state_apply_and_the_
 
 # -- certificates -------------------------------------------------------------------------------------------------------
 
+FORCED = "All leaf certificates are renewed"
 CERTIFICATES = "The certificates of the cluster are as declared"
 
 
@@ -339,3 +341,29 @@ def test_a_master_without_a_checkout_gets_the_runner_by_the_command_of_the_docs(
             ["salt-run", "-c", tmp_path, *words.split()], capture_output=True, text=True, timeout=120, check=False
         )
     assert "last.json" in done.stdout, done
+
+
+def test_stored_pillar_keys_steer_nothing_but_passed_ones_do(synced, helpers):
+    renew = ["kubernetes_controller.orchestrate.renew", "test=True"]
+    synced.orchestrate(PKI)
+    stored = {"kubernetes_controller": synced.declared, "force": True, "confirm": True, "overlap": "never", "rollout": {}}
+    (synced.directory / "pillar/declared.sls").write_text(f"#!yaml\n{yaml.safe_dump(stored)}")
+    assert FORCED not in synced.orchestrate(*renew)[0]
+    assert FORCED in synced.orchestrate(*renew, "pillar={force: true}")[0]
+    before = helpers.tree(synced.pki)
+    states, status = synced.orchestrate("kubernetes_controller.orchestrate.rotate_ca", "pillar={authority: etcd, overlap: false}")
+    assert (status, "confirm=True" in said(states)) == (1, True)
+    assert helpers.tree(synced.pki) == before
+
+
+@pytest.mark.parametrize(("pillar", "argument"), [("{confirm: n}", "confirm"), ("{rollout: {adopt: true}}", "pillar")])
+def test_state_orchestrate_checks_its_arguments(synced, pillar, argument):
+    states, status = synced.orchestrate(PKI, f"pillar={pillar}")
+    ((_, state),) = states.items()
+    assert (status, state["comment"].partition(":")[0]) == (1, argument)
+
+
+@pytest.mark.parametrize("words", [["deploy", "tset=True"], ["evict", "controller-4", "controller-5"], ["restore"]])
+def test_salt_run_exits_with_1_after_a_wrong_argument(synced, words):
+    done = synced.run(f"k8s_rollout.{words[0]}", *words[1:])
+    assert (done.returncode, "Nothing was started" in done.stdout) == (1, True)

@@ -12,6 +12,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, utils
 from cryptography.x509.oid import NameOID
+from signals import signalled
 from watching import Watching
 
 HOMES = ("kubernetes", "kube-controller-manager", "kube-scheduler", "kubernetes-etcd")
@@ -119,10 +120,17 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(bare, tmp_path):
     bare.pillar({"controllers": {taken.name: None}})
     asked = bare.lab.salt_run("k8s_rollout.evict", taken.name, check=False)
     assert (asked.returncode, "run this again with confirm=True" in asked.stdout) == (1, True), asked.stdout
+    for unclear in ("confirm=n", last.name):
+        refused = bare.lab.salt_run("k8s_rollout.evict", taken.name, unclear, check=False)
+        assert (refused.returncode, refused.stdout.partition(":")[0]) == (1, "confirm")
     assert {what: status for what, status in thief.tries(first).items() if status not in SERVED} == {}
 
     try:
         with Watch(bare, [first, last]) as watch:
+            stop = "Every controller is stopped and has the new keys: starts"
+            status, output = signalled(bare, ["k8s_rollout.evict", taken.name, "confirm=True"], after=stop)
+            assert (status, "API is DOWN" in "".join(output.splitlines()[-2:])) == (1, True)
+            assert [bare.get(node, "/readyz")[0] for node in (first, last)] == [0, 0]
             done = bare.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False, timeout=900)
         print(f"{done.stdout[-6000:]}\nNo API server was ready for {watch.away_s:.1f} s")
         assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]

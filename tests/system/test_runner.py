@@ -2,11 +2,12 @@
 
 import json
 import re
-import shlex
 
 import pytest
+from signals import signalled
 
 NODES = ["controller-1", "controller-2", "controller-3"]
+DEPLOY = ["k8s_rollout.deploy"]
 RECORDS = "/var/log/kubernetes_controller"
 LINE = re.compile(r"^\d\d:\d\d:\d\d  (master|controller-\d) +\S")
 
@@ -14,7 +15,7 @@ LINE = re.compile(r"^\d\d:\d\d:\d\d  (master|controller-\d) +\S")
 @pytest.fixture
 def deploy(cluster):
     """A function that runs a rollout on the master; it returns the finished process."""
-    return lambda *words: cluster.orchestrate(*words, sls=["k8s_rollout.deploy"])
+    return lambda *words: cluster.orchestrate(*words, sls=DEPLOY)
 
 
 def last(cluster):
@@ -132,19 +133,8 @@ def test_a_one_run_pillar_reaches_the_orchestration(cluster, deploy):
     assert "kubernetes_controller:rollout:record_dri: no such key (nearest: record_dir)." in done.stdout
 
 
-def signalled(cluster, number, after, whom="$deploy"):
-    """Send a signal to a rollout's process as soon as it printed ``after``; return its exit status and what it printed."""
-    script = f"""
-        salt-run k8s_rollout.deploy >/run/said 2>&1 & deploy=$!
-        for i in $(seq 600); do grep -q {shlex.quote(after)} /run/said && break; sleep 0.1; done
-        kill -{number} {whom}; wait $deploy; echo $?
-    """
-    done = cluster.lab.master.exec(["bash", "-c", script], timeout=300)
-    return int(done.stdout), cluster.lab.master.exec(["cat", "/run/said"]).stdout
-
-
 def test_ctrl_c_stops_a_rollout_after_the_step_that_runs(cluster):
-    status, said = signalled(cluster, "INT", "of controller-1: starts")
+    status, said = signalled(cluster, DEPLOY, "of controller-1: starts")
     assert status == 1
     before, _, after = said.partition("stopping: the current step finishes")
     assert ": starts" in before
@@ -154,13 +144,13 @@ def test_ctrl_c_stops_a_rollout_after_the_step_that_runs(cluster):
 
 
 def test_a_closed_terminal_does_not_stop_a_rollout(cluster):
-    status, _ = signalled(cluster, "HUP", "of controller-1: starts")
+    status, _ = signalled(cluster, DEPLOY, "of controller-1: starts", "HUP")
     assert status == 0
     assert last(cluster)["result"] == "ok"
 
 
 def test_the_death_of_the_orchestration_is_told_and_nothing_hangs(cluster):
-    status, said = signalled(cluster, "KILL", "of controller-1: starts", "$(pgrep -P $deploy)")
+    status, said = signalled(cluster, DEPLOY, "of controller-1: starts", "KILL", "$(pgrep -P $runner)")
     assert status == 1
     assert "The orchestration's process ended without an answer (status -9)" in said
 

@@ -15,7 +15,7 @@ import pytest
 
 from k8s_core.config import pillar as of_master
 from k8s_core.pki import expiry
-from k8s_core.rollout import inventory, orchestration, output
+from k8s_core.rollout import command, inventory, orchestration, output
 from k8s_core.rollout import record as records
 from k8s_core.rollout import summary as as_text
 
@@ -38,9 +38,10 @@ def runner(tmp_path, monkeypatch):
     directory = str(tmp_path / "records")
     pillar = {"kubernetes_controller": {"rollout": {"record_dir": directory}}}
     module.__opts__, module.__context__ = {"id": "salt_master"}, {}
-    for part in (output, orchestration, of_master):
+    for part in (command, output, orchestration, of_master):
         monkeypatch.setattr(part, "__opts__", module.__opts__)
-    monkeypatch.setattr(of_master, "__context__", module.__context__)
+    for part in (command, of_master):
+        monkeypatch.setattr(part, "__context__", module.__context__)
     monkeypatch.setattr(of_master, "__salt__", {"pillar.show_pillar": lambda minion: pillar})
     return module
 
@@ -449,13 +450,39 @@ def test_what_the_pillar_leaves_open_is_told_at_once_and_once_more_at_the_end(re
     assert as_text.summary(record.data).count(said) == 1
 
 
-@pytest.mark.parametrize(("stopped", "total", "result"), [(True, 12, "stopped"), (True, 1, "ok"), (False, 12, "ok")])
-def test_a_stopped_rollout_is_one_of_which_steps_are_left(runner, record, stopped, total, result):
-    fold(record, starts(PREFLIGHT, NODES), ended(PREFLIGHT))
-    record.total = total
-    record.end({"states": {"one": {"__id__": PREFLIGHT, "result": True}}, "retcode": 0}, stopped=stopped)
-    assert (record.data["result"], record.data["retcode"]) == (result, int(result != "ok"))
-    assert ("STOPPED" in as_text.summary(record.data)) is (result == "stopped")
+def finish(record, *events, stopped=False):
+    """Take the events of some steps, and then the same states as the orchestration's answer."""
+    fold(record, *events)
+    states = {event["ret"]["__id__"]: event["ret"] for _, event in events}
+    record.end({"states": states, "retcode": int(any(state["result"] is False for state in states.values()))}, stopped=stopped)
+    return record.data["result"], record.data["retcode"]
+
+
+def test_a_run_that_is_stopped_with_steps_left_has_not_succeeded(runner, record):
+    assert finish(record, ended(PREFLIGHT), stopped=True) == ("stopped", 1)
+    assert "STOPPED" in as_text.summary(record.data)
+
+
+def test_a_stop_during_the_last_step_stops_nothing(runner, record):
+    assert finish(record, *(ended(f"step {number}") for number in range(12)), stopped=True) == ("ok", 0)
+
+
+def test_a_step_that_fails_while_the_run_stops_is_a_failure(runner, record):
+    assert finish(record, ended(PREFLIGHT, False, "no such flag"), stopped=True) == ("failed", 1)
+
+
+@pytest.mark.parametrize(("halt", "retcode"), [("stopped", 1), ("paused", 3)])
+def test_a_step_that_halts_the_run_is_no_failure(runner, record, halt, retcode):
+    left_out = ended("drop", False, "One or more requisite failed", __state_ran__=False)
+    assert finish(record, ended("sign", False, "Restart apps/web.", halt=halt), left_out) == (halt, retcode)
+    assert (record.data["failures"], record.data["not_started"]) == ([], ["drop"])
+    assert ("apps/web" in as_text.summary(record.data)) is (halt == "paused")
+
+
+def test_the_last_line_says_that_the_api_is_down(runner, record):
+    finish(record, ended("Every controller is stopped"), stopped=True)
+    assert "DOWN" not in as_text.summary(record.data)
+    assert "API is DOWN" in as_text.summary({**record.data, "api_down": NODES}).splitlines()[-1]
 
 
 def test_the_last_sentence_of_a_question_says_that_nothing_was_changed(runner):
@@ -696,17 +723,19 @@ def test_the_last_rollout_is_shown_after_a_plan_too(runner, record):
     assert runner.last()["what"] == "rollout"
 
 
-def test_only_the_newest_records_are_kept(runner, record):
+def test_the_newest_records_are_kept_and_plans_push_no_rollout_out(runner, record):
     directory = Path(output.record_dir())
     directory.mkdir()
-    for number in range(120):
-        for suffix in ("json", "log"):
-            (directory / f"rollout-20250101T{number:06}Z.{suffix}").touch()
+    for number in range(240):  # 120 rollouts, then 120 plans
+        (directory / f"rollout-20250101T{number:06}Z.json").write_text(json.dumps({"what": "rollout", "test": number >= 120}))
+        (directory / f"rollout-20250101T{number:06}Z.log").touch()
     (directory / "mine.txt").touch()
     with output.Sink(str(directory), record):
         pass
-    names = sorted(path.name for path in directory.glob("rollout-*.json"))
-    assert (len(names), names[0], names[-1]) == (output.KEEP, "rollout-20250101T000021Z.json", "rollout-20261124T205419Z.json")
+    numbers = sorted(int(path.name[17:23]) for path in directory.glob("rollout-2025*.json"))
+    assert numbers == [*range(21, 120), *range(140, 240)]
+    assert len([*directory.glob("rollout-2025*.log")]) == len(numbers)
+    assert (directory / "rollout-20261124T205419Z.json").exists()
     assert (directory / "mine.txt").exists()
 
 
@@ -887,17 +916,10 @@ def test_a_rollout_does_not_fail_because_nobody_tells_of_certificates(runner, mo
 
 
 @pytest.mark.parametrize("pillar", ['{"a": 1', ["a"]])
-def test_a_pillar_that_is_no_dictionary_is_refused_of_every_run_as_of_a_deploy(runner, monkeypatch, pillar):
-    asked = []
-    monkeypatch.setattr(orchestration, "run", lambda sls, what, pillar, test: asked.append(pillar) or {"retcode": 0})
-    for run, arguments in (
-        *(("deploy", ()), ("renew", ()), ("rotate_ca", ("etcd",))),
-        *(("rotate_service_account", ()), ("rotate_issuer", ()), ("rotate_encryption", ())),
-    ):
-        getattr(runner, run)(*arguments, pillar=pillar)
-    assert asked == [pillar] * 6
-    runner.rotate_ca("etcd", pillar={"a": 1})
-    assert asked[-1] == {"a": 1, "authority": "etcd", "until": None, "overlap": True, "confirm": False}
+@pytest.mark.parametrize("run", ["deploy", "renew", "rotate_service_account", "rotate_issuer", "rotate_encryption"])
+def test_a_pillar_that_is_no_dictionary_is_refused(runner, run, pillar):
+    result = getattr(runner, run)(pillar=pillar)
+    assert (result["retcode"], result["error"].partition(":")[0]) == (1, "pillar")
 
 
 def test_a_value_for_one_run_that_would_reach_no_controller_is_refused(runner, monkeypatch, capsys):

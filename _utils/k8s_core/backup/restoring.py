@@ -15,7 +15,7 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 
 from k8s_core.backup import objects, sets, transfer
 from k8s_core.config.rows import Config
-from k8s_core.rollout import cluster
+from k8s_core.rollout import cluster, runs
 from k8s_core.system import files
 
 PLAN = "restore.json"
@@ -157,6 +157,8 @@ def carry_out(cfg: Config, source: dict[str, str], confirm: str) -> Plan:
     if any(said.get("step") is None for said in transfer.ask(nodes, "known", order).values()):
         transfer.deliver(nodes, confirm, made["path"])
     transfer.ask(nodes, "prepare", order)
+    if runs.stop_requested():  # from here on, the way to a cluster that serves leads forward
+        raise runs.Stopped
     _stop(nodes, order, made["whole"])
     cluster.renumber(cfg)
     # Without a quorum of whole controllers none serves before a rollout has set up the others, and that starts them all. It also

@@ -44,7 +44,7 @@ def deploy(names: str | list[str], at_once: int, pillar: Once, test: Test) -> Da
     try:
         of_master = pillar_of_master.of_master()
         known = clusters.names(of_master)
-        chosen = known if names == "all" else names.split(",") if isinstance(names, str) else [str(name) for name in names]
+        chosen = known if names in ("all", ["all"]) else list(names)
         for name in chosen:
             clusters.declared(of_master, name)
     except ConfigError as exc:

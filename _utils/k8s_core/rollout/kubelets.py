@@ -68,7 +68,8 @@ def deliver(cfg: Config, names: list[str]) -> list[str]:
     names
         Workers that are minions.
     """
-    minions.ask(names, "state.apply", "kubernetes_controller.worker", {"__kwarg__": True, "pillar": ONLY_THE_PAIR, "queue": 9})
+    options = {"__kwarg__": True, "pillar": ONLY_THE_PAIR, "queue": 9, "test": False}
+    minions.ask(names, "state.apply", "kubernetes_controller.worker", options)
     deadline = time.monotonic() + RELOAD_S
     while True:
         former, silent = survey(cfg, names)

@@ -6,7 +6,6 @@ in a process of its own, reads the bus, prints a line for each step, and leaves 
 """
 
 import contextlib
-import fcntl
 import glob
 import json
 import multiprocessing
@@ -16,7 +15,7 @@ import threading
 import time
 from collections.abc import Callable, Iterator
 from multiprocessing.connection import Connection
-from typing import Any, TextIO
+from typing import Any
 
 import salt.client
 import salt.runner
@@ -27,9 +26,8 @@ from k8s_core.config import clusters
 from k8s_core.config import pillar as pillar_of_master
 from k8s_core.config.schema import PILLAR, ConfigError
 from k8s_core.pki import expiry, workers
-from k8s_core.rollout import inventory, output, summary
+from k8s_core.rollout import inventory, output, runs, summary
 from k8s_core.rollout.record import JOB, Data, Record, line
-from k8s_core.system import files
 from k8s_core.system.loader import __opts__, __salt__
 
 ORCHESTRATIONS = "kubernetes_controller.orchestrate"
@@ -42,7 +40,12 @@ FOR_ONE_RUN = {"rollout", "pki", "admin", "backups", "worker"}
 
 
 def run(
-    sls: str, what: str, pillar: dict[str, Any] | None, test: bool | None, answer_of: Callable[[Data], str] | None = None
+    sls: str,
+    what: str,
+    pillar: dict[str, Any] | None,
+    test: bool | None,
+    answer_of: Callable[[Data], str] | None = None,
+    **options: Any,
 ) -> Data:
     """
     Run an orchestration and report on it. Returns the record (dict).
@@ -55,18 +58,22 @@ def run(
         As for ``state.orchestrate``. The pillar names the cluster if the master has several.
     answer_of
         What makes the text at the end, which then has standard output for itself (default: the summary, after the lines).
+    options
+        Its arguments (``runs.ARGUMENTS``). They win over those in ``pillar``.
     """
-    jid = salt.utils.jid.gen_jid(__opts__)
-    arguments = {"mods": f"{ORCHESTRATIONS}.{sls}", "pillar": pillar, "test": test}
+    jid, pillar = salt.utils.jid.gen_jid(__opts__), pillar or {}
     record = Record(jid, bool(__opts__.get("test") if test is None else test), what=what)
-    cluster = pillar.get(clusters.CLUSTER) if isinstance(pillar, dict) else None
+    cluster = pillar.get(clusters.CLUSTER)
     try:
         _refuse_unheard(pillar)
+        values = {**runs.parse(pillar), **options, "jid": jid, "test": test}
         pillar_of_master.choose(cluster)
     except ConfigError as exc:  # nobody knows whose record it would be
         record.end({"error": str(exc)})
         output.show(output.printable((answer_of or summary.summary)(record.data)))
         return record.data
+    # Without a value for test, Salt would look for one in the master's pillar.
+    arguments = {"mods": f"{ORCHESTRATIONS}.{sls}", "pillar": {**pillar, runs.RUN: values}, "test": record.data["test"]}
     record.data["turn"] = "" if record.data["test"] else "another run"
     with output.Sink(output.record_dir(), record, aside=answer_of is not None) as sink, Signals() as signals:
         sink.lines([f"{what} {jid}{f' of {cluster}' if cluster else ''}, all times UTC. Ctrl-C stops it after the current step."])
@@ -74,13 +81,17 @@ def run(
             if not record.data["test"]:
                 sink.lines(record.synced({kind: __salt__[f"saltutil.sync_{kind}"]() for kind in inventory.KINDS}))
             pillar_of_master.forget([__opts__["id"]])  # so that the orchestration gets the master's present pillar
-            given_up = {"error": "Another run still changes this cluster. Nothing was started."}
-            answer = given_up if signals.seen else _watch(jid, arguments, record, sink, signals)
+            reason = "Another run still changes this cluster." if record.data["turn"] else runs.STOPPED
+            answer = (
+                {"error": f"{reason} Nothing was started."} if signals.seen else _watch(jid, arguments, record, sink, signals)
+            )
+            runs.clear_stop(jid)
             sink.lines(record.end(answer, stopped=bool(signals.seen)))
-            silent = record.jobs.silent | record.jobs.owing
+            nodes = [node for node in record.data["nodes"] if node not in record.jobs.silent | record.jobs.owing]
             told = record.certificates if record.data["result"] == "ok" else {}  # else something may have changed since
-            asked = [node for node in record.data["nodes"] if node not in silent and node not in told]
-            record.data["certificates"] = _certificates(asked, told)
+            record.data["certificates"] = _certificates([node for node in nodes if node not in told], told)
+            if record.data["result"] in ("failed", "stopped") and not record.data["test"]:
+                record.data["api_down"] = _api_down(nodes)
             sink.save()
         sink.answer((answer_of or summary.summary)(record.data))
     return record.data
@@ -91,42 +102,27 @@ def _one_at_a_time(record: Record, sink: output.Sink, signals: "Signals") -> Ite
     """
     Let one run after another change this cluster. Test runs change nothing, and need not wait.
 
-    The process of the orchestration holds the lock, too, and so keeps it if this one is killed. If there can be no lock, as on a
-    full disk, a repair goes on without one.
+    The process of the orchestration holds the lock, too, and so keeps it if this one is killed.
     """
-    if record.data["test"] or sink.trouble:
+
+    def wait(holder: str) -> bool:
+        if holder != record.data["turn"]:
+            record.data["turn"] = holder
+            sink.lines([line(time.time(), "master", f"waits for {holder} to end. Ctrl-C gives up.")])
+        return not signals.seen
+
+    holder = f"the {record.data['what']} of {record.data['started']}"
+    handle = None if record.data["test"] else runs.lock(sink.directory, holder, wait)
+    if handle or not signals.seen:
         record.data["turn"] = ""
-        yield
-        return
-    with open(f"{sink.directory}/running", "a+", encoding="utf-8", opener=files.private) as handle:
-        if _waited(handle, record, sink, signals):
-            handle.truncate(0)
-            handle.write(f"the {record.data['what']} of {record.data['started']} (process {os.getpid()})")
-            handle.flush()
-            record.data["turn"] = ""
-            sink.save()
+        sink.save()
+    with handle or contextlib.nullcontext():
         yield
 
 
-def _waited(handle: TextIO, record: Record, sink: output.Sink, signals: "Signals") -> bool:
-    """Wait for the lock, and say for which run; return False if the operator gives up."""
-    told = ""
-    while not signals.seen:
-        with contextlib.suppress(BlockingIOError):
-            fcntl.flock(handle, fcntl.LOCK_EX | fcntl.LOCK_NB)
-            return True
-        handle.seek(0)
-        if (other := handle.read()) not in ("", told):
-            told = record.data["turn"] = other
-            sink.lines([line(time.time(), "master", f"waits for {other} to end. Ctrl-C gives up.")])
-        time.sleep(0.5)
-    return False
-
-
-def _refuse_unheard(pillar: Any) -> None:
+def _refuse_unheard(pillar: dict[str, Any]) -> None:
     """Raise ConfigError if values that are given for one run would reach no controller."""
-    once = pillar.get(PILLAR) if isinstance(pillar, dict) else None
-    if unheard := sorted({*once} - FOR_ONE_RUN) if isinstance(once, dict) else []:
+    if unheard := sorted({*pillar.get(PILLAR, {})} - FOR_ONE_RUN):
         names = ", ".join(f"{PILLAR}:{key}" for key in unheard)
         said = (
             f"pillar={{...}}: {names} would not reach the controllers: of the values for one run, they get only those below "
@@ -164,6 +160,7 @@ def _watch(jid: str, arguments: dict[str, Any], record: Record, sink: output.Sin
             if signals.seen and not stopping:
                 stopping = True
                 sink.lines([line(time.time(), "master", "stopping: the current step finishes, and no other step starts")])
+                runs.request_stop(jid)
                 __salt__["state.soft_kill"](jid)
         try:
             answer = json.loads(ours.recv_bytes()) if ours.poll() else None
@@ -264,6 +261,14 @@ class Signals:
 
     def _count(self, *_arguments: object) -> None:
         self.seen += 1
+
+
+def _api_down(nodes: list[str]) -> list[str]:
+    """Return the controllers that have an API server, unless one of them is ready. A silent one does not count."""
+    responses: dict[str, Any] = {}
+    with contextlib.suppress(Exception):  # the run has ended, and its result is to be told
+        responses = __salt__["salt.execute"](nodes, "k8s_controller.serving", tgt_type="list", timeout=BUS_S) if nodes else {}
+    return [] if True in responses.values() else [node for node in nodes if responses.get(node) is False]
 
 
 def _certificates(nodes: list[str], told: dict[str, Any]) -> dict[str, Any]:

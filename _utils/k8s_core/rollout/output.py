@@ -20,7 +20,7 @@ from k8s_core.system.loader import __opts__
 
 RECORD_DIR = "/var/log/kubernetes_controller"
 NO_ROLLOUT = ("preparation", "backup")  # runs that change no controller
-KEEP, NEWEST = 100, 20  # records: how many stay, and how many tell how long a change takes
+KEEP, NEWEST = 100, 20  # records: how many of each kind stay, and how many tell how long a change takes
 
 
 class Sink:
@@ -47,6 +47,8 @@ class Sink:
         return self
 
     def __exit__(self, *_exception: object) -> None:
+        with contextlib.suppress(OSError):
+            self._prune()
         if self.trouble:
             show(f"\n{self.trouble}", self.aside)
         elif self.log != os.devnull:
@@ -90,7 +92,7 @@ class Sink:
             handle.write(f"{text}\n")
 
     def save(self) -> None:
-        """Write the record as it is now, and remove the oldest ones. ``last.json`` leads to it, unless it waits for its turn."""
+        """Write the record as it is now. ``last.json`` leads to it, unless it waits for its turn."""
         if self.trouble:
             return
         self.record.data["awaits"] = self.record.awaited()
@@ -105,13 +107,17 @@ class Sink:
                     os.unlink(f"{path}.link")
                 os.symlink(f"{self.name}.json", f"{path}.link")
                 os.replace(f"{path}.link", os.path.join(self.directory, "last.json"))
-            self._prune()
         except OSError as exc:
             self._lost(exc)
 
     def _prune(self) -> None:
-        names = {name.partition(".")[0] for name in os.listdir(self.directory) if name.startswith("rollout-")}
-        for name in sorted(names)[:-KEEP]:
+        """Remove the oldest records. Plans, backups and runs that never began are counted apart: they push no rollout out."""
+        names = sorted({name.partition(".")[0] for name in os.listdir(self.directory) if name.startswith("rollout-")})
+        if len(names) <= KEEP:
+            return
+        real = [name for name in names if _is_real(load(os.path.join(self.directory, f"{name}.json")))]
+        others = [name for name in names if name not in real]
+        for name in real[:-KEEP] + others[:-KEEP]:
             for suffix in ("json", "log", "html"):
                 with contextlib.suppress(OSError):
                     os.unlink(os.path.join(self.directory, f"{name}.{suffix}"))
@@ -177,7 +183,7 @@ def last_real(cluster: str | None) -> Data:
 
 def _is_real(data: Data) -> bool:
     """Tell whether this is the record of a run that could change a controller, and had its turn."""
-    return data.get("test") is False and data["what"] not in NO_ROLLOUT and not data.get("turn")
+    return data.get("test") is False and data.get("what") not in NO_ROLLOUT and not data.get("turn")
 
 
 def _newest_first() -> Iterator[Data]:
@@ -193,8 +199,8 @@ def took() -> dict[str, float]:
     The keys are such as ``kube-apiserver restart``: a reload takes a moment, and says nothing of a restart.
     """
     found: dict[str, float] = {}
-    for path in sorted(glob.glob(os.path.join(record_dir(), "rollout-*.json")))[-NEWEST:]:
-        for row in load(path).get("rows", []):
+    for data in reversed([*itertools.islice(filter(_is_real, _newest_first()), NEWEST)]):
+        for row in data["rows"]:
             if row["result"] == "new serving" and isinstance(row["seconds"], (int, float)):
                 found[f"{row['component']} {str(row['process']).partition(' ')[0]}"] = row["seconds"]
     return found

@@ -17,6 +17,8 @@ JOB = "job"  # the type of what announces a job, beside Salt's own types
 IN_PARALLEL = "Started in a separate process"
 SILENT = "The minion did not answer. If salt-minion does not run there, start it. The next rollout goes on from there."
 UNKNOWN = "not known yet"
+END = "The orchestration ran to its end"  # the state of orchestrate/end.sls
+RETCODES = {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}
 NO_REASON = "It failed, and gave no reason. Salt's own messages are in the log beside the record."
 COMPONENT, REMOVED = "k8s_component_|-", "_|-removed"  # how Salt's name of a component's state begins, and how it may end
 SWITCHED = "_|-switched"  # the change of such a component ends when it serves
@@ -27,7 +29,6 @@ MOST_ROWS, LONGEST = 1000, 300  # of what minions tell: rows, and characters of 
 MOST_SAID = 2000  # characters of a line
 State = dict[str, Any]  # what a state answers
 Once = dict[str, Any] | None  # what an operator says of a run: pillar values that count once,
-Name = str | None  # a name or path, if it is needed,
 Test = bool | None  # and whether it is a test run
 TableRow = dict[str, Any]  # node, component, FACTS (None for what is not known), and ``changes`` as its state has them
 TOLD, TOLD_SIGNS = 5000, 1000  # pieces of progress that a record keeps, and the signs of each; a rotation of all CAs has 800
@@ -74,7 +75,7 @@ class Data(TypedDict, total=False):
     test: bool
     started: str
     seconds: float
-    result: str  # running, ok, failed, stopped
+    result: str  # running, or a key of RETCODES
     retcode: int
     rows: list[TableRow]
     steps: list[Step]
@@ -86,6 +87,7 @@ class Data(TypedDict, total=False):
     progress: list[Progress]
     warnings: list[str]
     pending: str  # what a run has not done that did all its steps, in words that follow its name
+    api_down: list[str]  # after a failure or a stop at which no API server is ready: the controllers that said so
     certificates: dict[str, Any]  # at the end, by minion and component
     awaits: str  # while it runs: what ``last`` says of it
     turn: str  # until it may change the cluster: the run that has to end before
@@ -104,6 +106,7 @@ class Record:
         self.unknown: set[str] = set()  # who could not tell since the last step's end
         self.switched: set[tuple[str, str]] = set()  # components that a step stopped, and another one started
         self.certificates: dict[str, Any] = {}  # by minion, as they were when its health was asked last
+        self.halt = ""  # stopped or paused, if a step ended the run without a failure
         self.heard = ""  # the last step that ended, or what a component told or a job did since
         self.data: Data = {
             "jid": jid, "what": what, "pids": [os.getpid()], "test": test, "started": utc(now or time.time()), "seconds": 0.0,
@@ -196,7 +199,7 @@ class Record:
         if not isinstance(state, dict) or str(state.get("comment")).startswith(IN_PARALLEL):
             return []
         name, result = _name(state), state.get("result")
-        if result and state.get("__state_ran__") is False:  # it is for a failure that did not come
+        if name == END or (result and state.get("__state_ran__") is False):  # that one is for a failure that did not come
             return []
         known = name in self.data["not_started"] or any(step["name"] == name for step in self.data["steps"])
         if known and name not in self.running:  # a rotation takes the steps of a rollout again
@@ -215,12 +218,17 @@ class Record:
         for node, states in (answers or {"master": {name: state}}).items():
             self._states(node, states)
             self._others(node, states)
-        if result is False:
+        if state.get("halt"):
+            self.halt = state["halt"]
+        elif result is False:
             self._failures(name, state, answers)
         if self.data["test"] and not answers:
             self._unknown("master", {name: state})
         what = _outcome(result, answers, unknown) if on_minions or answers else _sentence(state, result)
         warnings = [str(one).strip() for one in state.get("warnings") or ()]
+        if state.get("halt"):
+            what = self.halt
+            self.data["warnings"] += [str(state["comment"])] if self.halt == "paused" else []
         self.data["warnings"] += [one for one in warnings if one not in self.data["warnings"]]
         if state.get("pending"):
             self.data["pending"] = flat(state["pending"])
@@ -329,10 +337,14 @@ class Record:
             self.data["failures"].append(_told("master", {"__id__": "the orchestration"}, said or NO_REASON))
         if stopped and isinstance(states, dict) and len(states) < self.total:
             result = "stopped"
+        elif self.halt and not self.data["failures"]:
+            result = self.halt
         else:
             result = "failed" if answer.get("retcode") or self.data["failures"] or not isinstance(states, dict) else "ok"
+        if result == "stopped" and self.data["failures"]:  # the last step failed: running it again does not help
+            result = "failed"
         seconds = round(now - epoch(self.data["started"]), 1)
-        self.data |= {"result": result, "retcode": int(result != "ok"), "seconds": seconds}
+        self.data |= {"result": result, "retcode": RETCODES[result], "seconds": seconds}
         return lines
 
 

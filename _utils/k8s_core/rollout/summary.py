@@ -27,7 +27,16 @@ def summary(data: Data) -> str:
         blocks.append("\n".join([heading, *(f"    {line}" for line in said.splitlines())]))
     blocks += data.get("warnings", [])
     first = _first_to_end(data.get("certificates") or {})
-    return "\n\n".join([*blocks, "\n".join([verdict(data), *([first] if first else []), *data.get("behind", [])])])
+    return "\n\n".join(
+        [*blocks, "\n".join([verdict(data), *([first] if first else []), *data.get("behind", []), *_outage(data)])]
+    )
+
+
+def _outage(data: Data) -> list[str]:
+    if not data.get("api_down"):
+        return []
+    then = "Run the same command again" if data["result"] == "stopped" else "Fix the cause above, and run the same command again"
+    return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(data['api_down'])}. {then} to bring it back."]
 
 
 def headed(data: Data, kind: Literal["unknown", "failures"]) -> list[tuple[str, str]]:
@@ -142,7 +151,9 @@ def verdict(data: Data) -> str:
         more = f", {len(unknown)} {record.UNKNOWN}" if unknown else ""
         return f"{began} succeeded after {data['seconds']} s: {changes}{more}."
     if data["result"] == "stopped":
-        return f"{began} was STOPPED after {data['seconds']} s, as requested. The next one continues from there.{rest}"
+        return f"{began} was STOPPED after {data['seconds']} s, as requested. The same command continues from there.{rest}"
+    if data["result"] == "paused":
+        return f"{began} is PAUSED after {data['seconds']} s, for the reason above. The same command continues from there."
     return f"{began} FAILED after {data['seconds']} s.{rest}"
 
 
