@@ -4,6 +4,8 @@ Apply an SLS from within a run, so that it renders with the modules that this ru
 
 from typing import Any
 
+import salt.utils.dictupdate
+
 import k8s_core
 
 k8s_core.renew(__file__)
@@ -19,7 +21,7 @@ MEANT = (
 )
 
 
-def applied(name: str, mods: list[str] | None = None, again: bool = False) -> dict[str, Any]:
+def applied(name: str, mods: list[str] | None = None, again: bool = False, ignore: list[str] | None = None) -> dict[str, Any]:
     """
     Ensure that an SLS is applied; a failure inside is a failure of this state.
 
@@ -30,6 +32,8 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     again
         True: it is the SLS that this run is in already. Default False: it is a step of something larger, such as a rotation,
         which needs all of it. So nothing of it is left to the operator, as a scheduled run otherwise does.
+    ignore
+        The ``rollout:ignore`` for this SLS (list of str, default: that of this run).
 
     The pillar of this run is handed on, one-run values included. In an orchestration, what is applied belongs to it: its
     states tell the master's bus of themselves like all others, and what stops the orchestration stops them. An SLS
@@ -46,6 +50,8 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     pillar = {key: value for key, value in __pillar__.items() if key in handed_on}
     if not again:
         pillar[runs.RUN] = {key: runs.current()[key] for key in ("jid", "test")}
+    if ignore is not None:
+        pillar = salt.utils.dictupdate.merge_recurse(pillar, {"kubernetes_controller": {"rollout": {"ignore": ignore}}})
     pillar["kubernetes_controller_synced"] = True  # a second round would be endless
     within = {"orchestration_jid": _orchestration(), "__pub_jid": _orchestration()} if _orchestration() else {}
     answer = __salt__["state.sls"](mods + [END] * bool(within), concurrent=True, test=__opts__["test"], pillar=pillar, **within)

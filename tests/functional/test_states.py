@@ -1055,6 +1055,16 @@ def test_the_state_of_the_certificates_says_that_a_rotation_is_under_way(node, a
 
 # -- k8s_sls.applied --------------------------------------------------------------------------------------------------
 
+
+def test_ignore_reaches_only_the_inner_sls(minion, tmp_path):
+    inner = "inner:\n  test.fail_without_changes:\n    - comment: {{ pillar.kubernetes_controller.rollout | json | json }}\n"
+    (tmp_path / "inner.sls").write_text(inner)
+    master = minion({"kubernetes_controller": {"rollout": {"adopt": True}}}, file_roots=[tmp_path])
+    ret = master.state("k8s_sls.applied", "inner", ignore=["holders"])
+    assert '{"adopt": true, "ignore": ["holders"]}' in ret.comment
+    assert master.opts["pillar"]["kubernetes_controller"] == {"rollout": {"adopt": True}}
+
+
 INNER = """\
 {%- if pillar.get("kubernetes_controller_synced") %}
 The pillar of this run is handed on:

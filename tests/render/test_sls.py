@@ -686,6 +686,22 @@ def test_a_worker_that_is_evicted_is_not_brought_the_new_certificates(rendering,
     assert "workers that are no minions of this master: worker-3." in one.render("kubernetes_controller.orchestrate.evict")[0]
 
 
+def test_an_exchange_counts_the_holders_last(rendering, tmp_path, declared, monkeypatch):
+    monkeypatch.setattr("k8s_core.rollout.minions._keys", lambda: {"minions": ["worker-1", "worker-2"]})
+    monkeypatch.setattr("k8s_core.rollout.eviction.had", lambda pki, minion: (True, ["kubernetes", "signer"]))
+    for worker in ("worker-1", "worker-2"):
+        join(tmp_path, worker)
+    layer = {"pki": {"directory": str(tmp_path)}, "endpoint": {"managed": True, "address": "10.8.0.100"}}
+    master = rendering(layer, master=True, serving=list(declared["controllers"]))
+    master.opts["pillar"].update(evict="worker-1", confirm=True)
+    _, high = master.render("kubernetes_controller.orchestrate.evict")
+    assert_well_formed("kubernetes_controller.orchestrate.evict", high)
+    assert {"ignore": ["holders"]} in high["A complete rollout follows"]["k8s_sls.applied"]
+    last_step = list(high.values())[-1]["salt.state"]
+    assert {"sls": "kubernetes_controller.health"} in last_step
+    assert "holders" not in str(last_step)
+
+
 @pytest.mark.parametrize("test", [False, True])
 def test_only_an_orchestration_that_starts_them_again_stops_components(rendering, rotation, declared, test):
     said = next(a["pillar"] for _, a in rotation(authority="all", overlap=False, confirm=True).values() if "switch" in str(a))

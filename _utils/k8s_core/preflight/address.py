@@ -31,7 +31,7 @@ def refusals(
         What the operator overrides for one run (list).
     """
     moved = [] if "api-port" in ignore else _moved_port(address, port, live_port)
-    return moved + _not_free(address, interface, controllers)
+    return moved + _not_free(address, interface, controllers, may_be_held="holders" in ignore)
 
 
 def _moved_port(address: str, port: int, live_port: int | None) -> list[str]:
@@ -46,7 +46,7 @@ def _moved_port(address: str, port: int, live_port: int | None) -> list[str]:
     ]
 
 
-def _not_free(address: str, interface: str, controllers: Collection[str]) -> list[str]:
+def _not_free(address: str, interface: str, controllers: Collection[str], may_be_held: bool) -> list[str]:
     """Return a list with a sentence if the address is not in the controllers' network, or if somebody else has it."""
     if shared.is_here(address):
         return []
@@ -56,6 +56,8 @@ def _not_free(address: str, interface: str, controllers: Collection[str]) -> lis
         route = {"dev": exc.reason}
     if route.get("gateway") or route["dev"] != interface:
         return [f"{KEY}: {address} is not in a network of {interface}. Name a free address of that network."]
+    if may_be_held:
+        return []
     try:
         macs = link.claimants(interface, route["prefsrc"], [address, *controllers], SILENCE_S)
     except OSError as exc:
