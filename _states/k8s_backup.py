@@ -24,6 +24,8 @@ def made(name: str, cfg: Config) -> dict[str, Any]:
     cfg
         The cluster's resolved configuration (dict).
 
+    Controllers that are down are a warning. It fails if the master does not have the keys that the controllers use.
+
     .. code-block:: yaml
 
         There is a new backup:
@@ -32,14 +34,15 @@ def made(name: str, cfg: Config) -> dict[str, Any]:
             - cfg: {{ cfg | json }}
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    if __opts__["test"]:
-        return ret | {"result": None, "comment": f"A set would be written to {name}."}
     try:
+        if __opts__["test"]:
+            _, _, warnings = sets.survey(cfg, test=True)
+            return ret | {"result": None, "comment": f"A set would be written to {name}.", "warnings": warnings}
         found = sets.make(cfg)
     except (CommandExecutionError, OSError) as exc:
         return ret | {"result": False, "comment": f"There is no new backup: {exc}"}
     said = f"{found['path']} has {found['mib']} MiB, with a snapshot by {found['node']}."
-    return ret | {"changes": {found["path"]: "made"}, "comment": said}
+    return ret | {"changes": {found["path"]: "made"}, "comment": said, "warnings": found["warnings"]}
 
 
 def unpacked(name: str, pki: Pki) -> dict[str, Any]:
@@ -62,7 +65,9 @@ def unpacked(name: str, pki: Pki) -> dict[str, Any]:
     if __opts__["test"]:
         return ret
     try:
+        sets.verify(name, pki)
         written = sets.certificates(name, pki)
+        sets.refuse_newer(name, pki)
     except (CommandExecutionError, OSError, ValueError) as exc:
         return ret | {"result": False, "comment": f"{exc}\nNothing was stopped, and no data were changed."}
     if not written:

@@ -5,6 +5,7 @@ A plan on the master, with a name that the operator repeats as ``confirm``, says
 where one was cut off.
 """
 
+import glob
 import json
 import os
 import shlex
@@ -15,7 +16,7 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 
 from k8s_core.backup import objects, sets, transfer
 from k8s_core.config.rows import Config
-from k8s_core.rollout import cluster, runs
+from k8s_core.rollout import cluster, keys, runs
 from k8s_core.system import files
 
 PLAN = "restore.json"
@@ -56,16 +57,27 @@ def propose(cfg: Config, source: dict[str, str]) -> Plan:
         ``file`` (a set or a snapshot on the master), ``from`` (a controller whose own data count) or ``former`` (the name of a
         restore, whose former data count).
 
-    Nothing that serves is touched.
+    Nothing that serves is touched. If it fails, an earlier plan can still be confirmed.
     """
-    directory, nodes = cfg["backups"]["sets"], list(cfg["controllers"])
+    directory = cfg["backups"]["sets"]
     sets.provide(directory)
     before = plan(directory)
-    if before.get("state") == BEGUN and before["source"] == source:
-        raise CommandExecutionError(f"this restore has begun and is not complete. To continue: {command(source, before['name'])}")
-    name = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
-    path = os.path.join(directory, f"restore-{name}.db.gz")
-    _clear(directory)
+    if before.get("state") == BEGUN:
+        raise CommandExecutionError(
+            f"{_unfinished(before)}\nTo abandon it and restore something else, first remove {os.path.join(directory, PLAN)}."
+        )
+    while (name := time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())) == before.get("name"):
+        time.sleep(0.2)
+    try:
+        made = _try(cfg, source, name, os.path.join(directory, f"restore-{name}.db.gz"))
+        _write(directory, made)
+    finally:
+        _clear(directory)
+    return made
+
+
+def _try(cfg: Config, source: dict[str, str], name: str, path: str) -> Plan:
+    nodes = list(cfg["controllers"])
     found = _snapshot(nodes, name, source, path)
     transfer.deliver(nodes, name, path)
     found |= transfer.ask(nodes, "check", {"name": name})[nodes[0]]
@@ -74,12 +86,15 @@ def propose(cfg: Config, source: dict[str, str]) -> Plan:
     if not live:
         _refuse_unreadable(cfg, source.get("file", ""))
     tried = transfer.ask(live[:1], "rehearse", {"name": name}) if live else {}
+    sets.verify(source.get("file", ""), cfg["pki"], keys.reports(known))  # the rehearsal used the node's keys, not the set's
     for node, said in tried.items():
         found |= {**said, "node": node}
     made = {"name": name, "source": source, "state": ASKED, "at": time.time(), "path": path, **found}
-    made["said"] = question(made, cfg["controllers"])
-    _write(directory, made)
-    return made
+    return {**made, "said": question(made, cfg["controllers"])}
+
+
+def _unfinished(made: Plan) -> str:
+    return f"The restore {made['name']} has begun and is not complete. To continue: {command(made['source'], made['name'])}"
 
 
 def _refuse_unreadable(cfg: Config, file: str) -> None:
@@ -124,6 +139,8 @@ def command(source: dict[str, str], confirm: str = "") -> str:
 def refusal(made: Plan, confirm: str, source: dict[str, str], now: float) -> str | None:
     """Return why a restore cannot be confirmed so (a sentence), or None. Plain function."""
     ask = f"First run it without confirm: {command(source)}"
+    if made.get("state") == BEGUN and (made["name"], made["source"]) != (confirm, source):
+        return _unfinished(made)
     if made.get("name") != confirm:
         return f"confirm={confirm} is not what the last run named. {ask}"
     if made["source"] != source:
@@ -231,7 +248,8 @@ def _write(directory: str, made: Plan) -> None:
 
 
 def _clear(directory: str) -> None:
-    """Remove the snapshot of a former question."""
-    path = plan(directory).get("path")
-    if path and os.path.exists(path):
+    """Remove staged snapshots that the plan does not name."""
+    for path in {*glob.glob(os.path.join(glob.escape(directory), "restore-????????T??????Z.db.gz*"))} - {
+        plan(directory).get("path")
+    }:
         os.unlink(path)

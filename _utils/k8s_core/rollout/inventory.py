@@ -14,7 +14,7 @@ from k8s_core.config import pillar, rendering, schema
 from k8s_core.config.rows import Config
 from k8s_core.etcd import datadir, members, transition
 from k8s_core.generation import disk
-from k8s_core.rollout import decision
+from k8s_core.rollout import decision, keys
 from k8s_core.system.loader import __opts__, __salt__
 
 KINDS = ("utils", "modules", "states")  # what minions have of the formula
@@ -39,6 +39,7 @@ def holds(known: transition.Known | None = None, lost: Collection[str] = ()) -> 
     - ``runs``: those of API server and etcd (list) whose units run
     - ``live``: {component: release} of those two, as far as something of them is live
     - ``data``: whether there are data of a managed etcd
+    - ``keys``: fingerprints of the keys in use (``keys.in_use``)
     - ``member``: what ``members.standing`` returns
     - ``due``: components (list) for which a run would find something to do (``decision.due``)
     """
@@ -57,12 +58,13 @@ def holds(known: transition.Known | None = None, lost: Collection[str] = ()) -> 
 
 
 def _runs(cfg: Config) -> dict[str, Any]:
-    """Return ``runs``, ``live``, ``data`` and ``due`` (see ``holds``)."""
+    """Return ``runs``, ``live``, ``data``, ``keys`` and ``due`` (see ``holds``)."""
     homes = {schema.API: cfg["conf_dir"], "etcd": cfg["etcd"]["conf_dir"]}
     return {
         "runs": [name for name in homes if __salt__["service.status"](name)],
         "live": {name: disk.release(home) for name, home in homes.items() if disk.links(home)["live"]},
         "data": "etcd" in cfg["components"] and datadir.has_data(cfg["components"]["etcd"]),
+        "keys": keys.in_use(cfg["components"]),
         "due": decision.due(),
     }
 

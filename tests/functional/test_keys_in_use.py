@@ -1,0 +1,267 @@
+"""The master never generates a key that the cluster has, and a backup has the keys that the cluster uses."""
+
+import base64
+import io
+import json
+import shutil
+import tarfile
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.backup import restoring
+
+PKI = "kubernetes_controller_pki"
+KEY2 = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2"]}}, {"identity": {}}]}]}
+WRONG = base64.b64encode(bytes(32)).decode()
+
+
+@pytest.fixture
+def cluster(node, resolve, rows, tmp_path):
+    """A master, and controllers whose live generations are real. Only Salt's transport and etcd are replaced."""
+    root, directory = tmp_path / "pki", tmp_path / "sets"
+    this = SimpleNamespace(root=root, layers=[], keys=None, answers={}, faults={}, steps=[])
+    this.config = lambda: resolve({"pki": {"directory": str(root)}, "backups": {"sets": str(directory)}}, *this.layers, node=None)
+
+    def holds(nodes, function, *_, **__):
+        answer = {"errors": [], "controllers": this.config()["controllers"], "runs": ["etcd"], "member": {}}
+        answer |= {"formula": node.core["rollout.inventory.formula"](), **({"keys": this.keys} if this.keys else {})}
+        changes = {name: this.answers.get(name, {}) for name in nodes}
+        return {name: None if change is None else answer | change for name, change in changes.items()}
+
+    def step(nodes, what, order):
+        this.steps.append((what, nodes))
+        if (what, *nodes) in this.faults:
+            raise CommandExecutionError(this.faults[(what, *nodes)])
+        facts = {"revision": 7, "totalKey": 5, "hash": 1, "binaries": {}, "encryption": this.config()["encryption"]}
+        return dict.fromkeys(nodes, facts | {"whole": True, "joins": False, "keys": this.keys, "seconds": 1, "step": None})
+
+    def manage(test=False):
+        cfg = this.config()
+        node.compiler.state_con.clear()
+        assert node.state("k8s_controllers.agreed", "agreed", controllers=cfg["controllers"]).result
+        return node.state("k8s_pki.managed", str(root), test=test, pki=cfg["pki"])
+
+    def deploy(*layers):
+        this.layers += layers
+        ret = manage()
+        assert (ret.result, ret.warnings) == (True, []), ret.comment
+        node.opts["pillar"][PKI] = {path.name: path.read_text() for path in (root / f"hosts/controller-1/{PKI}").iterdir()}
+        components = rows(*this.layers)
+        for row in components.values():
+            node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+        this.keys = node.core["rollout.keys.in_use"](components)
+
+    def go_back(copy):
+        shutil.rmtree(root)
+        shutil.copytree(copy, root)
+
+    node.fake("rollout.minions.ask", side_effect=holds)
+    node.fake("backup.transfer.ask", side_effect=step)
+    node.fake("backup.transfer.fetch", side_effect=lambda _, __, target: Path(target).write_bytes(b"\x1f\x8bdata"))
+    node.fake("backup.transfer.deliver", side_effect=lambda _, __, source: bool(Path(source).read_bytes()))
+    this.manage, this.deploy, this.go_back = manage, deploy, go_back
+    this.copy = lambda: shutil.copytree(root, tmp_path / "old")
+    this.backup = lambda test=False: node.state("k8s_backup.made", str(directory), test=test, cfg=this.config())
+    this.sets = lambda: sorted(directory.glob("*.tar"))
+    this.ask = lambda file: node.state("k8s_backup.tried", "tried", cfg=this.config(), source={"file": str(file)})
+    this.confirm = lambda file, name: node.state("k8s_backup.restored", name, cfg=this.config(), source={"file": str(file)})
+    this.plan = lambda: restoring.plan(str(directory))
+    deploy()
+    return this
+
+
+def rewrite(path, changes, earlier_release=False):
+    """Replace or remove (None) files in a set."""
+    with tarfile.open(path) as archive:
+        members = {member.name: archive.extractfile(member).read() for member in archive if member.isreg()}
+    if earlier_release:
+        facts = json.loads(members["facts.json"])
+        changes = {**changes, "facts.json": json.dumps({key: value for key, value in facts.items() if key != "keys"})}
+    with tarfile.open(path, "w") as archive:
+        for name, data in (members | {name: text and text.encode() for name, text in changes.items()}).items():
+            if data is not None:
+                entry = tarfile.TarInfo(name)
+                entry.size = len(data)
+                archive.addfile(entry, io.BytesIO(data))
+
+
+def rotate(node, cluster, name, steps=("trust", "sign", "drop", "end")):
+    for step in steps:
+        node.core["pki.rotation.advance"](cluster.config()["pki"], [name], step)
+        cluster.deploy()
+
+
+def test_older_master_generates_no_encryption_key(cluster, helpers, testmode):
+    old = cluster.copy()
+    cluster.deploy(KEY2)
+    cluster.go_back(old)
+    before = helpers.tree(cluster.root)
+    ret = cluster.manage(test=testmode)
+    assert ret.result is False
+    assert f"{cluster.root}/shared/key2" in ret.comment and "controller-3" in ret.comment
+    assert helpers.tree(cluster.root) == before
+
+
+@pytest.mark.parametrize("name", ["kubernetes-ca", "signer-ca", "etcd-ca", "front-proxy-ca", "service-account"])
+def test_pair_lost_without_trace_is_not_generated(cluster, name):
+    for path in cluster.root.rglob(f"{name}.*"):
+        path.unlink()
+    ret = cluster.manage()
+    assert (ret.result, name in ret.comment) == (False, True)
+    assert not list(cluster.root.rglob(f"{name}.*"))
+
+
+def test_masterless_controller_generates_no_live_key(cluster, node, rows):
+    node.fake("config.pillar.components", return_value=rows())
+    node.compiler.state_con.clear()
+    for path in cluster.root.rglob("encryption-key1"):
+        path.unlink()
+    ret = node.state("k8s_pki.managed", str(cluster.root), pki=cluster.config()["pki"], masterless=True)
+    assert (ret.result, "encryption-key1" in ret.comment) == (False, True)
+
+
+def test_new_signer_is_generated(cluster, node, rows):
+    cluster.deploy({"pki": {"authorities": {"signer": {"enabled": False}}}})
+    for path in cluster.root.rglob("signer-ca.*"):
+        path.unlink()
+    cluster.layers.clear()
+    cluster.keys = node.core["rollout.keys.in_use"](rows())
+    assert cluster.backup().result
+    assert str(cluster.root / "authorities/signer-ca.key") in cluster.manage().changes
+
+
+def test_report_has_no_key(cluster):
+    assert set(cluster.keys["encryption"]) == {"encryption-key1"}
+    assert {len(keys) for keys in cluster.keys["trusted"].values()} == {1}
+    assert (cluster.root / "shared/encryption-key1").read_text() not in json.dumps(cluster.keys)
+
+
+@pytest.mark.parametrize("name", ["kubernetes", "signer", "etcd", "front-proxy", "service-account", "key2"])
+def test_older_master_makes_no_backup(cluster, node, name):
+    old = cluster.copy()
+    if name == "key2":
+        cluster.deploy(KEY2)
+    else:
+        rotate(node, cluster, name)
+    assert cluster.backup(test=True).result is None
+    cluster.go_back(old)
+    for test in (True, False):
+        ret = cluster.backup(test)
+        assert (ret.result, f"/{name}" in ret.comment) == (False, True)
+    assert cluster.sets() == []
+    ret = cluster.manage(test=True)
+    assert f"/{name}" in (ret.comment if name == "key2" else ret.warnings[0])
+
+
+@pytest.mark.parametrize("name", ["shared/encryption-key1", "shared/service-account.key", "authorities/kubernetes-ca.key"])
+@pytest.mark.parametrize("lost", [False, True])
+def test_wrong_key_makes_no_backup(cluster, authorities, name, lost):
+    (cluster.root / name).write_text(authorities["etcd"].key if name.endswith(".key") else WRONG)
+    if lost:
+        (cluster.root / name).unlink()
+    ret = cluster.backup()
+    assert (ret.result, name in ret.comment, cluster.sets()) == (False, True, [])
+
+
+def test_backup_works_at_each_step_of_a_rotation(cluster, node):
+    for step in ("trust", "sign", "drop", "end"):
+        node.core["pki.rotation.advance"](cluster.config()["pki"], ["kubernetes"], step)
+        assert cluster.backup(test=True).result is None, f"{step} on the master"
+        cluster.deploy()
+        assert cluster.backup(test=True).result is None, f"{step} on the nodes"
+
+
+@pytest.mark.parametrize("earlier_release", [False, True])
+@pytest.mark.parametrize("key", [WRONG, None])
+def test_set_with_wrong_key_fails_its_test(cluster, key, earlier_release):
+    cluster.backup()
+    (path,) = cluster.sets()
+    rewrite(path, {"pki/shared/encryption-key1": key}, earlier_release)
+    ret = cluster.ask(path)
+    assert (ret.result, "shared/encryption-key1" in ret.comment, cluster.plan()) == (False, True, {})
+    assert list(path.parent.iterdir()) == [path]
+
+
+@pytest.mark.parametrize("earlier_release", [False, True])
+def test_set_from_before_rotations_passes(cluster, node, earlier_release):
+    cluster.backup()
+    (path,) = cluster.sets()
+    rewrite(path, {}, earlier_release)
+    rotate(node, cluster, "kubernetes")
+    cluster.deploy(KEY2)
+    ret = cluster.ask(path)
+    assert ret.result, ret.comment
+
+
+def test_restore_on_empty_machines_generates_no_key_of_the_set(cluster, node):
+    old = cluster.copy()
+    cluster.deploy(KEY2)
+    cluster.backup()
+    cluster.go_back(old)
+    ret = node.state("k8s_backup.unpacked", str(cluster.sets()[0]), pki=cluster.config()["pki"])
+    assert (ret.result, "shared/key2" in ret.comment) == (False, True)
+
+
+def test_controllers_decide_which_key_is_restored(cluster, minion, tmp_path):
+    name, right, wrong = "shared/encryption-key1", tmp_path / "right", tmp_path / "wrong"
+    shutil.copy(cluster.root / name, right)
+    for path in (wrong, cluster.root / name):
+        path.write_text(WRONG)
+    assert name in cluster.manage().warnings[0]  # the shares have the wrong key now
+    (cluster.root / "cluster.json").write_text(json.dumps({"state": "founded", "nodes": {"controller-1": "10.8.0.101"}}))
+    master = minion(master=True)
+    assert master.modules["k8s_archive.restore"](str(cluster.root), name, str(wrong)).startswith("ERROR")
+    assert master.compiler.state_con["retcode"] == 1
+    master.modules["k8s_archive.restore"](str(cluster.root), name, str(right))
+    assert (cluster.root / name).read_text() == right.read_text()
+
+
+@pytest.mark.parametrize(
+    "answer", [None, {"runs": []}, {"errors": ["no pillar"], "controllers": None}], ids=["minion", "etcd", "pillar"]
+)
+def test_backup_with_a_controller_down(cluster, answer):
+    cluster.answers["controller-1"] = answer
+    ret = cluster.backup()
+    assert (ret.result, len(cluster.sets())) == (True, 1)
+    assert [("controller-1" in warning) for warning in ret.warnings] == [True]
+    assert cluster.steps[0] == ("save", ["controller-2"])
+
+
+def test_backup_asks_leader_first_then_others(cluster):
+    cluster.answers["controller-3"] = {"member": {"leads": True}}
+    cluster.faults["save", "controller-3"] = "controller-3: disk full"
+    ret = cluster.backup()
+    assert [nodes for step, nodes in cluster.steps if step == "save"] == [["controller-3"], ["controller-1"]]
+    assert (ret.result, ret.warnings) == (True, ["controller-3: disk full"])
+
+
+def test_backup_fails_if_nobody_answers(cluster, testmode):
+    cluster.answers |= dict.fromkeys(cluster.config()["controllers"])
+    assert (cluster.backup(testmode).result, cluster.sets()) == (False, [])
+
+
+@pytest.mark.parametrize("other", ["missing", "valid"])
+def test_other_file_leaves_interrupted_restore_intact(cluster, tmp_path, other):
+    cluster.backup()
+    (path,) = cluster.sets()
+    shutil.copy(path, tmp_path / "valid")
+    cluster.ask(path)
+    name, stop = cluster.plan()["name"], ("stop", *cluster.config()["controllers"])
+    cluster.faults[stop] = "no answer"
+    assert cluster.confirm(path, name).result is False
+    plan = cluster.plan()
+    for ret in (cluster.ask(tmp_path / other), cluster.confirm(tmp_path / other, name)):
+        assert (ret.result, f"{path} confirm={name}" in ret.comment, cluster.plan()) == (False, True, plan)
+    cluster.faults.clear()
+    assert cluster.confirm(path, name).result
+
+
+def test_typo_leaves_question_intact(cluster, tmp_path):
+    cluster.backup()
+    (path,) = cluster.sets()
+    cluster.ask(path)
+    assert cluster.ask(tmp_path / "typo").result is False
+    assert cluster.confirm(path, cluster.plan()["name"]).result
