@@ -9,7 +9,7 @@ An external etcd is not defragmented:
 {{- refused("kubernetes_controller:etcd:managed is false, so defragment this etcd yourself, where it runs. Nothing was done.") }}
 {%- else %}
 {%- set plan = salt["k8s_orchestration.plan"](cfg, false, opts.test) %}
-{%- set once = dict(kubernetes_controller=dict(rollout=dict(cfg.rollout, ignore=plan.ignore))) %}
+{%- set once = dict(kubernetes_controller=dict(rollout=dict(cfg.rollout, ignore=plan.ignore)), kubernetes_controller_compared=true) %}
 {%- set last = namespace(kind="sls", id="kubernetes_controller.orchestrate.controllers") %}
 
 include:

@@ -12,7 +12,7 @@
 {#- What the operator says for one run has to reach the nodes; that he starts this is what rollout:mode manual waits for. -#}
 {%- set membership = plan.membership %}
 {%- set once = dict(kubernetes_controller=dict(rollout=dict(cfg.rollout, mode=plan.mode, replace=membership.replace)),
-                    kubernetes_controller_left=membership.left) %}
+                    kubernetes_controller_left=membership.left, kubernetes_controller_compared=true) %}
 {%- if opts.test %} {#- what the master would make first, which nobody can judge before #}
 {%- do once.update(kubernetes_controller_coming=salt["k8s_orchestration.coming"](cfg, run.force)) %}
 {%- endif %}

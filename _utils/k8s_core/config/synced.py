@@ -10,7 +10,7 @@ from k8s_core.system.loader import __context__, __opts__, __pillar__
 KINDS = ("utils", "modules", "states")
 CURRENT = "k8s_synced_current"  # only this answer is kept: the context outlives a sync
 # In the pillar of an orchestration's steps. The master has compared digests at its start, which saves a request for each file.
-COMPARED = ("kubernetes_controller_compared", "kubernetes_controller_left")
+COMPARED = "kubernetes_controller_compared"
 
 
 def is_stale(saltenv: str) -> bool:
@@ -20,9 +20,7 @@ def is_stale(saltenv: str) -> bool:
     Modules that Salt loads in place, by ``module_dirs``, are never stale.
     """
     root = __opts__["extension_modules"]
-    if any(key in __pillar__ for key in COMPARED):
-        return False
-    if __context__.get(CURRENT) == saltenv or not os.path.isdir(f"{root}/utils/k8s_core"):
+    if __pillar__.get(COMPARED) or __context__.get(CURRENT) == saltenv or not os.path.isdir(f"{root}/utils/k8s_core"):
         return False
     with salt.fileclient.get_file_client(dict(__opts__)) as client:  # cp.hash_file would connect again for each file
         for path in (path for kind in KINDS for path in client.file_list(saltenv, f"_{kind}/k8s_") if path.endswith(".py")):
