@@ -267,7 +267,7 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
     return _start_unit(row["unit_name"], script.unit_text(unit))
 
 
-def start_plain_etcd(row: Row, data: str) -> None:
+def start_plain_etcd(row: Row, data: str) -> str:
     """
     Start a throw-away etcd without TLS on the sandbox's loopback, for a cluster whose etcd this formula does not manage.
 
@@ -306,10 +306,11 @@ def start_plain_etcd(row: Row, data: str) -> None:
         **_lesser(row),
     }
     unit = {"Unit": {"Description": "Rehearsal of an etcd"}, "Service": service}
-    _start_unit(UNIT.format("etcd"), script.unit_text(unit))
+    name = _start_unit(UNIT.format("etcd"), script.unit_text(unit))
     access = etcdctl.access_to(ADMIN_URL, None, certificate, key)
     options = ["--insecure-skip-tls-verify", f"--dial-timeout={START_S}s", f"--command-timeout={START_S}s"]
     _bounded([*_etcdctl(row["etcdctl"], access), "auth", "disable", *options], access)
+    return name
 
 
 def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
