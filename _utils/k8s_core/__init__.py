@@ -22,7 +22,7 @@ if sys.version_info < (3, 10):  # noqa: UP036 (a minion may be older than this f
         "Salt: its own packages have that since 3006."
     )
 
-# Older releases lack parts of the loader and of RunnerClient that the formula uses. map.jinja has the same limits, for machines
+# Older releases lack parts of the loader that the formula uses. map.jinja has the same limits, for machines
 # that have no modules yet.
 SALT = tuple(salt.version.__version_info__[:2])
 if SALT < (3006, 10) or (3007,) <= SALT < (3007, 2):
@@ -47,11 +47,7 @@ def renew(caller: str) -> None:
 
     Code that already runs goes on with what it has.
     """
-    root, kind = os.path.split(os.path.dirname(os.path.realpath(caller)))
-    if kind.endswith("runners") and SALT < (3008, 2):
-        raise ImportError(
-            f"This master runs Salt {salt.version.__version__}, and this formula needs 3008.2 or newer. Upgrade Salt."
-        )
+    root = os.path.dirname(os.path.dirname(os.path.realpath(caller)))
     home = next(filter(os.path.isdir, [f"{root}/utils/{__name__}", f"{root}/_utils/{__name__}"]), __path__[0])
     with LOCK:
         while (found := _files(home)) != IMPORTED:

@@ -1,10 +1,13 @@
 """A Salt that is too old is refused in one sentence: by every SLS, and by the import of modules and runners."""
 
+import contextlib
 import runpy
 
 import pytest
 import salt.version
 import yaml
+
+from k8s_core.rollout import command
 
 MINIONS = {(3005, 5): False, (3006, 9): False, (3006, 10): True, (3007, 1): False, (3007, 2): True, (3008, 0): True}
 MASTERS = {(3006, 30): False, (3007, 17): False, (3008, 1): False, (3008, 2): True, (3009, 0): True}
@@ -26,20 +29,19 @@ def test_sls(machines, monkeypatch, master, version, supported):
         assert "runs Salt {}.{}".format(*version) in text
 
 
-@pytest.mark.parametrize(("master", "version", "supported"), CASES)
-def test_import(helpers, monkeypatch, master, version, supported):
+@pytest.mark.parametrize(("version", "supported"), MINIONS.items())
+def test_import(helpers, monkeypatch, version, supported):
     monkeypatch.setattr(salt.version, "__version_info__", version)
+    with contextlib.nullcontext() if supported else pytest.raises(ImportError, match="3006.10, 3007.2"):
+        runpy.run_path(str(helpers.root / "_utils/k8s_core/__init__.py"))
 
-    def load():
-        renew = runpy.run_path(str(helpers.root / "_utils/k8s_core/__init__.py"))["renew"]
-        renew.__globals__.update(__path__=["/nonexistent"], _files=lambda _: {})
-        renew(str(helpers.root / ("_runners" if master else "_modules") / "k8s_csr.py"))
 
-    if supported:
-        load()
-    else:
-        with pytest.raises(ImportError, match="3008.2"):
-            load()
+@pytest.mark.parametrize(("version", "supported"), MASTERS.items())
+def test_runner(machines, monkeypatch, version, supported):
+    monkeypatch.setattr(salt.version, "__version_info__", version)
+    result = machines[True].modules.run(command.checked()(lambda: {"retcode": 0}))
+    assert result["retcode"] == (0 if supported else 1)
+    assert supported or "3008.2" in result["error"]
 
 
 def test_formula_names_the_oldest_master(helpers):

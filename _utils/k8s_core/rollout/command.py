@@ -6,6 +6,7 @@ import inspect
 from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
+import salt.version
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.config import arguments
@@ -15,6 +16,7 @@ from k8s_core.rollout.record import Data
 from k8s_core.system.loader import __context__, __opts__
 
 Command = Callable[..., Any]
+OLDEST_MASTER = (3008, 2)  # before, RunnerClient is no context manager; as in map.jinja and FORMULA
 
 
 def checked(
@@ -33,6 +35,11 @@ def checked(
     def decorate(function: Command) -> Command:
         @functools.wraps(function)
         def run(*positional: Any, **keywords: Any) -> Any:
+            if tuple(salt.version.__version_info__[:2]) < OLDEST_MASTER:
+                return failed(
+                    f"This master runs Salt {salt.version.__version__}, and this formula needs 3008.2 or newer. Upgrade Salt. "
+                    "Nothing was started."
+                )
             try:
                 values = _bind(function, positional, keywords, former_order, extra)
             except ConfigError as exc:
