@@ -16,13 +16,16 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.config import pillar
+from k8s_core.config.arguments import OptionalName, Switch
 from k8s_core.rollout import output, signer
+from k8s_core.rollout.command import checked
 from k8s_core.system.loader import __context__
 
 output.quiet()
 
 
-def sign(cluster: str | None = None, test: bool = False) -> dict[str, Any]:
+@checked()
+def sign(cluster: OptionalName = None, test: Switch = False) -> dict[str, Any]:
     """
     Sign all approved CertificateSigningRequests with the key that only the master has.
 
@@ -45,7 +48,7 @@ def sign(cluster: str | None = None, test: bool = False) -> dict[str, Any]:
     """
     try:
         pillar.choose(cluster)
-        found = signer.run(pillar.cluster(pillar.declared()), bool(test))
+        found = signer.run(pillar.cluster(pillar.declared()), test)
     except (CommandExecutionError, OSError) as exc:
         __context__["retcode"] = 1
         return {"retcode": 1, "error": str(exc)}

@@ -6,7 +6,7 @@ import os
 import shutil
 import sys
 import time
-from typing import Any
+from typing import Annotated, Any
 
 BESIDE = os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "_utils")
 if BESIDE not in sys.path:  # as in k8s_rollout
@@ -18,18 +18,37 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.component import pins
-from k8s_core.config import pillar
-from k8s_core.config.kinds import ARCHITECTURES
+from k8s_core.config import kinds, pillar
+from k8s_core.config.arguments import OptionalName, Switch
 from k8s_core.config.rows import Config
 from k8s_core.rollout import output
+from k8s_core.rollout.command import checked
 from k8s_core.system import files
 from k8s_core.system.loader import __context__, __salt__
 
 output.quiet()
 
 
+def _release(value: object) -> str:
+    if not kinds.release.test(value):
+        raise ValueError("a release with three numbers, such as 1.37.2")
+    return str(value)
+
+
+def _writable(value: object) -> str:
+    directory = os.path.dirname(os.path.abspath(str(value)))
+    if not isinstance(value, str) or os.path.isdir(value or ".") or not os.access(f"{directory}/", os.W_OK | os.X_OK):
+        raise ValueError(f"a file in a directory that the user {files.account()} can write to")
+    return value
+
+
+@checked()
 def pin(
-    release: str | None = None, etcd: str | None = None, path: str | None = None, cluster: str | None = None
+    release: Annotated[str | None, _release] = None,
+    etcd: Annotated[str | None, _release] = None,
+    path: Annotated[str | None, _writable] = None,
+    cluster: OptionalName = None,
+    verify: Switch = True,
 ) -> str | dict[str, Any]:
     """
     Write the checksums of a release for the pillar, on the master. All controllers then install these files and no others.
@@ -42,6 +61,8 @@ def pin(
         The file of the pillar to write (default: the rows are returned).
     cluster
         Its name. Needed only if the master has several.
+    verify
+        False: do not use ``cosign``, and pin the checksums that the mirror publishes (default True).
 
     If ``cosign`` is installed, it verifies the signatures of dl.k8s.io. That takes each file, and the mirror has to have
     ``FILE.sig`` and ``FILE.cert``. Without it the rows say "not verified". The exit status is 1 if a signature is not right;
@@ -57,7 +78,7 @@ def pin(
     try:
         pillar.choose(cluster)
         cfg, known = _cluster(release, etcd), []
-        for one in pins.found(cfg, _architectures(cfg), shutil.which("cosign")):
+        for one in pins.found(cfg, _architectures(cfg), shutil.which("cosign") if verify else None):
             output.show(f"{one.file} {one.arch}: {one.proof}", aside=True)
             known.append(one)
         if not known:
@@ -76,8 +97,8 @@ def _cluster(release: str | None, etcd: str | None) -> Config:
     """Return the configuration of the cluster with these releases, and without the pins that the pillar has."""
     declared = pillar.declared()
     if isinstance(declared, dict):
-        declared = {**declared, **({"release": str(release)} if release else {})}
-        for section, more in (("binaries", {}), ("etcd", {"release": str(etcd)} if etcd else {})):
+        declared = {**declared, **({"release": release} if release else {})}
+        for section, more in (("binaries", {}), ("etcd", {"release": etcd} if etcd else {})):
             if isinstance(declared.get(section, {}), dict):
                 declared[section] = {**declared.get(section, {}), "checksums": {}, **more}
     cfg = pillar.cluster(declared)
@@ -90,7 +111,7 @@ def _architectures(cfg: Config) -> set[str]:
     """Return the architectures of the controllers."""
     nodes = list(cfg["controllers"])
     said = __salt__["salt.execute"](nodes, "grains.get", ["cpuarch"], tgt_type="list")
-    found = {ARCHITECTURES[machine] for machine in said.values() if machine in ARCHITECTURES}
+    found = {kinds.ARCHITECTURES[machine] for machine in said.values() if machine in kinds.ARCHITECTURES}
     if not found:
         raise CommandExecutionError(f"No controller told its architecture. Look at `salt -L {','.join(nodes)} test.ping`.")
     return found

@@ -85,7 +85,7 @@ def sign(mirror, signer=SIGNER):
 
 def test_the_rows_fit_the_pillar_and_each_says_what_vouches_for_it(core, cluster, mirror, resolve, cosign):
     sign(mirror)
-    for program, said in ((None, "not verified, as there was no cosign"), (cosign, f"verified by cosign: {SIGNER}")):
+    for program, said in ((None, "not verified, as cosign was not used"), (cosign, f"verified by cosign: {SIGNER}")):
         text = core["component.pins.text"](core["component.pins.found"](cluster(), {"amd64", "arm64"}, program), "Digests")
         rows = yaml.safe_load(text)["kubernetes_controller"]
         assert text.count(f"# {said}") == 2 * len(NAMES)

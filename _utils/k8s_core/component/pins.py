@@ -17,6 +17,7 @@ from k8s_core.system import run
 # Who signs the files of dl.k8s.io: https://kubernetes.io/docs/tasks/administer-cluster/verify-signed-artifacts/
 SIGNER, ISSUER = "krel-staging@k8s-releng-prod.iam.gserviceaccount.com", "https://accounts.google.com"
 TIMEOUT_S = 300
+UNVERIFIED = "To pin the mirror's checksums without verifying signatures, add `verify=False`."
 
 
 class Pin(NamedTuple):
@@ -78,7 +79,7 @@ def _learned(row: Download, cosign: str | None) -> tuple[str, str]:
     if refused := mirror.untrusted(row):
         raise CommandExecutionError(refused)
     algorithm, digest = binaries.published(row)
-    why = "its releases have no signature" if row["members"] else "there was no cosign"
+    why = "its releases have no signature" if row["members"] else "cosign was not used"
     return f"{algorithm}:{digest}", f"not verified, as {why}: published by the mirror"
 
 
@@ -87,11 +88,18 @@ def _verified(row: Download, cosign: str) -> str:
     with tempfile.TemporaryDirectory() as scratch:
         path = os.path.join(scratch, row["name"])
         for ending in ("", ".sig", ".cert"):  # signed is the file, not its sum
-            mirror.fetch({**row, "source": f"{row['source']}{ending}"}, f"{path}{ending}")
+            try:
+                mirror.fetch({**row, "source": f"{row['source']}{ending}"}, f"{path}{ending}")
+            except CommandExecutionError as exc:
+                raise CommandExecutionError(f"{exc} {UNVERIFIED}" if ending else str(exc)) from exc
+        # cosign 3 deprecates these flags in favour of bundles, which dl.k8s.io does not publish.
         signature = [f"--signature={path}.sig", f"--certificate={path}.cert"]
         signer = [f"--certificate-identity={SIGNER}", f"--certificate-oidc-issuer={ISSUER}"]
         try:
             run.output(run.program([cosign, "verify-blob", *signature, *signer, path], env=os.environ, timeout_s=TIMEOUT_S))
         except run.Failed as exc:
-            raise CommandExecutionError(f"{row['source']}: cosign does not verify it: {exc.reason}. Nothing was pinned.") from exc
+            raise CommandExecutionError(
+                f"{row['source']}: cosign does not verify it: {exc.reason}. Nothing was pinned. It takes cosign 2 or 3, and "
+                f"access to sigstore's public log; with both, distrust the file. {UNVERIFIED}"
+            ) from exc
         return checksums.digests(path)["sha256"]

@@ -1,0 +1,49 @@
+"""``k8s_release`` and ``k8s_csr`` refuse a wrong argument by its name before they ask anybody."""
+
+import runpy
+
+import pytest
+
+from k8s_core.component import pins
+
+
+@pytest.fixture
+def run(node, helpers):
+    def call(command, *positional, **keywords):
+        module, _, function = command.partition(".")
+        return node.modules.run(runpy.run_path(str(helpers.root / f"_runners/{module}.py"))[function], *positional, **keywords)
+
+    return call
+
+
+@pytest.mark.parametrize(
+    ("command", "positional", "keywords", "name"),
+    [
+        ("k8s_release.pin", [1.37], {}, "release"),
+        ("k8s_release.pin", ["v1.37.2"], {}, "release"),
+        ("k8s_release.pin", ["1.37.2", "/srv/pillar/pins.sls"], {}, "etcd"),
+        ("k8s_release.pin", [], {"path": "/nonexistent/pins.sls"}, "path"),
+        ("k8s_release.pin", [], {"path": "/"}, "path"),
+        ("k8s_release.pin", [], {"verify": "never"}, "verify"),
+        ("k8s_release.pin", [], {"test": True}, "test"),
+        ("k8s_csr.sign", [], {"test": "maybe"}, "test"),
+        ("k8s_csr.sign", [], {"tset": True}, "tset"),
+        ("k8s_csr.sign", [True], {}, "cluster"),
+    ],
+)
+def test_wrong_argument(node, run, command, positional, keywords, name):
+    choose = node.fake("config.pillar.choose")
+    result = run(command, *positional, **keywords)
+    assert (result["retcode"], result["error"].partition(":")[0]) == (1, name)
+    choose.assert_not_called()
+
+
+@pytest.mark.parametrize(("keywords", "cosign"), [({}, "/usr/bin/cosign"), ({"verify": False}, None), ({"verify": "no"}, None)])
+def test_verify_decides_on_cosign(node, run, resolve, monkeypatch, keywords, cosign):
+    monkeypatch.setattr("shutil.which", lambda name: f"/usr/bin/{name}")
+    node.fake("config.pillar.declared", return_value={})
+    node.fake("config.pillar.cluster", return_value=resolve(node=None))
+    monkeypatch.setitem(node.modules.pack["__salt__"]._dict, "salt.execute", lambda *_, **__: {"controller-1": "x86_64"})
+    found = node.fake("component.pins.found", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])
+    assert "amd64: sha256:00" in run("k8s_release.pin", "1.37.2", **keywords)
+    assert found.call_args.args[2] == cosign
