@@ -271,6 +271,14 @@ def test_only_behind_steps_that_mend_does_a_test_run_not_know_whether_a_componen
         assert chunk["mended_before"] is mended
 
 
+@pytest.mark.parametrize("sls", ORCHESTRATE)
+def test_a_test_run_syncs_no_minion(rendering, sls):
+    master = rendering(master=True, serving=NODES, test=True)
+    master.fake("rollout.minions.behind", return_value=["controller-2"])
+    master.render(sls)
+    assert [call.args[1] for call in master.asked.call_args_list if "sync" in call.args[1]] == []
+
+
 def test_a_node_that_does_not_answer_may_serve(rendering):
     for silent in ([], ["controller-2"], ["controller-1", "controller-2", "controller-3"]):
         text, _ = rendering(master=True, silent=silent).render(ORCHESTRATE[0])
