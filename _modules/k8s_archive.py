@@ -3,6 +3,7 @@ Former versions of the master's irreplaceable files.
 """
 
 import os
+from typing import Any
 
 from salt.exceptions import CommandExecutionError, SaltInvocationError
 
@@ -32,7 +33,7 @@ def listed(directory: str, name: str = "**") -> list[str]:
     return archive.listed(directory, name)
 
 
-def restore(directory: str, name: str, source: str | None = None) -> str:
+def restore(directory: str, name: str, source: str | None = None) -> str | dict[str, Any]:
     """
     Restore a lost CA, key or certificate of the master. Returns a sentence that names the source.
 
@@ -66,4 +67,4 @@ def restore(directory: str, name: str, source: str | None = None) -> str:
         return archive.restore(directory, name, source, live)
     except (CommandExecutionError, SaltInvocationError) as exc:  # salt-run would print a traceback
         __context__["retcode"] = 1
-        return f"ERROR: {exc}"
+        return {"error": str(exc), "retcode": 1}  # salt-run takes its exit status only from the returned value

@@ -213,8 +213,7 @@ def test_controllers_decide_which_key_is_restored(cluster, minion, tmp_path):
     assert name in cluster.manage().warnings[0]  # the shares have the wrong key now
     (cluster.root / "cluster.json").write_text(json.dumps({"state": "founded", "nodes": {"controller-1": "10.8.0.101"}}))
     master = minion(master=True)
-    assert master.modules["k8s_archive.restore"](str(cluster.root), name, str(wrong)).startswith("ERROR")
-    assert master.compiler.state_con["retcode"] == 1
+    assert master.modules["k8s_archive.restore"](str(cluster.root), name, str(wrong))["retcode"] == 1
     master.modules["k8s_archive.restore"](str(cluster.root), name, str(right))
     assert (cluster.root / name).read_text() == right.read_text()
 

@@ -34,10 +34,11 @@ def attempt(cluster, *words):
     return done
 
 
-def test_older_master_is_refused_until_it_has_the_key(cluster, code_blocks):
+def test_older_master_is_refused_until_it_has_the_key(cluster, code_blocks, request):
     master, node = cluster.lab.master, cluster.nodes[0]
     key = master.root / PKI[1:] / KEY
     original = key.read_text()
+    request.addfinalizer(lambda: master.write(f"{PKI}/{KEY}", original, 0o600))  # the other tests need it in any case
     for path in (master.root / PKI[1:]).rglob(key.name):  # as in a backup from before this key
         path.unlink()
     for command in ("k8s_rollout.deploy", "k8s_rollout.backup"):
