@@ -20,6 +20,8 @@ sys.path.append(str(Path(__file__).parents[1] / "contract"))
 import interface  # noqa: E402
 
 RELEASES = interface.releases()
+# With three controllers, old and new generations also serve side by side; that takes several times as long.
+CASES = [(version, size) for size in (1, 3) for version in RELEASES]
 # What the first rollout after the update may change of a component. The upgrade steps in CHANGELOG.md must announce it.
 ANNOUNCED = {"0.1.0": {"unit", "flags", "files"}, "0.2.0": {"unit"}}
 PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", "/srv/release"
@@ -61,7 +63,7 @@ def private_keys(cluster):
     return cluster.lab.master.exec(["sha256sum", *sorted(f"{PKI}/{path.relative_to(directory)}" for path in paths)]).stdout
 
 
-def install(lab, release):
+def install(lab, release, nodes):
     """Make the master one that has only ever had this release, with a pillar that it knows."""
     root = lab.master.root
     forget_formula(lab)
@@ -75,6 +77,7 @@ def install(lab, release):
     path = root / "srv/pillar/kubernetes_controller.sls"
     pillar = yaml.safe_load(path.read_text())["kubernetes_controller"]
     pillar = {key: value for key, value in pillar.items() if key in release["pillar"]}
+    pillar["controllers"] = {node.name: node.address for node in nodes}
     pillar["rollout"]["ignore"] = [check for check in pillar["rollout"]["ignore"] if check in release["rollout_ignore"]]
     path.write_text(f"#!yaml\n{yaml.safe_dump({'kubernetes_controller': pillar})}")
 
@@ -84,16 +87,22 @@ def forget_formula(lab):
         shutil.rmtree(lab.master.root / directory[1:], ignore_errors=True)
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+@pytest.fixture(scope="module", params=CASES, ids=lambda case: "{}-{}".format(*case))
 def old(request, bare_shared):
     """What the release left behind. The master has the checkout again, and nothing of that has run yet."""
-    cluster, lab, release = bare_shared, bare_shared.lab, RELEASES[request.param]
+    (version, size), lab = request.param, bare_shared.lab
+    release = RELEASES[version]
+
+    class Controllers(type(bare_shared)):
+        nodes = lab.nodes[:size]
+
+    cluster = Controllers(lab)
     kubeconfig = lab.master.root / lab_master.KUBECONFIG[1:]
-    if kubeconfig.exists():  # the cluster of the previous release
+    if kubeconfig.exists():  # the cluster of the previous case
         lab.reset()
     try:
-        install(lab, release)
-        old = SimpleNamespace(version=request.param, backup=None, metrics=set())
+        install(lab, release, cluster.nodes)
+        old = SimpleNamespace(cluster=cluster, target=f"controller-[1-{size}]", version=version, backup=None, metrics=set())
         old.deploy = salt_run_json(cluster, "k8s_rollout.deploy")
         old.first_record = min((lab.master.root / RECORDS[1:]).glob("rollout-*.json")).stem
         shutil.copy(kubeconfig, lab.master.root / OLD_KUBECONFIG)
@@ -116,69 +125,69 @@ def old(request, bare_shared):
 
 
 @pytest.fixture(scope="module")
-def deploy(old, bare_shared):
+def deploy(old):
     """The record of the first rollout after the update."""
-    salt_run(bare_shared, "k8s_rollout.plan", statuses=(0, 2))
-    return salt_run_json(bare_shared, "k8s_rollout.deploy")
+    salt_run(old.cluster, "k8s_rollout.plan", statuses=(0, 2))
+    return salt_run_json(old.cluster, "k8s_rollout.deploy")
 
 
-def test_old_records_open(old, bare_shared):
-    last = salt_run_json(bare_shared, "k8s_rollout.last")
+def test_old_records_open(old):
+    last = salt_run_json(old.cluster, "k8s_rollout.last")
     assert {field: last[field] for field in old.rotation} == old.rotation
 
-    salt_run(bare_shared, "k8s_rollout.report", old.first_record, "/root/report.html")
-    page = (bare_shared.lab.master.root / "root/report.html").read_text()
-    assert len(old.deploy["rows"]) == 12
+    salt_run(old.cluster, "k8s_rollout.report", old.first_record, "/root/report.html")
+    page = (old.cluster.lab.master.root / "root/report.html").read_text()
+    assert len(old.deploy["rows"]) == 4 * len(old.cluster.nodes)
     assert [row for row in old.deploy["rows"] if row["node"] not in page or row["component"] not in page] == []
 
 
-def test_deploy_restarts_only_what_is_announced(old, deploy, bare_shared):
+def test_deploy_restarts_only_what_is_announced(old, deploy):
     rows = [row for row in deploy["rows"] if row["process"]]
     for row in rows:
         reasons = set(row["changes"]) & {"release", "unit", "flags", "files", "damage"}
         assert reasons and reasons <= ANNOUNCED.get(old.version, set()), row
-    assert sorted((row["node"], row["component"]) for row in rows) == sorted(bare_shared.renewed(old.processes))  # each once
-    assert private_keys(bare_shared) == old.keys
-    salt_run(bare_shared, "k8s_rollout.plan")  # status 0: nothing is left to do
+    assert sorted((row["node"], row["component"]) for row in rows) == sorted(old.cluster.renewed(old.processes))  # each once
+    assert private_keys(old.cluster) == old.keys
+    salt_run(old.cluster, "k8s_rollout.plan")  # status 0: nothing is left to do
 
 
-def test_data_and_credentials_work(old, deploy, bare_shared):
-    for node in bare_shared.nodes:
-        options = ["--kubeconfig", str(bare_shared.lab.master.root / OLD_KUBECONFIG), "--server", f"https://{node.address}:6443"]
-        secret = bare_shared.kubectl(*options, "get", "secret", "precious", "-o", "go-template={{.data.word | base64decode}}")
+def test_data_and_credentials_work(old, deploy):
+    for node in old.cluster.nodes:
+        options = ["--kubeconfig", str(old.cluster.lab.master.root / OLD_KUBECONFIG), "--server", f"https://{node.address}:6443"]
+        secret = old.cluster.kubectl(*options, "get", "secret", "precious", "-o", "go-template={{.data.word | base64decode}}")
         assert secret.stdout == "sesame"
-        assert bare_shared.get(node, "/api", "-H", f"Authorization: Bearer {old.token}")[0] == 200
+        assert old.cluster.get(node, "/api", "-H", f"Authorization: Bearer {old.token}")[0] == 200
 
 
-def test_output_keeps_its_fields(old, deploy, bare_shared):
-    status, health = bare_shared.health()
+def test_output_keeps_its_fields(old, deploy):
+    status, health = old.cluster.health(old.target)
     assert status == 0, health
     assert set(old.health) <= set(health["controller-1"])
     assert set(old.deploy) <= set(deploy)
     assert field_paths(old.deploy["steps"]) <= field_paths(deploy["steps"])
-    assert old.metrics <= metric_labels(bare_shared)
+    assert old.metrics <= metric_labels(old.cluster)
 
 
-def test_backup_passes_its_trial(old, deploy, bare_shared):
+def test_backup_passes_its_trial(old, deploy):
     """A release without the backup command offered a snapshot on a controller, by what is an alias now."""
-    backup = old.backup or call(bare_shared, "k8s_snapshot.save", "kube-apiserver", "/root/etcd.db")
+    backup = old.backup or call(old.cluster, "k8s_snapshot.save", "kube-apiserver", "/root/etcd.db")
     if not old.backup:
-        shutil.copy(bare_shared.nodes[0].root / backup[1:], bare_shared.lab.master.root / backup[1:])
-    output = salt_run(bare_shared, "k8s_rollout.restore", backup)
+        shutil.copy(old.cluster.nodes[0].root / backup[1:], old.cluster.lab.master.root / backup[1:])
+    output = salt_run(old.cluster, "k8s_rollout.restore", backup)
     assert "passed its rehearsal" in output
     assert "confirm=" in output
 
 
-def test_rotation_resumes(old, deploy, bare_shared):
-    authorities = bare_shared.lab.master.root / PKI[1:] / "authorities"
+def test_rotation_resumes(old, deploy):
+    authorities = old.cluster.lab.master.root / PKI[1:] / "authorities"
     next_ca = (authorities / "front-proxy-ca.next.crt").read_text()
-    record = salt_run_json(bare_shared, "k8s_rollout.rotate_ca", "front-proxy")
+    record = salt_run_json(old.cluster, "k8s_rollout.rotate_ca", "front-proxy")
     assert field_paths(old.rotation["rows"]) <= field_paths(record["rows"])
     assert (authorities / "front-proxy-ca.crt").read_text() == next_ca
-    for node in bare_shared.nodes:
+    for node in old.cluster.nodes:
         assert node.exec(["cat", f"{HOME}/live/front-proxy-ca.crt"]).stdout == next_ca
-    status, health = bare_shared.health()
+    status, health = old.cluster.health(old.target)
     assert status == 0, health
 
-    archived = salt_run_json(bare_shared, "salt.cmd", "k8s_kept.listed", PKI, "authorities/front-proxy-ca.key")
-    assert bare_shared.lab.master.exec(["sha256sum", archived[0]]).stdout.split()[0] in old.keys
+    archived = salt_run_json(old.cluster, "salt.cmd", "k8s_kept.listed", PKI, "authorities/front-proxy-ca.key")
+    assert old.cluster.lab.master.exec(["sha256sum", archived[0]]).stdout.split()[0] in old.keys
