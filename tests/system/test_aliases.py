@@ -53,7 +53,6 @@ def test_rehearsal_by_hand(cluster, call):
         data = call("k8s_stage.restore", api, "/root/by-hand.db", "default")
         assert (node.root / "root/by-hand.db").exists()
         assert call("k8s_stage.start_plain_etcd", api, data) == "kubernetes-rehearsal-etcd"
-        node.exec(["systemctl", "start", "kubernetes-rehearsal-etcd"])  # waits until it is ready
         assert call("k8s_stage.leave_out", {"ETCDCTL_ENDPOINTS": ETCD}, api["etcdctl"], "/registry", ["kube-system/"]) is True
         staged_api = call("k8s_stage.dress", api, live["kube-apiserver"], {"etcd-servers": ETCD})
         assert call("k8s_scene.apiserver", staged_api, ["secrets"])["component"] == "kube-apiserver"  # it does not run yet

@@ -4,6 +4,7 @@ Each release builds a cluster and leaves a CA rotation unfinished. Then the form
 The tests of a release run in order on its cluster.
 """
 
+import hashlib
 import json
 import re
 import shutil
@@ -57,10 +58,14 @@ def metric_labels(cluster):
     return {(re.match(r"\w+", line)[0], label) for line in lines for label in ("", *re.findall(r'(\w+)="', line))}
 
 
+def sha256(path):
+    return hashlib.sha256(path.read_bytes()).hexdigest()
+
+
 def private_keys(cluster):
     directory = cluster.lab.master.root / PKI[1:]
-    paths = [*directory.glob("authorities/*.key"), *directory.glob("shared/*")]
-    return cluster.lab.master.exec(["sha256sum", *sorted(f"{PKI}/{path.relative_to(directory)}" for path in paths)]).stdout
+    patterns = ("authorities/*.key", "shared/*.key", "shared/encryption-*")
+    return {path.name: sha256(path) for pattern in patterns for path in directory.glob(pattern)}
 
 
 def install(lab, release, nodes):
@@ -182,7 +187,8 @@ def test_rotation_resumes(old, deploy):
     authorities = old.cluster.lab.master.root / PKI[1:] / "authorities"
     next_ca = (authorities / "front-proxy-ca.next.crt").read_text()
     record = salt_run_json(old.cluster, "k8s_rollout.rotate_ca", "front-proxy")
-    assert field_paths(old.rotation["rows"]) <= field_paths(record["rows"])
+    fields = {path for path in field_paths(old.rotation["rows"]) if not path.startswith("changes.files.")}  # those are names
+    assert fields <= field_paths(record["rows"])
     assert (authorities / "front-proxy-ca.crt").read_text() == next_ca
     for node in old.cluster.nodes:
         assert node.exec(["cat", f"{HOME}/live/front-proxy-ca.crt"]).stdout == next_ca
@@ -190,4 +196,4 @@ def test_rotation_resumes(old, deploy):
     assert status == 0, health
 
     archived = salt_run_json(old.cluster, "salt.cmd", "k8s_kept.listed", PKI, "authorities/front-proxy-ca.key")
-    assert old.cluster.lab.master.exec(["sha256sum", archived[0]]).stdout.split()[0] in old.keys
+    assert old.keys["front-proxy-ca.key"] in [sha256(old.cluster.lab.master.root / path[1:]) for path in archived]
