@@ -44,7 +44,9 @@ def test_lookups_are_detected():
 
 @pytest.mark.parametrize(("name", "label"), LOOKUPS)
 def test_named_recipe_exists(name, label):
-    assert label in {known for page in PAGE.findall(SOURCES[name]) for known in labels(page)}
+    imported = [f"{module}.py" for module in re.findall(r"^from (test_\w+) import", SOURCES[name], re.M)]
+    pages = [page for source in (name, *imported) for page in PAGE.findall(SOURCES[source])]
+    assert label in {known for page in pages for known in labels(page)}
 
 
 @pytest.mark.parametrize(
