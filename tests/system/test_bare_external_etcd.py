@@ -6,8 +6,6 @@ Then its data move to members that the formula manages, by the commands of the d
 
 import re
 
-import pytest
-
 UNIT, PORT = "somebody-elses-etcd", 12379
 BROUGHT = "/srv/kubernetes_controller/pki/brought"
 OWN = ["kube-apiserver", "kube-controller-manager", "kube-scheduler"]
@@ -61,7 +59,6 @@ def test_a_control_plane_stands_on_an_etcd_that_somebody_else_runs(bare_shared, 
     assert "kept-outside" in bare_shared.kubectl("get", "configmap", "kept-outside").stdout
 
 
-@pytest.mark.soak
 def test_its_data_move_to_members_that_the_formula_manages(bare_shared, code_blocks):
     blocks = {words: text for words, text in code_blocks("docs/external-etcd.md") if "external:" in words}
     node, *_ = bare_shared.nodes

@@ -134,7 +134,6 @@ def test_an_empty_machine_takes_the_place_of_the_member_that_it_had(bare_shared,
     assert member_ids(first, shell)[node.name] != former
 
 
-@pytest.mark.soak
 def test_a_data_directory_that_is_gone_is_no_reason_to_start_without_data(bare_shared, recipe):
     """As with a mount that is missing: the process is started again by the next run, by systemd or by hand."""
     node = bare_shared.nodes[1]
@@ -225,7 +224,6 @@ def test_a_full_etcd_gets_room_by_one_command(bare_shared, recipe, shell):
     assert "0 components changed" in again
 
 
-@pytest.mark.soak
 def test_a_greater_quota_reaches_a_full_etcd_by_a_rollout(bare_shared, recipe, shell):
     names = [node.name for node in bare_shared.nodes]
     fill(bare_shared, shell, "/filler/$number")
@@ -261,7 +259,6 @@ def test_a_controller_that_is_not_declared_any_more_leaves_and_its_machine_is_cl
     assert f"{first.name} is still declared, so nothing was removed" in refused.comments
 
 
-@pytest.mark.soak
 def test_a_dead_controller_leaves_and_is_cleaned_when_it_is_back(bare_shared, shell):
     """From two members, one of them dead, there is no way but a restore; so there are three first."""
     first, second, last = bare_shared.nodes
@@ -280,7 +277,6 @@ def test_a_dead_controller_leaves_and_is_cleaned_when_it_is_back(bare_shared, sh
     assert answer.ok, answer.failures
 
 
-@pytest.mark.soak
 def test_three_become_one_that_did_not_lead(bare_shared, shell):
     first = bare_shared.nodes[0]
     declare(bare_shared, *(node.name for node in bare_shared.nodes))

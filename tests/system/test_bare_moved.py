@@ -1,5 +1,5 @@
 """
-Restores into another world: other addresses, other encryption keys. Long, so by hand (``soak``).
+Restores into another world: other addresses, other encryption keys.
 
 The tests go on from each other, on one lab, and use the commands of docs/controllers.md.
 """
@@ -11,7 +11,6 @@ import new_master
 import pytest
 from stored import Poll, confirmed, differing, last_set, objects, runner
 
-pytestmark = pytest.mark.soak
 KEPT = "/root/kept.tar"  # where the lab's master keeps it when it forgets the cluster
 
 

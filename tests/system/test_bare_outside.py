@@ -15,8 +15,6 @@ import yaml
 from kclab import binaries, master
 from stored import confirmed, last_set, objects, runner
 
-pytestmark = pytest.mark.soak
-
 HERE = Path(__file__).parent
 PLUGIN, KEYS, IDS = "/usr/local/bin/kms", "/etc/kms-keys", ["key-of-march", "key-of-april"]
 SOCKET = "/run/kms/kms.sock"

@@ -1,5 +1,5 @@
 """
-Restores of a cluster that has lost more than a namespace, and one that is killed on its way. Long, so by hand (``soak``).
+Restores of a cluster that has lost more than a namespace, and one that is killed on its way.
 
 The tests go on from each other, on one lab and one set. After each, etcd has what the set, or the member that survived, had.
 """
@@ -14,7 +14,6 @@ import new_master
 import pytest
 from stored import CORRUPT, SETS, Poll, confirmed, differing, last_set, objects, runner
 
-pytestmark = pytest.mark.soak
 UNIT = "restore-that-dies"
 PKI = "/srv/kubernetes_controller/pki"
 KUBECONFIG, OPERATORS = f"{PKI}/admin/kubeconfig", "/root/.kube/config"

@@ -9,8 +9,6 @@ import yaml
 from kclab.shell import run
 from stored import runner
 
-pytestmark = pytest.mark.soak
-
 DEPLOY = "k8s_rollout.deploy"
 BEFORE, AFTER = (ipaddress.ip_network(name) for name in ("10.32.0.0/16", "10.96.0.0/16"))
 

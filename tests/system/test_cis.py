@@ -60,7 +60,6 @@ def test_the_check_holds_or_its_deviation_is_justified(facts, present, row):
             assert not faults
 
 
-@pytest.mark.soak
 def test_kube_bench_fails_the_checks_that_the_docs_name_and_no_other(cluster, code_blocks):
     built = image.once(binaries.default_cache().absolute() / f"kube-bench-{binaries.KUBE_BENCH}", binaries.build_kube_bench)
     benchmark = "cis-1.12" if (built / "cfg/cis-1.12").exists() else "cis-1.11"

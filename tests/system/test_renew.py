@@ -2,7 +2,6 @@
 
 import json
 
-import pytest
 import yaml
 
 RENEW = ["state.orchestrate", "kubernetes_controller.orchestrate.renew"]
@@ -47,7 +46,6 @@ def test_a_schedule_of_the_master_renews_what_is_due(cluster, code_blocks):
     assert [key for key in after if after[key][0] != before[key][0]] == [(node.name, "kube-scheduler")]
 
 
-@pytest.mark.soak
 def test_all_certificates_are_renewed_when_asked_and_the_record_has_them(cluster):
     cluster.pillar(None)
     keys = [(node, component) for node in cluster.nodes for component in PORTS]
