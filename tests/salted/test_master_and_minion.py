@@ -329,8 +329,9 @@ def test_an_emergency_kubeconfig_needs_the_master_alone(synced):
     assert list(path.parent.glob("tmp*")) == []
 
 
-def test_a_master_without_a_checkout_gets_the_runner_by_the_command_of_the_docs(master, tmp_path, helpers):
+def test_a_master_without_a_checkout_gets_the_runner_by_the_command_of_the_docs(master, directory, tmp_path, helpers):
     """As with gitfs: nothing lies beside the runner, which needs the core all the same."""
+    shutil.rmtree(directory / "records", ignore_errors=True)
     own = {"runner_dirs": [], "extension_modules": str(tmp_path / "extmods")}
     config = {**yaml.safe_load(Path(master.config_file).read_text()), **own}
     (tmp_path / "master").write_text(yaml.safe_dump(config))
