@@ -358,7 +358,7 @@ def _joined(cfg: Config, authorities: Collection[str]) -> dict[str, bool]:
 def _keys() -> dict[str, list[str]]:
     """Return the master's minion keys by their state. Raises CommandExecutionError: no keys are not the same as unknown keys."""
     try:
-        with salt.key.get_key({**__opts__, "key_cache": ""}) as keys:
+        with salt.key.get_key({**__opts__, "key_cache": ""} if __opts__.get("key_cache") else __opts__) as keys:
             return keys.list_keys()
     except Exception as exc:  # whatever the master's store of keys raises
         raise CommandExecutionError(f"Cannot list the Salt keys of this master: {exc}. Check that `salt-key -L` works.") from exc
