@@ -39,7 +39,7 @@ def deploy(names: str | list[str], at_once: int, pillar: Once, test: Test) -> Da
         data = orchestration.run("deploy", "rollout", {**(pillar or {}), clusters.CLUSTER: name}, test)
         good = data["result"] == "ok"
         see = f"k8s_rollout.{'plan' if data['test'] else 'last'} {name}"
-        return good, summary.verdict(data) + ("" if good else f" Look at `salt-run {see}`.")
+        return good, " ".join([summary.verdict(data), *summary.outage(data)]) + ("" if good else f" Look at `salt-run {see}`.")
 
     try:
         of_master = pillar_of_master.of_master()
@@ -78,11 +78,9 @@ def roll(names: Iterable[str], at_once: int, deploy: Callable[[str], Outcome]) -
     After a failure, or Ctrl-C, no other one is begun. Ctrl-C also stops those that run after their present step.
     """
     waiting, running, ended = list(names), dict[Connection, tuple[str, BaseProcess]](), dict[str, Outcome]()
-    stopped = False
     with orchestration.Signals() as signals:
         while True:
-            if signals.seen and not stopped:
-                stopped = True
+            if stopped := bool(signals.seen):  # again and again: a process that has just started does not listen yet
                 for _, process in running.values():
                     os.kill(process.pid or 0, signal.SIGTERM)
             while waiting and len(running) < at_once and not stopped and all(good for good, _ in ended.values()):

@@ -27,12 +27,10 @@ def summary(data: Data) -> str:
         blocks.append("\n".join([heading, *(f"    {line}" for line in said.splitlines())]))
     blocks += data.get("warnings", [])
     first = _first_to_end(data.get("certificates") or {})
-    return "\n\n".join(
-        [*blocks, "\n".join([verdict(data), *([first] if first else []), *data.get("behind", []), *_outage(data)])]
-    )
+    return "\n\n".join([*blocks, "\n".join([verdict(data), *([first] if first else []), *data.get("behind", []), *outage(data)])])
 
 
-def _outage(data: Data) -> list[str]:
+def outage(data: Data) -> list[str]:
     if not data.get("api_down"):
         return []
     then = "Run the same command again" if data["result"] == "stopped" else "Fix the cause above, and run the same command again"
