@@ -77,6 +77,13 @@ def test_orchestration_waits_for_the_lock_but_a_test_run_does_not(orchestrate, t
     assert "Waiting for the restore" in caplog.text
 
 
+def test_run_within_an_orchestration_shares_its_lock(orchestrate, tmp_path, monkeypatch):
+    waits = []
+    monkeypatch.setattr(runs, "current", lambda: runs.lock(str(tmp_path), "the inner run", waits.append) or {})
+    assert orchestrate({"locked": LOCKED})["The lock is taken"]["changes"]["retcode"] == 7
+    assert waits == []
+
+
 def test_soft_kill_within_a_stage_stops_the_later_stages(orchestrate, tmp_path):
     stage = STAGE.replace("REQUEST", f"state.soft_kill: [{{jid: '{JID}'}}]")
     first = orchestrate({"stages": STAGES, "stage": stage})["The first stage"]

@@ -153,3 +153,16 @@ def test_stored_pillar_passes_no_argument():
     assert runs.passed(stored, stored, {}) == {}
     assert runs.passed({**stored, "confirm": True, "overlap": False}, stored, {}) == {"confirm": True, "overlap": False}
     assert runs.passed(stored, stored, {"force": True}) == {"force": True}
+    assert runs.passed(stored, stored, {"confirm": True}) == {}  # typed for the site's orchestration that calls this one
+
+
+def test_argument_in_the_pillar_is_not_dropped():
+    assert runs.parse({"scheduled": "yes", "until": "sign"}, until="sign") == {"scheduled": True, "until": "sign"}
+    with pytest.raises(arguments.ConfigError, match="until"):
+        runs.parse({"until": "trust"}, until=None)
+
+
+def test_keywords_of_salt_api_are_refused_only_if_typed(salt_run, monkeypatch):
+    assert salt_run("deploy timeout=60 tgt=controller-1") == {"test": None}
+    monkeypatch.setattr(command, "__opts__", {"fun": "k8s_rollout.deploy"})
+    assert salt_run("deploy tgt=controller-1")["retcode"] == 1

@@ -16,6 +16,7 @@ from k8s_core.rollout.record import Data
 from k8s_core.system.loader import __context__, __opts__
 
 Command = Callable[..., Any]
+CLIENT_KEYWORDS = ("timeout", "full_return", "print_event", "tgt", "tgt_type")  # salt-api passes them on with the arguments
 OLDEST_MASTER = (3008, 2)  # before, RunnerClient is no context manager; as in map.jinja and FORMULA
 
 
@@ -40,6 +41,8 @@ def checked(
                     f"This master runs Salt {salt.version.__version__}, and this formula needs 3008.2 or newer. Upgrade Salt. "
                     "Nothing was started."
                 )
+            if not __opts__.get("fun"):  # not typed by anybody, as salt-run did not start this
+                keywords = {name: value for name, value in keywords.items() if name not in CLIENT_KEYWORDS}
             try:
                 values = _bind(function, positional, keywords, former_order, extra)
             except ConfigError as exc:

@@ -59,14 +59,14 @@ def run(
     answer_of
         What makes the text at the end, which then has standard output for itself (default: the summary, after the lines).
     options
-        Its arguments (``runs.ARGUMENTS``). They win over those in ``pillar``.
+        Its arguments (``runs.ARGUMENTS``).
     """
     jid, pillar = salt.utils.jid.gen_jid(__opts__), pillar or {}
     record = Record(jid, bool(__opts__.get("test") if test is None else test), what=what)
     cluster = pillar.get(clusters.CLUSTER)
     try:
         _refuse_unheard(pillar)
-        values = {**runs.parse(pillar), **options, "jid": jid, "test": test}
+        values = {**runs.parse(pillar, **options), "jid": jid, "test": test}
         pillar_of_master.choose(cluster)
     except ConfigError as exc:  # nobody knows whose record it would be
         record.end({"error": str(exc)})

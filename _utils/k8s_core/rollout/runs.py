@@ -21,7 +21,7 @@ import salt.utils.args
 
 from k8s_core.config import arguments, pillar
 from k8s_core.config.rows import Config
-from k8s_core.config.schema import ConfigError
+from k8s_core.config.schema import PILLAR, ConfigError
 from k8s_core.rollout.record import utc
 from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__, __pillar__
@@ -49,10 +49,13 @@ class Stopped(Exception):
     """A long step of a run has ended early, as the operator asked."""
 
 
-def parse(overrides: Mapping[str, Any]) -> dict[str, Any]:
-    """Return the arguments among the keys of ``pillar={...}``. Raises ConfigError."""
+def parse(overrides: Mapping[str, Any], **options: Any) -> dict[str, Any]:
+    """Return the arguments among the keys of ``pillar={...}``, with a command's own ``options``. Raises ConfigError."""
     values = {name: value for name, value in overrides.items() if name in ARGUMENTS and value is not None}
-    return arguments.parse({name: parser for name, (parser, _) in ARGUMENTS.items()}, values)
+    values = arguments.parse({name: parser for name, (parser, _) in ARGUMENTS.items()}, values)
+    if conflicts := [name for name in values if options.get(name, values[name]) != values[name]]:
+        raise ConfigError([f"pillar: {name} is an argument of this command. Pass it as {name}=…" for name in conflicts])
+    return values | options
 
 
 def current() -> dict[str, Any]:
@@ -75,22 +78,21 @@ def begin(cfg: Config) -> dict[str, Any]:
 
 def passed(merged: Mapping[str, Any], stored: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
     """
-    Return the top-level keys of a run's pillar that its caller passed. Salt merges them into the stored pillar without a trace.
+    Return the part of a run's pillar that its caller passed. Salt merges that into the stored pillar without a trace.
 
     typed
         ``pillar={...}`` of the command line, if there is one. Only that shows a value that equals the stored one.
     """
-    changed = {name for name in ARGUMENTS if name in merged and merged[name] != stored.get(name)}
-    return {name: value for name, value in merged.items() if name not in stored or name in changed} | dict(typed)
+    return {name: value for name, value in merged.items() if value != stored.get(name) or value == typed.get(name)}
 
 
 def _from_orchestrate() -> dict[str, Any]:
-    _, keywords = salt.utils.args.parse_input(__opts__.get("arg") or [], condition=False)
+    positional, keywords = salt.utils.args.parse_input(__opts__.get("arg") or [], condition=False)
     typed = keywords["pillar"] if isinstance(keywords.get("pillar"), dict) else {}
-    merged = {name: __pillar__.get(name) for name in (*ARGUMENTS, *sorted(arguments.SECTIONS)) if name in __pillar__}
-    overrides = passed(merged, pillar.present_pillar(), typed) if merged else typed
-    arguments.parse({"pillar": arguments.overrides}, {"pillar": overrides})
-    return {**parse(overrides), "test": keywords.get("test")}
+    if str(keywords.get("mods") or next(iter(positional), "")).startswith(f"{PILLAR}."):  # a site's own SLS has its own keys
+        arguments.parse({"pillar": arguments.overrides}, {"pillar": typed})
+    merged = {name: __pillar__.get(name) for name in ARGUMENTS if name in __pillar__}
+    return {**parse(passed(merged, pillar.present_pillar(), typed) if merged else {}), "test": keywords.get("test")}
 
 
 # -- the lock ---------------------------------------------------------------------------------------------------------
@@ -107,8 +109,11 @@ def lock(directory: str, holder: str, wait: Callable[[str], bool]) -> TextIO | N
     wait
         Called again and again with the words of the run that has the lock. False gives up.
 
-    Returns None if it gave up, and if there can be no lock, as on a full disk: a repair goes on without one.
+    Returns None if it gave up, if the orchestration that called this run has the lock, and if there can be no lock, as on a full
+    disk: a repair goes on without one.
     """
+    if _owners().get(directory) in _stack(inspect.currentframe()):
+        return None
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
         handle = open(f"{directory}/running", "a+", encoding="utf-8", opener=files.private)  # noqa: SIM115 (the caller closes it)
@@ -154,9 +159,17 @@ def _lock_state_run(directory: str) -> None:
         with handle:
             while owner in _stack(sys._current_frames().get(thread)):
                 time.sleep(POLL_S)
+            del owners[directory]
 
     if handle:
+        owners = _owners()
+        owners[directory] = owner
         threading.Thread(target=release, args=(handle,), daemon=True).start()
+
+
+def _owners() -> dict[str, FrameType]:
+    """Return the state runs of this thread that hold a lock, by its directory. The thread keeps them, as the core is reloaded."""
+    return vars(threading.current_thread()).setdefault(RUN, {})
 
 
 def _owns_highstate(frame: FrameType) -> bool:
