@@ -14,7 +14,7 @@ from k8s_core.pki import rotation
 from k8s_core.rollout import rotating
 from k8s_core.system.loader import __opts__
 
-OVERRIDE = "To drop it now, and cut these pods off, add ignore_pods=True (with state.orchestrate, to its pillar)."
+OVERRIDE = "To drop it now, and cut off the pods that depend on it, add ignore_pods=True (with state.orchestrate, to its pillar)."
 
 
 def rewound(name: str, pki: Pki, step: str, former: str) -> dict[str, Any]:
@@ -81,7 +81,9 @@ def pods_followed(name: str, cfg: Config, authorities: list[str], pause: bool = 
         names = rotating.concerning_pods(authorities, rotation.signing(cfg["pki"]["directory"]))
         advice = "\n".join(rotating.pod_advice(cfg, names, test) if names else [])
     except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": None if test else False, "comment": f"{exc} The rotation stays at sign."}
+        if test or not pause:
+            return ret | {"comment": "Not known.", "warnings": [str(exc)]}
+        return ret | {"result": False, "comment": f"{exc} So the former CA or key stays valid. {OVERRIDE}"}
     if not advice:
         return ret
     if test or not pause:

@@ -209,7 +209,7 @@ def an_empty_controller(cluster):
 
 
 def all_cas(_):
-    return "k8s_rollout.rotate_ca", "all"
+    return "k8s_rollout.rotate_ca", "all", "ignore_pods=True"
 
 
 @pytest.mark.parametrize("roll", [another_flag, a_minor_release, an_empty_controller, all_cas])

@@ -79,14 +79,17 @@ def test_advice_names_some_pods_and_counts_the_rest():
     assert (advice.count("apps/web"), advice.endswith("and 30 more.")) == (20, True)
 
 
-def test_cluster_info_gets_the_live_cas_once(authorities):
+def test_cluster_info_gets_the_live_cas_once(authorities, new_authority):
     def kubeconfig(bundle):
         cluster = {"server": "https://k8s:6443", discovery.FIELD: base64.b64encode(bundle.encode()).decode()}
         return yaml.safe_dump({"clusters": [{"name": "", "cluster": cluster}]})
 
-    former, new = authorities["kubernetes"].crt, authorities["signer"].crt
+    former, new = authorities["kubernetes"].crt, new_authority("kubernetes-ca").crt
     assert discovery.with_authorities(kubeconfig(former), former + new) == kubeconfig(former + new)
     assert discovery.with_authorities(kubeconfig(former + new), new + former) is None
     assert discovery.with_authorities(kubeconfig(former), "") is None
+    other = authorities["etcd"].crt
+    assert discovery.with_authorities(kubeconfig(other), new) is None
+    assert discovery.with_authorities(kubeconfig(other), new, former=other) == kubeconfig(new)
     for foreign in ("", "text", "{", "clusters: [{cluster: {server: x}}]"):
         assert discovery.with_authorities(foreign, new) is None

@@ -1,9 +1,11 @@
 """The CAs in the ConfigMap ``kube-public/cluster-info``, by which ``kubeadm join`` and others come to trust a cluster."""
 
 import base64
+import glob
 import json
 
 import yaml
+from cryptography import x509
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.component import endpoint
@@ -26,23 +28,32 @@ def updated_kubeconfig(api: ApiRow) -> str | None:
     if response["status"] != 200:
         raise CommandExecutionError(f"the API server returned status {response['status']}")
     kubeconfig = json.loads(response["body"]).get("data", {}).get("kubeconfig", "")
-    return with_authorities(kubeconfig, files.text(f"{api['home']}/live/ca.crt"))
+    former = "".join(map(files.text, glob.glob(f"{glob.escape(api['home'])}/generations/*/ca.crt")))
+    return with_authorities(kubeconfig, files.text(f"{api['home']}/live/ca.crt"), former)
 
 
-def with_authorities(kubeconfig: str, bundle: str) -> str | None:
-    """Return a kubeconfig with these CAs in the place of its own; None if it has them, has none, or is no kubeconfig."""
-    authorities = {*pem.authorities(bundle)}
+def with_authorities(kubeconfig: str, bundle: str, former: str = "") -> str | None:
+    """
+    Return a kubeconfig with the CAs of ``bundle`` in the place of its own; None if there is nothing to replace.
+
+    A CA that is named like none of ``bundle`` and ``former`` is another's, such as that of a load balancer, and stays.
+    """
     try:
-        document = yaml.safe_load(kubeconfig)
-        clusters = [entry["cluster"] for entry in document["clusters"] if FIELD in entry["cluster"]]
-        outdated = [
-            cluster for cluster in clusters if {*pem.authorities(base64.b64decode(cluster[FIELD]).decode())} != authorities
-        ]
+        document, outdated = yaml.safe_load(kubeconfig), []
+        names = _subjects(bundle) | _subjects(former or bundle)
+        for cluster in (entry["cluster"] for entry in document["clusters"] if FIELD in entry["cluster"]):
+            present = base64.b64decode(cluster[FIELD]).decode()
+            if _subjects(present) <= names and {*pem.authorities(present)} != {*pem.authorities(bundle)}:
+                outdated.append(cluster)
     except (yaml.YAMLError, TypeError, KeyError, ValueError):
         return None
     for cluster in outdated:
         cluster[FIELD] = base64.b64encode(bundle.encode()).decode()
-    return yaml.safe_dump(document) if outdated and authorities else None
+    return yaml.safe_dump(document) if outdated else None
+
+
+def _subjects(bundle: str) -> set[x509.Name]:
+    return {certificate.subject for certificate in x509.load_pem_x509_certificates(bundle.encode())}
 
 
 def write(api: ApiRow, kubeconfig: str) -> None:
