@@ -237,6 +237,25 @@ def test_backup_asks_leader_first_then_others(cluster):
     assert (ret.result, ret.warnings) == (True, ["controller-3: disk full"])
 
 
+def test_backup_avoids_a_member_without_a_leader(cluster):
+    cluster.answers |= {"controller-1": {"member": {"isolated": True}}, "controller-2": None}
+    ret = cluster.backup()
+    assert (ret.result, cluster.steps[0], len(ret.warnings)) == (True, ("save", ["controller-3"]), 2)
+
+
+def test_backup_has_the_keys_behind_links(cluster, tmp_path):
+    key = cluster.root / "shared/encryption-key1"
+    secret = key.read_bytes()
+    key.symlink_to(key.rename(tmp_path / "mounted key"))
+    (cluster.root / "dangling").symlink_to("nowhere")
+    (cluster.root / "circle").symlink_to(".")
+    cluster.root.symlink_to(cluster.root.rename(tmp_path / "volume"))
+    assert cluster.backup().result is True
+    with tarfile.open(cluster.sets()[0]) as archive:
+        assert archive.getmember("pki/shared/encryption-key1").isreg()
+        assert archive.extractfile("pki/shared/encryption-key1").read() == secret
+
+
 def test_backup_fails_if_nobody_answers(cluster, testmode):
     cluster.answers |= dict.fromkeys(cluster.config()["controllers"])
     assert (cluster.backup(testmode).result, cluster.sets()) == (False, [])

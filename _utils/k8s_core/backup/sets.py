@@ -75,7 +75,9 @@ def survey(cfg: Config, test: bool) -> tuple[list[str], fingerprints.Reports, li
     stopped = [node for node, answer in usable.items() if cfg["etcd"]["managed"] and "etcd" not in answer["runs"]]
     problems += [f"{node}: etcd does not run." for node in stopped]
     # A member that is cut off from the others still gives a snapshot, of old data. The leader has the latest.
-    nodes = sorted(usable, key=lambda node: (not usable[node]["member"].get("leads"), node in stopped))
+    isolated = [node for node in usable if node not in stopped and usable[node]["member"].get("isolated")]
+    problems += [f"{node}: its etcd member has no leader, so its data may be old." for node in isolated]
+    nodes = sorted(usable, key=lambda node: (not usable[node]["member"].get("leads"), node in stopped, node in isolated))
     return nodes, reports, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
 
 
@@ -314,8 +316,21 @@ def _write(cfg: Config, target: str, snapshot: str, facts: dict[str, Any]) -> No
         _add(archive, FACTS, json.dumps(facts, indent=1) + "\n")
         _add(archive, DECLARED, "#!yaml\n" + yaml.safe_dump(json.loads(json.dumps(declared)), sort_keys=False))
         archive.add(snapshot, SNAPSHOT)
-        archive.add(cfg["pki"]["directory"], CERTIFICATES)
+        archive.dereference = True  # a link would lead nowhere on a new master
+        _add_directory(archive, cfg["pki"]["directory"], CERTIFICATES)
     files.move(f"{target}.part", target)
+
+
+def _add_directory(archive: tarfile.TarFile, directory: str, name: str, parents: tuple[str, ...] = ()) -> None:
+    """Add a directory with what its links lead to, without those that lead nowhere or in a circle."""
+    archive.add(directory, name, recursive=False)
+    parents = (*parents, os.path.realpath(directory))
+    for entry in sorted(os.listdir(directory)):
+        path = os.path.join(directory, entry)
+        if os.path.isfile(path):
+            archive.add(path, f"{name}/{entry}")
+        elif os.path.isdir(path) and os.path.realpath(path) not in parents:
+            _add_directory(archive, path, f"{name}/{entry}", parents)
 
 
 def _add(archive: tarfile.TarFile, name: str, text: str) -> None:

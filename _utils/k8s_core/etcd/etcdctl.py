@@ -317,6 +317,14 @@ def leads(row: Row) -> bool:
         return False
 
 
+def is_isolated(row: Row) -> bool:
+    """Return whether this node's member answers, and knows no leader. ``row`` is etcd's."""
+    try:
+        return not _own_status(row, environment(row))[0].get("leader")
+    except (KeyError, ValueError, CommandExecutionError):
+        return False
+
+
 def hand_over(row: Row) -> str | None:
     """
     Let another member lead if this node's does. Returns that member (str, hex), or None if this one did not lead.

@@ -110,9 +110,9 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
 
 def standing(known: transition.Known, lost: Collection[str]) -> dict[str, Any]:
     """
-    Return, for the master, whether this node's member leads (``leads``), whether etcd is full (``full``), whether a certificate
-    that the member runs with has ended (``ended``), and the changes of membership that lead to the declared controllers
-    (``changes``: list of dicts with ``how``, ``minion``, and ``said`` for the operator).
+    Return, for the master, whether this node's member leads (``leads``) or knows no leader (``isolated``), whether etcd is
+    full (``full``), whether a certificate that the member runs with has ended (``ended``), and the changes of membership
+    that lead to the declared controllers (``changes``: list of dicts with ``how``, ``minion``, and ``said`` for the operator).
 
     known, lost
         See ``transition.changes``. The pillar that a minion keeps may have an older mark than the master.
@@ -125,7 +125,8 @@ def standing(known: transition.Known, lost: Collection[str]) -> dict[str, Any]:
     with contextlib.suppress(CommandExecutionError):
         found = transition.changes(_controllers(row), survey.survey(row), known, lost)
     return {
-        "leads": etcdctl.leads(row),
+        "leads": (leads := etcdctl.leads(row)),
+        "isolated": not leads and etcdctl.is_isolated(row),
         "full": any(one.full for one in room.ask(row)),
         "ended": False,
         "changes": [{"how": change.how, "minion": change.minion, "said": str(change)} for change in found],
