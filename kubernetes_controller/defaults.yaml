@@ -394,6 +394,7 @@ etcd:
       Wants: network-online.target
       After: network-online.target
       StartLimitIntervalSec: 0
+      JobRunningTimeoutSec: 90 # systemctl and the API server's unit wait no longer for it; etcd itself goes on starting
     Service:
       Type: notify
       LimitNOFILE: 65536

@@ -268,10 +268,12 @@ def test_a_controller_leaves_and_comes_back_and_never_have_two_the_address(endpo
 
 def test_a_controller_that_was_off_when_it_left_does_not_take_the_address_when_it_is_back(endpoint):
     (gone,) = holders(endpoint)
+    gone.disconnect()
     gone.kill()
     endpoint.pillar({"endpoint": DECLARED, "controllers": {gone.name: None}})
     done = endpoint.orchestrate()
     assert done.returncode == 0, done.stdout[-3000:]
+    gone.connect()
     endpoint.lab.boot()  # in its first second it has the address still, as no dead machine has: the lab kept its network
     with watched(endpoint) as several:
         asked_for = ["systemctl", "is-active", UNITS[1]]

@@ -24,6 +24,7 @@ LONGEST_NAME = 64  # of a subject: ub-common-name of X.520
 # What a file is used as. In the place of a SERVER_AUTHORITY, clients can trust the server's self-signed certificate.
 AUTHORITY, SERVER_AUTHORITY, CERTIFICATE = "authority", "server authority", "certificate"
 PUBLIC_KEY, PRIVATE_KEY, SECRET = "public key", "private key", "secret"
+KEY_NAME = re.compile(r"key(s|file|pair)?($|[-_.])")  # not keycloak-ca.pem
 CERTIFICATE_NAME = re.compile(r"\.(crt|cert?)$|(^|[-_.])(cas?|cafile|certs?|certfile|certificates?)($|[-_.])")  # file or flag
 
 
@@ -99,7 +100,7 @@ def _kind(cfg: Config, reference: str, uses: list[str]) -> str:
         return SERVER_AUTHORITY if base == "etcd-ca" and not authority["managed"] else AUTHORITY
     if suffix == ".pub" or {*uses} == {"service-account-key-file"}:
         return PUBLIC_KEY
-    needs_key = any("key" in name for name in uses)
+    needs_key = any(map(KEY_NAME.search, uses))
     named = any(map(CERTIFICATE_NAME.search, (reference, *uses)))
     return CERTIFICATE if suffix == ".crt" or (named and not needs_key) else ""
 
