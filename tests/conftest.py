@@ -210,6 +210,9 @@ class Minion:
         self.compiler.state_con.clear()
         self.opts["pillar"].clear()
         self.opts["pillar"].update(copy.deepcopy(pillar))
+        # Salt gives each loader a view that turns into a copy when a nested value is read, and then misses every later change.
+        for loader in (self.compiler.states, self.modules, self.modules.pack["__salt__"]):
+            loader.pack["__pillar__"] = self.opts["pillar"]
 
     def state(self, function, name, test=False, **arguments):
         """Run one state as Salt's compiler does; return what an operator sees of it."""
