@@ -112,7 +112,7 @@ def lock(directory: str, holder: str, wait: Callable[[str], bool]) -> TextIO | N
     Returns None if it gave up, if the orchestration that called this run has the lock, and if there can be no lock, as on a full
     disk: a repair goes on without one.
     """
-    if _owners().get(directory) in _stack(inspect.currentframe()):
+    if (owner := _owners().get(directory)) and owner in _stack(inspect.currentframe()):
         return None
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
