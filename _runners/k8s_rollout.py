@@ -26,6 +26,7 @@ from k8s_core.rollout.record import Data
 SETS = "/srv/kubernetes_controller/backups"
 Count = Annotated[int, arguments.integer(1, 1000)]
 Days = Annotated[int, arguments.integer(1, 30)]  # nobody can revoke the certificate
+Token = Annotated[str | None, lambda value: None if value is False else arguments.text(value)]
 output.quiet()
 
 
@@ -357,7 +358,7 @@ def backup(cluster: OptionalName = None, pillar: Overrides = None, test: Test = 
 @checked(extra={"from": arguments.text, "test": _no_test_run})
 def restore(
     file: OptionalName = None,
-    confirm: OptionalName = None,
+    confirm: Token = None,
     former: OptionalName = None,
     cluster: OptionalName = None,
     pillar: Overrides = None,

@@ -114,6 +114,8 @@ PROD = {"kubernetes_controller_cluster": "prod"}
         (f"deploy prod {PILLAR} True", {**PROD, **ADOPT, "test": True}),
         ("renew prod True", {**PROD, "force": True}),
         ("renew None True", {"force": True}),
+        ("restore /etcd.db confirm=False", {"kubernetes_controller_restore": {"source": {"file": "/etcd.db"}, "confirm": None}}),
+        ("restore /etcd.db confirm=T1", {"kubernetes_controller_restore": {"source": {"file": "/etcd.db"}, "confirm": "T1"}}),
         ("renew 1", {"kubernetes_controller_cluster": "1", "force": False}),
         ("rotate_ca etcd None False True prod", {"overlap": False, "confirm": True, **PROD}),
         ("rotate_service_account prod sign", {**PROD, "until": "sign"}),
