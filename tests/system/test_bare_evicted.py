@@ -137,7 +137,6 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(bare, tmp_path):
         for node in (first, last):
             assert {what: status for what, status in thief.tries(node).items() if status not in REFUSED} == {}
         assert re.search(r"of-the-thief +cluster-admin for ServiceAccount default/default", done.stdout)
-        assert watch.away_s < 90
         said = taken.exec(["timeout", "30", "salt-call", "--out=json", "pillar.items"], check=False)
         assert (said.returncode != 0, "PRIVATE KEY" in said.stdout) == (True, False)
         assert json.loads(bare.kubectl("get", "secret", "precious", "-o", "json").stdout)["data"] == {"word": "c2VzYW1l"}

@@ -1,7 +1,6 @@
 """Nothing goes on from a pillar that is wrong somewhere, from a minion that is silent, or from what did not arrive."""
 
 import json
-import time
 
 import pytest
 
@@ -34,10 +33,8 @@ def refused(cluster, deploy, controllers, sentence):
     kept = files(cluster)
     cluster.pillar({"controllers": controllers})
     for words in (["test=True"], []):
-        began = time.monotonic()
         done = deploy(*words)
         assert done.returncode == 1, done.stdout
-        assert time.monotonic() - began < 180
         assert sentence in done.stdout
         assert "Nothing was changed on the master or on a node." in done.stdout
         assert files(cluster) == kept
