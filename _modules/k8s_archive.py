@@ -10,9 +10,11 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.pki import archive, fingerprints
-from k8s_core.rollout import cluster, keys, minions
+from k8s_core.master import cluster, minions
+from k8s_core.master.pki import archive
+from k8s_core.node.rollout import keys
 from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.pki import fingerprints
 
 
 def listed(directory: str, name: str = "**") -> list[str]:

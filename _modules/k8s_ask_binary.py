@@ -5,8 +5,8 @@ What a binary accepts. Aliases that keep callers of release 0.1.0 working.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
-from k8s_core.preflight import accepted, dry_run
+from k8s_core.node.compat import functions
+from k8s_core.node.preflight import accepted, dry_run
 
 
 def options(binary: str) -> dry_run.Known:

@@ -5,7 +5,7 @@ Installed binaries. Aliases that keep callers of release 0.1.0 working.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.generation import checksums
+from k8s_core.system import checksums
 
 
 def checksum(path: str) -> str:

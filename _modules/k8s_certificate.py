@@ -8,10 +8,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
-from k8s_core.config import pillar
-from k8s_core.pki import expiry as certificates
-from k8s_core.pki import pem
+from k8s_core.model.pki import pem
+from k8s_core.node.compat import functions
+from k8s_core.system import pillar
+from k8s_core.system.pki import expiry as certificates
 
 
 def expiry(within_days: float | None = None, short_lived: bool = False) -> dict[str, Any]:

@@ -7,11 +7,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
-from k8s_core.component import process as component_process
-from k8s_core.config import pillar
-from k8s_core.rollout import together
-from k8s_core.system import processes
+from k8s_core.node.compat import functions
+from k8s_core.node.component import process as component_process
+from k8s_core.node.rollout import together
+from k8s_core.system import pillar, processes
 
 
 def retry(name: str) -> list[str]:
@@ -34,7 +33,7 @@ def start() -> list[str]:
     """
     Start all components of this controller from their live generations, and wait for none. Returns their names.
 
-    Raises CommandExecutionError if the pillar is not in order, or if systemd refuses to start one of them.
+    Raises FormulaError if the pillar is not in order, or if systemd refuses to start one of them.
 
     CLI Example:
 

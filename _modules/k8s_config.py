@@ -8,9 +8,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import shared
-from k8s_core.config import election, pillar
-from k8s_core.config import resolve as resolver
+from k8s_core.model.config import election
+from k8s_core.model.config import resolve as resolver
+from k8s_core.node.component import shared
+from k8s_core.system import pillar
 
 
 def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> dict[str, Any]:

@@ -7,15 +7,15 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import csr
-from k8s_core.config import pillar
+from k8s_core.node.component import csr
+from k8s_core.system import pillar
 
 
 def waiting() -> list[Any]:
     """
     Return the approved requests that nobody has signed yet: a list of dictionaries, without any secret.
 
-    Raises CommandExecutionError if this node's API server does not answer.
+    Raises FormulaError if this node's API server does not answer.
 
     CLI Example:
 
@@ -27,5 +27,5 @@ def waiting() -> list[Any]:
 
 
 def answer(name: str, certificate: str, refusal: str) -> None:
-    """Store the certificate of a request, or why it gets none; see ``k8s_core.component.csr.answer``."""
+    """Store the certificate of a request, or why it gets none; see ``k8s_core.node.component.csr.answer``."""
     csr.answer(pillar.api_server(), name, certificate, refusal)

@@ -8,10 +8,11 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
-from k8s_core.config.rows import Config, Row
-from k8s_core.encryption import configuration, stored
-from k8s_core.pki import material, shared
+from k8s_core.master.pki import material, shared
+from k8s_core.model.config.rows import Config, Row
+from k8s_core.model.encryption import configuration
+from k8s_core.node.compat import functions
+from k8s_core.node.encryption import stored
 
 
 def live() -> dict[str, Any]:

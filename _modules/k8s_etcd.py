@@ -7,7 +7,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.etcd import members as etcd_members
+from k8s_core.node.etcd import members as etcd_members
 
 
 def members(name: str = "etcd") -> dict[str, Any]:

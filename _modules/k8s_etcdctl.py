@@ -5,7 +5,7 @@ This node's etcd member. Aliases that keep callers of release 0.1.0 working.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
+from k8s_core.node.compat import functions
 
 
 def leads() -> bool:

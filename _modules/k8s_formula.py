@@ -5,7 +5,7 @@ The formula's own files on this machine.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config import synced
+from k8s_core.system import synced
 
 
 def stale(saltenv: str = "base") -> bool:

@@ -7,8 +7,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
-from k8s_core.generation import disk, store
+from k8s_core.node.compat import functions
+from k8s_core.node.generation import disk, store
 
 
 def links(home: str) -> dict[str, str | None]:

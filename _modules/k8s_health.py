@@ -7,8 +7,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import health
-from k8s_core.component import metrics as as_metrics
+from k8s_core.node.component import health
+from k8s_core.node.component import metrics as as_metrics
 from k8s_core.system import files, https
 
 

@@ -7,8 +7,8 @@ from contextlib import AbstractContextManager
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
-from k8s_core.pki import archive
+from k8s_core.master.pki import archive
+from k8s_core.node.compat import functions
 from k8s_core.system import files
 
 
@@ -120,5 +120,5 @@ def sweep(directory: str) -> int:
 
 
 def locked(directory: str) -> AbstractContextManager[None]:
-    """For other modules: a context in which no run changes ``directory``; see ``k8s_core.pki.archive.locked``."""
+    """For other modules: a context in which no run changes ``directory``; see ``k8s_core.master.pki.archive.locked``."""
     return archive.locked(directory)

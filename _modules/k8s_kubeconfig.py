@@ -7,7 +7,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.pki import kubeconfig
+from k8s_core.system.pki import kubeconfig
 
 
 def render(server: str, cluster: str, user: str, authority: str, certificate: str, key: str, embed: bool = True) -> str:

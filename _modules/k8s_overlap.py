@@ -5,7 +5,7 @@ Resource patterns of an encryption configuration. Aliases that keep callers of r
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.encryption import configuration
+from k8s_core.model.encryption import configuration
 
 
 def covers(pattern: str, resource: str) -> bool:

@@ -5,7 +5,7 @@ The master's certificates. Aliases that keep callers of release 0.1.0 working.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.pki import issue
+from k8s_core.system.pki import issue
 
 
 def has_ended(path: str) -> bool:

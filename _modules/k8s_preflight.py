@@ -5,8 +5,8 @@ What a controller tells the others.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Components
-from k8s_core.preflight import published
+from k8s_core.model.config.rows import Components
+from k8s_core.node.preflight import published
 
 
 def publish(components: Components | None = None) -> bool:

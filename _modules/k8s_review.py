@@ -5,8 +5,9 @@ What an attacker may have left in a cluster.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import review
-from k8s_core.config import arguments, pillar
+from k8s_core.model import arguments
+from k8s_core.node.component import review
+from k8s_core.system import pillar
 
 
 def listed(since: str = "") -> dict[str, list[str]]:
@@ -20,7 +21,7 @@ def listed(since: str = "") -> dict[str, list[str]]:
     webhooks, API services, approved certificate requests, and tokens without an end. What pods run is not judged. Kubernetes
     deletes certificate requests after an hour; their certificates stay valid until the CA ``signer`` is exchanged.
 
-    Raises CommandExecutionError if this node's API server does not answer.
+    Raises FormulaError if this node's API server does not answer.
 
     CLI Example:
 

@@ -7,8 +7,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Pki
-from k8s_core.pki import rotation
+from k8s_core.master.pki import rotation
+from k8s_core.model.config.rows import Pki
 
 
 def status(directory: str) -> dict[str, str]:
@@ -29,7 +29,7 @@ def status(directory: str) -> dict[str, str]:
 
 
 def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> dict[str, Any]:
-    """The steps of a rotation that are left, for the orchestration; see ``k8s_core.pki.rotation.plan``."""
+    """The steps of a rotation that are left, for the orchestration; see ``k8s_core.master.pki.rotation.plan``."""
     return rotation.plan(pki, authority, until, overlap)
 
 

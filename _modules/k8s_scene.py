@@ -5,8 +5,8 @@ The checks of a rehearsal by hand (``k8s_stage``). Aliases that keep callers of 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import stage
-from k8s_core.config.rows import Components, Row
+from k8s_core.model.config.rows import Components, Row
+from k8s_core.node.compat import stage
 
 
 def apiserver(api: Row, resources: list[str]) -> stage.Failure:

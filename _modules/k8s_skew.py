@@ -8,8 +8,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.preflight import versions
-from k8s_core.system import messages
+from k8s_core.model import messages
+from k8s_core.node.preflight import versions
 
 
 def version_refusals(

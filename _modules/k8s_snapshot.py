@@ -5,9 +5,9 @@ Snapshots of etcd on a controller. Aliases that keep callers of release 0.1.0 wo
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions
-from k8s_core.config.rows import Row
-from k8s_core.etcd import snapshot
+from k8s_core.model.config.rows import Row
+from k8s_core.node.compat import functions
+from k8s_core.node.etcd import snapshot
 
 
 def save(row: Row | str, target: str, max_mib: int | None = None) -> str:

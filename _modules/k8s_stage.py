@@ -8,9 +8,9 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.compat import functions, stage
-from k8s_core.config.rows import Row
-from k8s_core.rehearsal import sandbox
+from k8s_core.model.config.rows import Row
+from k8s_core.node.compat import functions, stage
+from k8s_core.node.rehearsal import sandbox
 from k8s_core.system.loader import __salt__
 
 

@@ -15,10 +15,11 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config import pillar
-from k8s_core.config.arguments import OptionalName, Switch
-from k8s_core.rollout import output, signer
-from k8s_core.rollout.command import checked
+from k8s_core.master import signer
+from k8s_core.master.command import checked
+from k8s_core.master.report import output
+from k8s_core.model.arguments import OptionalName, Switch
+from k8s_core.system import pillar
 from k8s_core.system.loader import __context__
 
 output.quiet()

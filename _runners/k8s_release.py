@@ -17,13 +17,14 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import pins
-from k8s_core.config import kinds, pillar
-from k8s_core.config.arguments import OptionalName, Switch
-from k8s_core.config.rows import Config
-from k8s_core.rollout import output
-from k8s_core.rollout.command import checked
-from k8s_core.system import files
+from k8s_core.errors import FormulaError
+from k8s_core.master import pins
+from k8s_core.master.command import checked
+from k8s_core.master.report import output
+from k8s_core.model.arguments import OptionalName, Switch
+from k8s_core.model.config import kinds
+from k8s_core.model.config.rows import Config
+from k8s_core.system import files, pillar
 from k8s_core.system.loader import __context__, __salt__
 
 output.quiet()
@@ -82,7 +83,7 @@ def pin(
             output.show(f"{one.file} {one.arch}: {one.proof}", aside=True)
             known.append(one)
         if not known:
-            raise CommandExecutionError("Controllers get all files from this master, so there is nothing to pin.")
+            raise FormulaError("Controllers get all files from this master, so there is nothing to pin.")
         today = time.strftime("%Y-%m-%d", time.gmtime())
         text = pins.text(known, f"For Kubernetes {cfg['release']}, by `salt-run k8s_release.pin` on {today}.")
         if path:
@@ -103,7 +104,7 @@ def _cluster(release: str | None, etcd: str | None) -> Config:
                 declared[section] = {**declared.get(section, {}), "checksums": {}, **more}
     cfg = pillar.cluster(declared)
     if "release" in cfg["unsaid"]:
-        raise CommandExecutionError(f"The pillar names no release. Say which one: `salt-run k8s_release.pin {cfg['release']}`.")
+        raise FormulaError(f"The pillar names no release. Say which one: `salt-run k8s_release.pin {cfg['release']}`.")
     return cfg
 
 
@@ -113,5 +114,5 @@ def _architectures(cfg: Config) -> set[str]:
     said = __salt__["salt.execute"](nodes, "grains.get", ["cpuarch"], tgt_type="list")
     found = {kinds.ARCHITECTURES[machine] for machine in said.values() if machine in kinds.ARCHITECTURES}
     if not found:
-        raise CommandExecutionError(f"No controller told its architecture. Look at `salt -L {','.join(nodes)} test.ping`.")
+        raise FormulaError(f"No controller told its architecture. Look at `salt -L {','.join(nodes)} test.ping`.")
     return found

@@ -12,16 +12,17 @@ if BESIDE not in sys.path:  # Salt tells nobody of it, and a master that was nev
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.backup import restoring
-from k8s_core.config import arguments
-from k8s_core.config import pillar as pillar_of_master
-from k8s_core.config.arguments import Address, Name, Names, OptionalName, Overrides, PastTime, Switch, Test, Until, Url
-from k8s_core.pki import kubeconfig
-from k8s_core.rollout import eviction, orchestration, output, page, summary
-from k8s_core.rollout import fleet as several
-from k8s_core.rollout import plan as planned
-from k8s_core.rollout.command import answer, checked, failed
-from k8s_core.rollout.record import Data
+from k8s_core.master import eviction, orchestration
+from k8s_core.master import fleet as several
+from k8s_core.master.backup import restoring
+from k8s_core.master.command import answer, checked, failed
+from k8s_core.master.report import output, page, summary
+from k8s_core.master.report import plan as planned
+from k8s_core.master.report.record import Data
+from k8s_core.model import arguments
+from k8s_core.model.arguments import Address, Name, Names, OptionalName, Overrides, PastTime, Switch, Test, Until, Url
+from k8s_core.system import pillar as pillar_of_master
+from k8s_core.system.pki import kubeconfig
 
 SETS = "/srv/kubernetes_controller/backups"
 Count = Annotated[int, arguments.integer(1, 1000)]

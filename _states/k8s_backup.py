@@ -9,9 +9,9 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.backup import restoring, sets
-from k8s_core.config.rows import Config, Pki
-from k8s_core.rollout import runs
+from k8s_core.master import runs
+from k8s_core.master.backup import restoring, sets
+from k8s_core.model.config.rows import Config, Pki
 from k8s_core.system.loader import __opts__
 
 

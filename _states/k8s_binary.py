@@ -9,8 +9,9 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import binaries, mirror
-from k8s_core.config.rows import Download, Releases
+from k8s_core.model.config.rows import Download, Releases
+from k8s_core.node.component import binaries
+from k8s_core.system import mirror
 from k8s_core.system.loader import __opts__
 
 

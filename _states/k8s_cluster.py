@@ -9,9 +9,9 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config import pillar
-from k8s_core.config.rows import Config
-from k8s_core.rollout import cluster
+from k8s_core.master import cluster
+from k8s_core.model.config.rows import Config
+from k8s_core.system import pillar
 from k8s_core.system.loader import __opts__
 
 

@@ -1,5 +1,5 @@
 """
-Run the components of the control plane from generations. The steps are in ``k8s_core.rollout.promotion``.
+Run the components of the control plane from generations. The steps are in ``k8s_core.node.rollout.promotion``.
 """
 
 from typing import Any
@@ -9,9 +9,9 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Row
-from k8s_core.generation import difference
-from k8s_core.rollout import departure, promotion, together
+from k8s_core.model.config.rows import Row
+from k8s_core.node.generation import difference
+from k8s_core.node.rollout import departure, promotion, together
 from k8s_core.system.loader import __opts__
 
 

@@ -10,8 +10,8 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.rollout import minions, runs
-from k8s_core.system import messages
+from k8s_core.master import minions, runs
+from k8s_core.model import messages
 from k8s_core.system.loader import __context__, __opts__, __states__
 
 SOME = 5  # names of files in a sentence

@@ -9,8 +9,8 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Row
-from k8s_core.encryption import stored
+from k8s_core.model.config.rows import Row
+from k8s_core.node.encryption import stored
 from k8s_core.system.loader import __opts__
 
 

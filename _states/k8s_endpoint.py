@@ -1,5 +1,5 @@
 """
-Run HAProxy and keepalived for the address that the controllers share. The steps are in ``k8s_core.rollout.balancer``.
+Run HAProxy and keepalived for the address that the controllers share. The steps are in ``k8s_core.node.rollout.balancer``.
 """
 
 from typing import Any
@@ -9,8 +9,8 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Row
-from k8s_core.rollout import balancer
+from k8s_core.model.config.rows import Row
+from k8s_core.node.rollout import balancer
 from k8s_core.system.loader import __opts__
 
 

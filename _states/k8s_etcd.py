@@ -9,10 +9,10 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import process
-from k8s_core.config.rows import Row
-from k8s_core.etcd import room
-from k8s_core.rollout import defragmentation, departure
+from k8s_core.model.config.rows import Row
+from k8s_core.node.component import process
+from k8s_core.node.etcd import room
+from k8s_core.node.rollout import defragmentation, departure
 from k8s_core.system.loader import __opts__
 
 

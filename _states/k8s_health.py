@@ -9,10 +9,10 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import gate, health, shared
-from k8s_core.config.rows import Components
-from k8s_core.pki import expiry
+from k8s_core.model.config.rows import Components
+from k8s_core.node.component import gate, health, shared
 from k8s_core.system.loader import __opts__
+from k8s_core.system.pki import expiry
 
 
 def ready(

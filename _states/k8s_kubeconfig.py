@@ -9,9 +9,9 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.pki import kubeconfig
-from k8s_core.system.errors import ToCome
+from k8s_core.errors import NotYetAvailable
 from k8s_core.system.loader import __opts__
+from k8s_core.system.pki import kubeconfig
 
 
 def managed(
@@ -69,7 +69,7 @@ def managed(
         wanted = kubeconfig.from_references(server, cluster, user, authority, certificate, key, embed=embed)
         changes = kubeconfig.differences(name, wanted, mode=mode, user=owner, group=group)
     except (CommandExecutionError, SaltInvocationError, OSError) as exc:
-        if __opts__["test"] and mended_before and isinstance(exc, ToCome):
+        if __opts__["test"] and mended_before and isinstance(exc, NotYetAvailable):
             return ret | {"result": None, "comment": f"{name} would be written once this exists: {exc}"}
         return ret | {"result": False, "comment": str(exc)}
     if not changes:

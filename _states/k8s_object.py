@@ -9,10 +9,10 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.component import discovery, objects
-from k8s_core.config import pillar
-from k8s_core.config.rows import ApiRow
-from k8s_core.generation import difference
+from k8s_core.model.config.rows import ApiRow
+from k8s_core.node.component import discovery, objects
+from k8s_core.node.generation import difference
+from k8s_core.system import pillar
 from k8s_core.system.loader import __opts__
 
 

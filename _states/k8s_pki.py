@@ -11,14 +11,15 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config import pillar
-from k8s_core.config.rows import Config, Pki
-from k8s_core.pki import archive, fingerprints, kubeconfig, material, rotation, shared
-from k8s_core.pki import workers as joined
-from k8s_core.pki.founding import Mark
-from k8s_core.rollout import keys
-from k8s_core.system import files, messages
+from k8s_core.master.pki import archive, material, rotation, shared
+from k8s_core.master.pki import workers as joined
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Config, Pki
+from k8s_core.node.rollout import keys
+from k8s_core.system import files, pillar
 from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.pki import fingerprints, kubeconfig
+from k8s_core.system.pki.founding import Mark
 
 UNDO = "k8s_pki_undo"  # of what the last ``managed`` changed because the pillar had changed
 

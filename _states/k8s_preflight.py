@@ -10,9 +10,9 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Components
-from k8s_core.generation import build
-from k8s_core.preflight import address, check
+from k8s_core.model.config.rows import Components
+from k8s_core.node.generation import build
+from k8s_core.node.preflight import address, check
 from k8s_core.system.loader import __opts__
 
 
@@ -29,7 +29,7 @@ def passed(
     notes
         What else the operator is told (list of sentences, default none).
     shared
-        What ``k8s_core.preflight.address.refusals`` takes on the address that the controllers share (default: they share none).
+        What ``k8s_core.node.preflight.address.refusals`` takes on the shared address (default: there is none).
 
     Nothing may run in a component's place that this formula did not start, unless the operator says to adopt it. Every
     certificate, key and file must be there and fit its use, each binary must accept its flags, feature gates and plugins,

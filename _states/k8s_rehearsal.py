@@ -9,11 +9,11 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Components
-from k8s_core.rehearsal import sandbox, stamps, steps
-from k8s_core.rehearsal.checks import Failed
-from k8s_core.rollout import decision
-from k8s_core.system.errors import ToCome
+from k8s_core.errors import NotYetAvailable
+from k8s_core.model.config.rows import Components
+from k8s_core.node.rehearsal import sandbox, stamps, steps
+from k8s_core.node.rehearsal.checks import Failed
+from k8s_core.node.rollout import decision
 from k8s_core.system.loader import __opts__
 
 
@@ -47,7 +47,7 @@ def passed(name: str, components: Components) -> dict[str, Any]:
             return ret | {"result": None, "comment": f"{', '.join(due)} would be rehearsed."}
         answer = steps.perform(components, list(due))
     except (CommandExecutionError, OSError) as exc:
-        if __opts__["test"] and isinstance(exc, ToCome):
+        if __opts__["test"] and isinstance(exc, NotYetAvailable):
             return ret | {"result": None, "comment": f"Not known yet: {exc}"}
         changed = f"\nWhat differs from what runs: {decision.reasons(components)}." if isinstance(exc, Failed) else ""
         return ret | {"result": False, "comment": f"The rehearsal failed: {steps.way_out(exc)}{changed}"}

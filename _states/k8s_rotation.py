@@ -9,9 +9,9 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Config, Pki
-from k8s_core.pki import rotation
-from k8s_core.rollout import rotating
+from k8s_core.master import rotating
+from k8s_core.master.pki import rotation
+from k8s_core.model.config.rows import Config, Pki
 from k8s_core.system.loader import __opts__
 
 OVERRIDE = "To drop it now, and cut off the pods that depend on it, add ignore_pods=True (with state.orchestrate, to its pillar)."

@@ -9,7 +9,8 @@ import salt.utils.dictupdate
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.rollout import record, runs
+from k8s_core.master import runs
+from k8s_core.master.report import record
 from k8s_core.system.loader import __opts__, __pillar__, __salt__
 
 END = "kubernetes_controller.orchestrate.end"

@@ -7,10 +7,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.config.rows import Config
-from k8s_core.pki import workers
-from k8s_core.rollout import kubelets, minions
-from k8s_core.system import messages
+from k8s_core.master import kubelets, minions
+from k8s_core.master.pki import workers
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Config
 from k8s_core.system.loader import __context__, __opts__
 
 SOME = 10  # names of workers in a sentence

@@ -116,11 +116,11 @@ class Core:
     def problems(self, row):
         """Return what the preflight finds wrong with a component alone."""
         try:
-            directory = self["generation.build.draft"](row)
+            directory = self["node.generation.build.draft"](row)
         except CommandExecutionError as exc:
             return {"errors": [str(exc)], "warnings": []}
         try:
-            return self["preflight.check.problems"](row, directory)
+            return self["node.preflight.check.problems"](row, directory)
         finally:
             shutil.rmtree(directory)
 
@@ -183,7 +183,7 @@ class Minion:
         Put a fake with the signature of the real function in its place: of the core (``AREA.MODULE.FUNCTION``) for all who call
         it, until the test ends, and of Salt's own functions for this minion.
         """
-        if name.count(".") == 2:
+        if name.count(".") >= 2:
             module, function = in_core(name)
             real = next(
                 (real for known, called, real in CORE_FAKES if (known, called) == (module, function)), getattr(module, function)
@@ -299,7 +299,7 @@ def resolve(core, defaults, declared):
         if node:
             addresses = [a for a in [pillar["controllers"].get(node)] if a]
             facts = {"id": node, "arch": "amd64", "interfaces": interfaces or {"lo": ["127.0.0.1"], "tap0": addresses}}
-        return core["config.resolve.resolve"](defaults, pillar, facts)
+        return core["model.config.resolve.resolve"](defaults, pillar, facts)
 
     return resolved
 
@@ -407,7 +407,7 @@ for flag in $known; do echo "      $flag string   What it does."; done
 @pytest.fixture
 def disk(tmp_path, monkeypatch):
     """The part of a pillar that puts everything of a node below tmp_path, owned by a group that every Debian has."""
-    monkeypatch.setitem(Core.names("preflight.host"), "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
+    monkeypatch.setitem(Core.names("node.preflight.host"), "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
     owner = {"user": "daemon", "group": "daemon"}
     return {
         "conf_dir": str(tmp_path / "lib/kubernetes"),

@@ -35,10 +35,12 @@ from kclab.lab import Lab  # noqa: E402
 from kclab.node import ENVIRONMENT  # noqa: E402
 from kclab.shell import LabError  # noqa: E402
 
-from k8s_core.component import endpoint  # noqa: E402
-from k8s_core.config import components, resolve  # noqa: E402
-from k8s_core.generation import build, checksums, coming, owners, script  # noqa: E402
-from k8s_core.pki import founding, kubeconfig, pem  # noqa: E402
+from k8s_core.model.config import components, resolve  # noqa: E402
+from k8s_core.model.pki import pem  # noqa: E402
+from k8s_core.node.component import endpoint  # noqa: E402
+from k8s_core.node.generation import build, coming, owners, script  # noqa: E402
+from k8s_core.system import checksums  # noqa: E402
+from k8s_core.system.pki import founding, kubeconfig  # noqa: E402
 
 GENERATION = "f100f100f100f100"
 FIRST = ("etcd", "kube-apiserver")

@@ -26,7 +26,7 @@ HEADER = "# Written by tests/contract/interface.py. A release does not change: n
 # Where the fields of each JSON document are defined, as FILE:NAME. Places that a commit lacks are passed over, so when a
 # definition moves, add its new place and keep the old one.
 JSON_SOURCES = {
-    "record": [f"{CORE}/rollout/record.py:Data", "_runners/k8s_rollout.py:_Record.__init__"],
+    "record": [f"{CORE}/model/record.py:Record", f"{CORE}/rollout/record.py:Data", "_runners/k8s_rollout.py:_Record.__init__"],
     "record.rows": [f"{CORE}/rollout/record.py:{name}" for name in ("FACTS", "Record._row")]
     + ["_runners/k8s_rollout.py:FACTS", "_runners/k8s_rollout.py:_Record._row"],
     "record.steps": [f"{CORE}/rollout/record.py:Step", "_runners/k8s_rollout.py:_Record.step_ended"],
@@ -105,9 +105,16 @@ def json_fields(root: Path) -> dict[str, list[str]]:
     return documents
 
 
+def located(root: Path, file: str) -> str:
+    """Return where a commit has a file of the core. Release 0.2.0 had its packages directly in the core."""
+    places = (file.replace(f"{CORE}/", f"{CORE}/{side}/") for side in ("model", "system", "node", "master"))
+    return next((place for place in (file, *places) if (root / place).exists()), file)
+
+
 def definitions(root: Path, source: str) -> list[Any]:
     """Return the class, function, method or constant at ``FILE:NAME``, if there is one."""
     file, _, name = source.partition(":")
+    file = located(root, file)
     nodes: list[Any] = [ast.parse((root / file).read_text())] if (root / file).exists() else []
     for part in name.split("."):
         children = [child for node in nodes for child in node.body]
@@ -138,7 +145,7 @@ def field_names(definition: ast.AST) -> list[str]:
 
 def metrics(root: Path) -> list[str]:
     """Return the metrics that are both declared and collected."""
-    file = f"{CORE}/component/metrics.py"
+    file = located(root, f"{CORE}/component/metrics.py")
     names = [name for table in definitions(root, f"{file}:HELP") for name in field_names(table)]
     collected = re.findall(r'Metric\(\s*"(\w+)"', (root / file).read_text()) if names else []
     return sorted(f"{prefix.value}_{name}" for prefix in definitions(root, f"{file}:PREFIX") for name in {*names} & {*collected})

@@ -13,8 +13,9 @@ import salt.config
 import salt.loader
 import salt.minion
 
-from k8s_core.rollout import orchestration, output, summary
-from k8s_core.rollout.record import PROGRESS, Record
+from k8s_core.master import orchestration
+from k8s_core.master.report import output, summary
+from k8s_core.master.report.record import PROGRESS, Record
 
 sys.path.append(str(Path(__file__).parent))
 import interface  # noqa: E402
@@ -222,7 +223,7 @@ def test_exit_status_of_plan(salt_run, runners, monkeypatch, fields, status):
 @pytest.fixture
 def record_dir(tmp_path, monkeypatch):
     monkeypatch.setattr(output, "record_dir", lambda: str(tmp_path))
-    monkeypatch.setattr("k8s_core.config.pillar.choose", lambda cluster: None)
+    monkeypatch.setattr("k8s_core.system.pillar.choose", lambda cluster: None)
     return tmp_path
 
 

@@ -10,7 +10,8 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from k8s_core.pki import issue, kubeconfig, pem
+from k8s_core.model.pki import pem
+from k8s_core.system.pki import issue, kubeconfig
 
 BOM = "\ufeff"
 FRONT_PROXY = {"pki": {"authorities": {"front-proxy": {"managed": False}}}}
@@ -87,7 +88,7 @@ def test_rotation_bundle_has_no_key(master, node, authorities):
     master.put({"authorities/kubernetes-ca.crt": ca.crt + ca.key, "authorities/kubernetes-ca.key": ca.key})
     master.apply()
     for step in ("trust", "sign"):
-        node.core["pki.rotation.advance"](master.config()["pki"], ["kubernetes"], step)
+        node.core["master.pki.rotation.advance"](master.config()["pki"], ["kubernetes"], step)
         assert master.apply().result
         assert len(pem.certificates(master.share("kubernetes-ca.crt"))) == 2
         assert master.leaks() == []
@@ -230,6 +231,6 @@ def test_kubeconfig_has_no_ca_key(master, proxy):
 @pytest.mark.parametrize("row", [{}, {"ca.crt": {"pki": None, "pillar": "kubernetes_controller_pki:kubernetes-ca.crt"}}])
 def test_generation_drops_key_of_an_old_share(node, rows, authorities, row):
     manager = rows({"controller_manager": {"files": row}})["kube-controller-manager"]
-    clean = node.core["generation.build.digest"](manager)
+    clean = node.core["node.generation.build.digest"](manager)
     node.opts["pillar"]["kubernetes_controller_pki"]["kubernetes-ca.crt"] += authorities["kubernetes"].key
-    assert node.core["generation.build.digest"](manager) == clean
+    assert node.core["node.generation.build.digest"](manager) == clean

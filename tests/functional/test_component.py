@@ -11,10 +11,10 @@ import pytest
 import salt.payload
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.component.endpoint import Answer
-from k8s_core.etcd.types import FirstStart
-from k8s_core.generation import store
-from k8s_core.rehearsal.checks import Failed
+from k8s_core.model.etcd.types import FirstStart
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.generation import store
+from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.system.processes import Process
 from k8s_core.system.run import Companion
 
@@ -31,15 +31,15 @@ class Systemd:
         for name in ("of_unit", "of_another_account", "restart"):
             minion.fake(f"system.processes.{name}", getattr(self, name))
         for name in ("unit_differs", "unit_exposed", "replaced", "install_unit"):
-            minion.fake(f"component.process.{name}", getattr(self, name))
-        minion.fake("component.adoption.foreign", self.foreign)
-        self.wait = minion.fake("component.gate.wait", self.gate)
-        minion.fake("component.gate.probe", self.gate)
-        minion.fake("component.endpoint.serves", return_value=False)
-        self.tell = minion.fake("component.process.tell", lambda name, step, said, **facts: self.steps.append(step))
-        self.rehearsal = minion.fake("rehearsal.steps.alone", return_value={})
-        self.published = minion.fake("preflight.published.publish", return_value=True)
-        self.snapshot = minion.fake("etcd.snapshot.keep", return_value="/a/snapshot.db")
+            minion.fake(f"node.component.process.{name}", getattr(self, name))
+        minion.fake("node.component.adoption.foreign", self.foreign)
+        self.wait = minion.fake("node.component.gate.wait", self.gate)
+        minion.fake("node.component.gate.probe", self.gate)
+        minion.fake("node.component.endpoint.serves", return_value=False)
+        self.tell = minion.fake("node.component.process.tell", lambda name, step, said, **facts: self.steps.append(step))
+        self.rehearsal = minion.fake("node.rehearsal.steps.alone", return_value={})
+        self.published = minion.fake("node.preflight.published.publish", return_value=True)
+        self.snapshot = minion.fake("node.etcd.snapshot.keep", return_value="/a/snapshot.db")
 
     @property
     def live_unit(self):
@@ -103,28 +103,28 @@ class Component:
 
     def try_(self, testmode, row=None, again=True):
         """Apply in the mode of the test. Of what a rollout would leave out, no run may have anything to tell."""
-        rests = self.minion.core["rollout.decision._rests"](row or self.row)
+        rests = self.minion.core["node.rollout.decision._rests"](row or self.row)
         ret = self.apply(testmode, self.minion, STATE, self.name, component=row or self.row, again=again)
         assert not rests or (ret.result, ret.changes) == (True, {})
         return ret
 
     def gets_turn(self, *runs):
         """Let it have the turn, as all neighbours are ready; what holds it ``runs``, or not, each time that it is asked."""
-        self.minion.fake("component.turn.neighbours_ready")
+        self.minion.fake("node.component.turn.neighbours_ready")
         holder = mock.create_autospec(Companion, instance=True)
         holder.runs.side_effect = runs or None
-        return self.minion.fake("component.turn.take", return_value=holder)
+        return self.minion.fake("node.component.turn.take", return_value=holder)
 
     def links(self):
-        return self.minion.core["generation.disk.links"](str(self.home))
+        return self.minion.core["node.generation.disk.links"](str(self.home))
 
     def digest(self, row=None):
-        return self.minion.core["generation.build.digest"](row or self.row)
+        return self.minion.core["node.generation.build.digest"](row or self.row)
 
     def promote(self, row=None, link="live"):
         """Do what a run does that is killed after its promotion."""
-        name = self.minion.core["generation.store.prepare"](row or self.row)
-        self.minion.core["generation.store.promote"](str(self.home), name, link=link)
+        name = self.minion.core["node.generation.store.prepare"](row or self.row)
+        self.minion.core["node.generation.store.promote"](str(self.home), name, link=link)
         return name
 
 
@@ -132,7 +132,7 @@ class Component:
 def scheduler(node, rows, apply):
     """With an API server beside it, without which a scheduler is not rehearsed."""
     api = rows()["kube-apiserver"]
-    node.core["generation.store.promote"](api["home"], node.core["generation.store.prepare"](api))
+    node.core["node.generation.store.promote"](api["home"], node.core["node.generation.store.prepare"](api))
     return Component(node, rows, apply, "scheduler")
 
 
@@ -221,15 +221,15 @@ def test_what_cannot_be_reloaded_is_a_restart(apiserver, material, testmode):
 
 
 def test_a_component_is_left_out_of_a_rollout_only_if_its_pillar_is_in_order_and_nothing_is_to_do(scheduler):
-    due, rows = scheduler.minion.core["rollout.decision.due"], {scheduler.name: scheduler.row}
+    due, rows = scheduler.minion.core["node.rollout.decision.due"], {scheduler.name: scheduler.row}
     for cfg, said in (
         ({"components": rows}, [scheduler.name]),
         ({"errors": ["a: no such key."]}, ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]),
     ):
-        scheduler.minion.fake("config.pillar.load", return_value=cfg)
+        scheduler.minion.fake("system.pillar.load", return_value=cfg)
         assert sorted(due()) == said
     scheduler.run()
-    scheduler.minion.fake("config.pillar.load", return_value={"components": rows})
+    scheduler.minion.fake("system.pillar.load", return_value={"components": rows})
     assert due() == []
 
 
@@ -240,9 +240,9 @@ def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in
 
     scheduler.run()
     scheduler.minion.fake("service.status", return_value=True)
-    scheduler.minion.fake("config.pillar.load", return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
-    scheduler.minion.fake("config.pillar.refresh", hear)
-    assert scheduler.minion.core["rollout.inventory.holds"]()["due"] == [scheduler.name]
+    scheduler.minion.fake("system.pillar.load", return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
+    scheduler.minion.fake("system.pillar.refresh", hear)
+    assert scheduler.minion.core["node.rollout.inventory.holds"]()["due"] == [scheduler.name]
 
 
 def test_nothing_declared_anew_is_no_change_and_a_look_whether_it_serves(scheduler, testmode):
@@ -255,7 +255,7 @@ def test_nothing_declared_anew_is_no_change_and_a_look_whether_it_serves(schedul
 def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
-    scheduler.minion.fake("component.endpoint.api", return_value={"status": 200, "body": "ok"})
+    scheduler.minion.fake("node.component.endpoint.api", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == "kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync"
@@ -264,7 +264,7 @@ def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
 def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
-    scheduler.minion.fake("component.endpoint.api", side_effect=ConnectionRefusedError("refused"))
+    scheduler.minion.fake("node.component.endpoint.api", side_effect=ConnectionRefusedError("refused"))
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
@@ -278,15 +278,19 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
     """A failed gate left the permission behind: until the next boot, whatever emptied the directory founded a cluster."""
     row = rows({"controllers": {"controller-2": None, "controller-3": None}})["etcd"]
     for name, answer in (
-        *(("etcd.datadir.unclaimed", None), ("component.identity.differs", None), ("component.identity.remember", {})),
-        *(("rehearsal.stamps.needed", False), ("generation.owners.belong", {})),
-        ("etcd.membership.first_start", FirstStart(state="new", initial_cluster="ALL")),
+        *(
+            ("node.etcd.datadir.unclaimed", None),
+            ("node.component.identity.differs", None),
+            ("node.component.identity.remember", {}),
+        ),
+        *(("node.rehearsal.stamps.needed", False), ("node.generation.owners.belong", {})),
+        ("node.etcd.membership.first_start", FirstStart(state="new", initial_cluster="ALL")),
     ):
         node.fake(name, return_value=answer)
-    module = node.core.names("etcd.members")
+    module = node.core.names("node.etcd.members")
     file = tmp_path / "first-start.env"
     monkeypatch.setitem(module, "FIRST_START", str(file))
-    node.fake("etcd.survey.survey", return_value={"members": None, "asked": {}})
+    node.fake("node.etcd.survey.survey", return_value={"members": None, "asked": {}})
     systemd, seen = Systemd(node, row), []
     node.fake("system.processes.restart", side_effect=lambda name: seen.append(file.read_text()) or systemd.restart(name))
     systemd.sick = sick
@@ -298,8 +302,8 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
 
 @pytest.mark.parametrize("stopped", [[], ["https://10.8.0.103:2379"]], ids=["others serve", "another one is stopped"])
 def test_a_member_of_etcd_waits_only_for_one_that_does_not_run(node, rows, stopped):
-    node.fake("etcd.etcdctl.closed", side_effect=stopped.__contains__)
-    assert node.core["rollout.promotion._waits"](rows()["etcd"]) is bool(stopped)
+    node.fake("node.etcd.etcdctl.closed", side_effect=stopped.__contains__)
+    assert node.core["node.rollout.promotion._waits"](rows()["etcd"]) is bool(stopped)
 
 
 def test_a_component_that_stopped_is_started(scheduler, testmode):
@@ -450,7 +454,7 @@ def test_a_run_killed_between_link_and_rename_leaves_nothing_that_hurts(schedule
 
 
 def test_a_prepared_generation_is_promoted_as_it_is(scheduler, testmode):
-    scheduler.minion.core["generation.store.prepare"](scheduler.row)
+    scheduler.minion.core["node.generation.store.prepare"](scheduler.row)
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes["process"]) == (expected(testmode), "start")
     if not testmode:
@@ -473,7 +477,7 @@ def test_the_steps_are_told_in_their_order(apiserver):
     apiserver.run()
     assert apiserver.systemd.steps == ["prepare", "promote", "take_up", "gate", "remember", "done"]
     apiserver.systemd.steps.clear()
-    apiserver.minion.fake("component.endpoint.serves", return_value=True)
+    apiserver.minion.fake("node.component.endpoint.serves", return_value=True)
     take = apiserver.gets_turn()
     changed = apiserver.rows({"release": "1.37.3", "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     assert apiserver.run(changed).result is True
@@ -516,7 +520,7 @@ def test_an_answer_that_hangs_is_not_all_the_patience_with_what_runs(scheduler):
     """Else an API server that is only busy is restarted without the turn and whatever its neighbours are."""
     scheduler.run()
     hangs_s = scheduler.minion.core.names("system.https")["TIMEOUT_S"]
-    asked = scheduler.minion.fake("component.endpoint.serves", return_value=False)
+    asked = scheduler.minion.fake("node.component.endpoint.serves", return_value=False)
     scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert asked.call_args.kwargs["patience_s"] > 2 * hangs_s
 
@@ -525,25 +529,25 @@ def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
     """As one that goes forward: what a leader that stops was to pass on is lost."""
     done = []
     for name in (
-        "generation.store.promote",
-        "component.process.install_unit",
-        "generation.owners.belong",
-        "etcd.etcdctl.hand_over",
+        "node.generation.store.promote",
+        "node.component.process.install_unit",
+        "node.generation.owners.belong",
+        "node.etcd.etcdctl.hand_over",
     ):
         node.fake(name, lambda *args, _name=name, **kw: done.append(_name))
     node.fake("system.processes.restart", lambda name: done.append("restart"))
-    put_back = node.core["rollout.promotion._put_back"]
+    put_back = node.core["node.rollout.promotion._put_back"]
     put_back(rows()["etcd"], "0123", time.monotonic())
-    assert done[-2:] == ["etcd.etcdctl.hand_over", "restart"]
+    assert done[-2:] == ["node.etcd.etcdctl.hand_over", "restart"]
     done.clear()
     put_back(rows()["kube-apiserver"], "0123", time.monotonic())
-    assert "etcd.etcdctl.hand_over" not in done
+    assert "node.etcd.etcdctl.hand_over" not in done
 
 
 def test_a_turn_that_was_lost_is_not_used(scheduler):
     scheduler.run()
     good = scheduler.digest()
-    scheduler.minion.fake("component.endpoint.serves", return_value=True)
+    scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
     take = scheduler.gets_turn(False)
     ret = scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes) == (False, {})
@@ -690,8 +694,8 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
         return real(home, name, *rest, **named)
 
     answer = Answer(True, "fine", 1.0)
-    scheduler.minion.fake("component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
-    fake = scheduler.minion.fake(f"generation.store.{step}", side_effect=full)
+    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    fake = scheduler.minion.fake(f"node.generation.store.{step}", side_effect=full)
     ret = scheduler.run(changed)
     assert (ret.result, "did not pass its gate in 1.0 s: no answer." in ret.comment) == (False, True), ret.comment
     assert f"No space left on device: '{scheduler.home}'" in ret.comment
@@ -701,7 +705,7 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     else:
         assert f"Generation {good} is back and serves: fine. The next run tries the failed one again" in ret.comment
     fake.side_effect = real
-    scheduler.minion.fake("component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
     assert f"Generation {good} is back and serves: fine" in scheduler.run(changed).comment
     assert scheduler.links() == {"live": good, "good": good}
 
@@ -710,25 +714,25 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
 def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, held):
     scheduler.run()
     changed = scheduler.declare({"settings": {"v": 4}})
-    scheduler.minion.fake("component.endpoint.serves", return_value=True)
+    scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
     scheduler.gets_turn(True, held)
     answer = Answer(True, "fine", 1.0, 0.5)
-    scheduler.minion.fake("component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
     ret = scheduler.run(changed)
     assert ret.result is False
     assert "is back and serves: fine" in ret.comment
     assert [scheduler.systemd.tell.call_args.kwargs[name] for name in ("seconds", "away_s")] == [2.0, 1.0], "with the way back"
     assert ("The turn was lost meanwhile" in ret.comment) is not held
-    known = scheduler.minion.core["generation.store.failures"](str(scheduler.home))
+    known = scheduler.minion.core["node.generation.store.failures"](str(scheduler.home))
     assert known == ({scheduler.digest(changed): "no answer"} if held else {})
 
 
 def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again(apiserver):
     apiserver.run()
-    apiserver.minion.fake("component.endpoint.serves", return_value=True)
+    apiserver.minion.fake("node.component.endpoint.serves", return_value=True)
     apiserver.gets_turn(True, True).return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
     answer = Answer(True, "fine", 1.0)
-    apiserver.minion.fake("component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    apiserver.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     apiserver.systemd.steps.clear()
     assert "is back and serves: fine" in apiserver.run(changed).comment
@@ -738,8 +742,8 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
 def test_what_failed_before_is_not_tried_again_but_the_good_generation_is_started_where_nothing_runs(scheduler, testmode):
     scheduler.run()
     good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
-    name = scheduler.minion.core["generation.store.prepare"](changed)
-    scheduler.minion.core["generation.store.remember_failure"](str(scheduler.home), name, "it crashed")
+    name = scheduler.minion.core["node.generation.store.prepare"](changed)
+    scheduler.minion.core["node.generation.store.remember_failure"](str(scheduler.home), name, "it crashed")
     ret = scheduler.try_(testmode, changed, again=False)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.endswith("The good generation keeps running.")
@@ -767,7 +771,7 @@ def test_a_gate_that_breaks_is_no_pass_and_no_reason_to_stay(apiserver):
     apiserver.run()
     good, changed = apiserver.links()["good"], apiserver.rows({"apiserver": {"settings": {"v": 4}}})["kube-apiserver"]
     answer = Answer(True, "fine", 1.0)
-    apiserver.minion.fake("component.gate.wait", side_effect=[TypeError("no number"), answer])
+    apiserver.minion.fake("node.component.gate.wait", side_effect=[TypeError("no number"), answer])
     ret = apiserver.run(changed)
     assert ret.result is False
     assert "no number" in ret.comment
@@ -790,10 +794,10 @@ def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(schedul
     scheduler.systemd.restart("kube-scheduler")  # whatever it is, it was not the formula
     adopted = scheduler.rows({"rollout": {"adopt": True}})["kube-scheduler"]
     staged = f"{scheduler.home}/generations/{scheduler.digest(adopted)}"
-    asked = scheduler.minion.fake("component.endpoint.foreign_serves", return_value=serves)
+    asked = scheduler.minion.fake("node.component.endpoint.foreign_serves", return_value=serves)
     take = scheduler.gets_turn()
     neighbours = scheduler.minion.fake(
-        "component.turn.neighbours_ready", side_effect=CommandExecutionError("controller-2 is not ready")
+        "node.component.turn.neighbours_ready", side_effect=CommandExecutionError("controller-2 is not ready")
     )
     ret = scheduler.run(adopted)
     asked.assert_called_once_with(adopted, staged)
@@ -916,7 +920,7 @@ def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, test
     if why == "manual":
         row = {**row, "mode": "manual"}
     if why == "failed before":
-        apiserver.minion.core["generation.store.remember_failure"](str(apiserver.home), apiserver.digest(row), "it crashed")
+        apiserver.minion.core["node.generation.store.remember_failure"](str(apiserver.home), apiserver.digest(row), "it crashed")
     if why == "not rehearsed":
         apiserver.systemd.rehearsal.side_effect = CommandExecutionError("it did not start")
     shutil.chown(log, "games", "games")
@@ -933,7 +937,7 @@ def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, test
 def test_what_cannot_be_mended_is_a_failure_and_nothing_is_promoted(logging):
     apiserver, log = logging
     links = apiserver.links()
-    apiserver.minion.fake("generation.owners.belong", side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
+    apiserver.minion.fake("node.generation.owners.belong", side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
     shutil.chown(log, "games", "games")
     ret = apiserver.run(apiserver.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes, ret.comment) == (False, {}, f"kube-apiserver: {log}: Operation not permitted")
@@ -964,7 +968,7 @@ def test_they_go_back_with_a_failed_gate(logging):
         given.append(log.owner())
         return Answer(len(given) > 1, "no answer", 1.0)
 
-    apiserver.minion.fake("component.gate.wait", gate)
+    apiserver.minion.fake("node.component.gate.wait", gate)
     ret = apiserver.run(apiserver.declare(BIN))
     assert f"Generation {good} is back and serves" in ret.comment
     assert given == ["bin", "daemon"]
@@ -975,7 +979,7 @@ def test_they_go_back_with_a_failed_gate(logging):
 def test_what_cannot_be_given_back_keeps_nobody_from_starting_the_good_generation(logging):
     apiserver, log = logging
     good = apiserver.links()["good"]
-    apiserver.minion.fake("generation.owners.belong", side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
+    apiserver.minion.fake("node.generation.owners.belong", side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
     ret = apiserver.run(apiserver.declare(BIN))
     assert f"Generation {good} could not be put back: {log}: Operation not permitted" in ret.comment
     assert apiserver.links() == {"live": good, "good": good}
@@ -1029,7 +1033,7 @@ def test_a_test_run_names_the_names_of_a_certificate_that_is_yet_to_be_made(apis
     }
     comes(apiserver, "DNS:kubernetes", "IP:10.8.0.101")
     assert apiserver.try_(True).changes["files"]["tls.crt"] == "a new one, for the same names"
-    comes(apiserver, "DNS:kubernetes", "IP:10.8.0.101", key=apiserver.minion.core["pki.pem.public_keys"](pair.crt)[0])
+    comes(apiserver, "DNS:kubernetes", "IP:10.8.0.101", key=apiserver.minion.core["model.pki.pem.public_keys"](pair.crt)[0])
     assert apiserver.try_(True).changes == {}, "the master takes back what is live"
     assert "kubernetes" not in apiserver.run().changes["files"]["tls.crt"]["new"], "a real run takes what is there"
 
@@ -1065,5 +1069,5 @@ def test_a_component_tells_in_which_job_it_is(minion, jobs, told, process):
     for name, pid in {"20261124205419274371": os.getpid() + os.getppid(), **dict.fromkeys(jobs, process())}.items():
         (noted / name).write_bytes(salt.payload.dumps({"jid": name, "pid": pid}))
     (noted / "20261124205419274374").touch()
-    one.core["component.process.tell"]("etcd", "gate", "waits")
+    one.core["node.component.process.tell"]("etcd", "gate", "waits")
     assert sent.call_args.args[1]["job"] == told

@@ -18,8 +18,8 @@ def agreed(node, testmode):
     """Return a function: the state's answer where the controllers answer this, and what could not be synced."""
 
     def ask(answers, unsynced=()):
-        sync = node.fake("rollout.minions.sync", return_value=list(unsynced))
-        node.fake("rollout.minions.hear", return_value=answers)
+        sync = node.fake("master.minions.sync", return_value=list(unsynced))
+        node.fake("master.minions.hear", return_value=answers)
         ret = node.state("k8s_controllers.agreed", "agreed", test=testmode, controllers=NODES)
         assert sync.called is not testmode
         assert ret.changes == {}
@@ -34,17 +34,17 @@ def test_controllers_that_answer_and_agree_are_named(agreed):
 
 
 def test_one_that_has_the_masters_modules_is_not_synced(node):
-    sync = node.fake("rollout.minions.sync")
-    ours = {**GOOD, "formula": node.core["rollout.inventory.formula"]()}
-    node.fake("rollout.minions.hear", return_value=dict.fromkeys(NODES, ours))
+    sync = node.fake("master.minions.sync")
+    ours = {**GOOD, "formula": node.core["node.rollout.inventory.formula"]()}
+    node.fake("master.minions.hear", return_value=dict.fromkeys(NODES, ours))
     assert node.state("k8s_controllers.agreed", "agreed", controllers=NODES).result is True
     assert not sync.called
 
 
 def test_what_controllers_note_is_a_warning_with_their_names(node):
-    node.fake("rollout.minions.hear", return_value=dict.fromkeys(NODES, {**GOOD, "notes": ["a: is not declared."]}))
-    node.fake("rollout.minions.behind", return_value=[])
-    assert node.core["rollout.minions.notes"](node.core["rollout.minions.hear"](list(NODES))) == [
+    node.fake("master.minions.hear", return_value=dict.fromkeys(NODES, {**GOOD, "notes": ["a: is not declared."]}))
+    node.fake("master.minions.behind", return_value=[])
+    assert node.core["master.minions.notes"](node.core["master.minions.hear"](list(NODES))) == [
         f"{', '.join(NODES)}: a: is not declared."
     ]
     ret = node.state("k8s_controllers.agreed", "agreed", controllers=NODES)
@@ -84,8 +84,8 @@ def test_one_that_cannot_take_the_modules_tells_why(agreed):
 
 @pytest.mark.parametrize("lacking", [{}, {"controller-2": [f"{number}.crt" for number in range(7)]}])
 def test_what_did_not_arrive_is_a_failure_with_a_way_out(node, testmode, lacking):
-    node.fake("rollout.minions.undelivered", return_value=lacking)
-    node.fake("rollout.minions.known", return_value=[])
+    node.fake("master.minions.undelivered", return_value=lacking)
+    node.fake("master.minions.known", return_value=[])
     ret = node.state("k8s_controllers.delivered", "/srv/pki", test=testmode, controllers=list(NODES), key="pki")
     assert ret.changes == {}
     some = "0.crt, 1.crt, 2.crt, 3.crt, 4.crt and 2 more"
@@ -104,10 +104,10 @@ def test_only_a_real_run_waits_for_late_files(node, testmode, tmp_path, monkeypa
     share = tmp_path / "hosts/controller-1/pki"
     share.mkdir(parents=True)
     (share / "ca.crt").write_text("certificate")
-    responses = [{**GOOD, "files": files} for files in ({}, {"ca.crt": node.core["rollout.inventory.mark"]("certificate")})]
-    node.fake("rollout.minions.hear", side_effect=[{"controller-1": response} for response in responses])
-    node.fake("rollout.minions.known", return_value=[])
-    monkeypatch.setitem(node.core.names("rollout.minions"), "PAUSE_S", 0)
+    responses = [{**GOOD, "files": files} for files in ({}, {"ca.crt": node.core["node.rollout.inventory.mark"]("certificate")})]
+    node.fake("master.minions.hear", side_effect=[{"controller-1": response} for response in responses])
+    node.fake("master.minions.known", return_value=[])
+    monkeypatch.setitem(node.core.names("master.minions"), "PAUSE_S", 0)
     ret = node.state("k8s_controllers.delivered", str(tmp_path), test=testmode, controllers=["controller-1"], key="pki")
     assert ret.result is (None if testmode else True)
     assert ("ca.crt" in ret.comment) is testmode
@@ -116,8 +116,8 @@ def test_only_a_real_run_waits_for_late_files(node, testmode, tmp_path, monkeypa
 @pytest.mark.parametrize("known", [True, False])
 def test_what_is_handed_out_already_and_did_not_arrive_fails_a_test_run_too(node, testmode, pki, known):
     node.fake("saltutil.cmd", return_value={})
-    node.fake("rollout.minions.undelivered").side_effect = lambda shares, patience_s=0: missing(shares, held)
-    missing, ours = node.core["rollout.minions.missing"], node.core["rollout.inventory.formula"]()
+    node.fake("master.minions.undelivered").side_effect = lambda shares, patience_s=0: missing(shares, held)
+    missing, ours = node.core["master.minions.missing"], node.core["node.rollout.inventory.formula"]()
     held = {minion: {**GOOD, "formula": ours if known else "another"} for minion in NODES}
     node.compiler.state_con["k8s_controllers_heard"] = held
     arguments = {"controllers": list(NODES), "key": "kubernetes_controller_pki"}
@@ -133,8 +133,8 @@ def test_what_this_run_would_exchange_first_is_not_known_to_arrive(node, testmod
     other = {"endpoint": {"host": "k8s.example.com"}}
     assert node.state("k8s_pki.managed", test=True, **pki(other)).changes
     lacking = {"controller-1": ["apiserver.crt", "apiserver.key"]}
-    node.fake("rollout.minions.undelivered", return_value=lacking)
-    node.fake("rollout.minions.known", return_value=["controller-1"])
+    node.fake("master.minions.undelivered", return_value=lacking)
+    node.fake("master.minions.known", return_value=["controller-1"])
     deliver = {"controllers": list(NODES), "key": "kubernetes_controller_pki"}
     assert node.state("k8s_controllers.delivered", directory, test=True, **deliver).result is None
     lacking["controller-1"].append("scheduler.crt")

@@ -11,7 +11,7 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.backup import restoring
+from k8s_core.master.backup import restoring
 
 PKI = "kubernetes_controller_pki"
 KEY2 = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2"]}}, {"identity": {}}]}]}
@@ -27,7 +27,7 @@ def cluster(node, resolve, rows, tmp_path):
 
     def holds(nodes, function, *_, **__):
         answer = {"errors": [], "controllers": this.config()["controllers"], "runs": ["etcd"], "member": {}}
-        answer |= {"formula": node.core["rollout.inventory.formula"](), **({"keys": this.keys} if this.keys else {})}
+        answer |= {"formula": node.core["node.rollout.inventory.formula"](), **({"keys": this.keys} if this.keys else {})}
         changes = {name: this.answers.get(name, {}) for name in nodes}
         return {name: None if change is None else answer | change for name, change in changes.items()}
 
@@ -51,17 +51,17 @@ def cluster(node, resolve, rows, tmp_path):
         node.opts["pillar"][PKI] = {path.name: path.read_text() for path in (root / f"hosts/controller-1/{PKI}").iterdir()}
         components = rows(*this.layers)
         for row in components.values():
-            node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
-        this.keys = node.core["rollout.keys.in_use"](components)
+            node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+        this.keys = node.core["node.rollout.keys.in_use"](components)
 
     def go_back(copy):
         shutil.rmtree(root)
         shutil.copytree(copy, root)
 
-    node.fake("rollout.minions.ask", side_effect=holds)
-    node.fake("backup.transfer.ask", side_effect=step)
-    node.fake("backup.transfer.fetch", side_effect=lambda _, __, target: Path(target).write_bytes(b"\x1f\x8bdata"))
-    node.fake("backup.transfer.deliver", side_effect=lambda _, __, source: bool(Path(source).read_bytes()))
+    node.fake("master.minions.ask", side_effect=holds)
+    node.fake("master.backup.transfer.ask", side_effect=step)
+    node.fake("master.backup.transfer.fetch", side_effect=lambda _, __, target: Path(target).write_bytes(b"\x1f\x8bdata"))
+    node.fake("master.backup.transfer.deliver", side_effect=lambda _, __, source: bool(Path(source).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")
     this.backup = lambda test=False: node.state("k8s_backup.made", str(directory), test=test, cfg=this.config())
@@ -90,7 +90,7 @@ def rewrite(path, changes, earlier_release=False):
 
 def rotate(node, cluster, name, steps=("trust", "sign", "drop", "end")):
     for step in steps:
-        node.core["pki.rotation.advance"](cluster.config()["pki"], [name], step)
+        node.core["master.pki.rotation.advance"](cluster.config()["pki"], [name], step)
         cluster.deploy()
 
 
@@ -115,7 +115,7 @@ def test_pair_lost_without_trace_is_not_generated(cluster, name):
 
 
 def test_masterless_controller_generates_no_live_key(cluster, node, rows):
-    node.fake("config.pillar.components", return_value=rows())
+    node.fake("system.pillar.components", return_value=rows())
     node.compiler.state_con.clear()
     for path in cluster.root.rglob("encryption-key1"):
         path.unlink()
@@ -128,7 +128,7 @@ def test_new_signer_is_generated(cluster, node, rows):
     for path in cluster.root.rglob("signer-ca.*"):
         path.unlink()
     cluster.layers.clear()
-    cluster.keys = node.core["rollout.keys.in_use"](rows())
+    cluster.keys = node.core["node.rollout.keys.in_use"](rows())
     assert cluster.backup().result
     assert str(cluster.root / "authorities/signer-ca.key") in cluster.manage().changes
 
@@ -168,7 +168,7 @@ def test_wrong_key_makes_no_backup(cluster, authorities, name, lost):
 
 def test_backup_works_at_each_step_of_a_rotation(cluster, node):
     for step in ("trust", "sign", "drop", "end"):
-        node.core["pki.rotation.advance"](cluster.config()["pki"], ["kubernetes"], step)
+        node.core["master.pki.rotation.advance"](cluster.config()["pki"], ["kubernetes"], step)
         assert cluster.backup(test=True).result is None, f"{step} on the master"
         cluster.deploy()
         assert cluster.backup(test=True).result is None, f"{step} on the nodes"

@@ -4,7 +4,7 @@ import runpy
 
 import pytest
 
-from k8s_core.component import pins
+from k8s_core.master import pins
 
 
 @pytest.fixture
@@ -32,7 +32,7 @@ def run(node, helpers):
     ],
 )
 def test_wrong_argument(node, run, command, positional, keywords, name):
-    choose = node.fake("config.pillar.choose")
+    choose = node.fake("system.pillar.choose")
     result = run(command, *positional, **keywords)
     assert (result["retcode"], result["error"].partition(":")[0]) == (1, name)
     choose.assert_not_called()
@@ -41,9 +41,9 @@ def test_wrong_argument(node, run, command, positional, keywords, name):
 @pytest.mark.parametrize(("keywords", "cosign"), [({}, "/usr/bin/cosign"), ({"verify": False}, None), ({"verify": "no"}, None)])
 def test_verify_decides_on_cosign(node, run, resolve, monkeypatch, keywords, cosign):
     monkeypatch.setattr("shutil.which", lambda name: f"/usr/bin/{name}")
-    node.fake("config.pillar.declared", return_value={})
-    node.fake("config.pillar.cluster", return_value=resolve(node=None))
+    node.fake("system.pillar.declared", return_value={})
+    node.fake("system.pillar.cluster", return_value=resolve(node=None))
     monkeypatch.setitem(node.modules.pack["__salt__"]._dict, "salt.execute", lambda *_, **__: {"controller-1": "x86_64"})
-    found = node.fake("component.pins.found", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])
+    found = node.fake("master.pins.found", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])
     assert "amd64: sha256:00" in run("k8s_release.pin", "1.37.2", **keywords)
     assert found.call_args.args[2] == cosign

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.component.endpoint import Answer
+from k8s_core.node.component.endpoint import Answer
 from k8s_core.system.processes import Process
 
 STATE, NAME = "k8s_rehearsal.passed", "generations passed"
@@ -20,12 +20,12 @@ class Stage:
         self.place, self.started, self.sick, self.up, self.left_out = place, [], {}, False, []
         self.without_memory, self.memory_max_mib = [], None
         for name in ("build", "bound", "out_of_memory", "leave", "restore", "leave_out", "adapt", "start", "inside"):
-            minion.fake(f"rehearsal.sandbox.{name}", getattr(self, name))
+            minion.fake(f"node.rehearsal.sandbox.{name}", getattr(self, name))
         for name in ("apiserver", "controllers", "tokens"):
-            minion.fake(f"rehearsal.checks.{name}", return_value=None)
+            minion.fake(f"node.rehearsal.checks.{name}", return_value=None)
         minion.fake("system.processes.of_unit", return_value=Process(pid=1))
         minion.fake("system.processes.complaint", return_value="its last words")
-        minion.fake("component.process.tell", return_value=None)
+        minion.fake("node.component.process.tell", return_value=None)
 
     def build(self, addresses, patience_s, directory):
         self.up, self.addresses = True, addresses
@@ -82,9 +82,9 @@ def live(node, declare):
     """All components are live as they are declared."""
     components = declare()
     for row in components.values():
-        name = node.core["generation.store.prepare"](row)
+        name = node.core["node.generation.store.prepare"](row)
         for link in ("live", "good"):
-            node.core["generation.store.promote"](row["home"], name, link=link)
+            node.core["node.generation.store.promote"](row["home"], name, link=link)
     return components
 
 
@@ -106,11 +106,11 @@ def stamps(row):
 def test_what_differs_is_rehearsed_once_with_the_others_as_they_are_live(node, apply, testmode, stage, live, declare):
     components = declare(CHANGED)
     row = components["kube-scheduler"]
-    digest = node.core["generation.build.digest"](row)
+    digest = node.core["node.generation.build.digest"](row)
     ret = apply(testmode, node, STATE, NAME, components=components)
     assert ret.result is (None if testmode else True)
     assert ret.changes == {}
-    assert node.core["generation.disk.links"](row["home"])["live"] != digest
+    assert node.core["node.generation.disk.links"](row["home"])["live"] != digest
     assert not stage.up
     if testmode:
         assert ret.comment == "kube-scheduler would be rehearsed."
@@ -165,7 +165,7 @@ def snapshot(tmp_path):
 
 
 def test_a_pass_on_a_copy_of_the_data_is_remembered_as_one(node, stage, live, declare, snapshot):
-    node.fake("etcd.snapshot.save", return_value=snapshot)
+    node.fake("node.etcd.snapshot.save", return_value=snapshot)
     components = declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}})
     ret = node.state(STATE, NAME, components=components)
     assert ret.comment.startswith("kube-scheduler passed on a copy of the data")
@@ -179,22 +179,22 @@ def test_a_member_gives_the_copy_where_the_api_servers_identity_does_not(node, s
             raise CommandExecutionError("certificate has expired")
         return snapshot
 
-    node.fake("etcd.snapshot.save", save)
+    node.fake("node.etcd.snapshot.save", save)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     assert ret.comment.startswith("kube-scheduler passed on a copy of the data")
 
 
 def test_data_that_are_too_large_are_told_with_the_way_without_a_copy(node, stage, live, declare):
     complaint = "etcd holds 4711 MiB"
-    node.fake("etcd.snapshot.save", side_effect=CommandExecutionError(complaint))
-    node.fake("component.endpoint.serves", return_value=True)
+    node.fake("node.etcd.snapshot.save", side_effect=CommandExecutionError(complaint))
+    node.fake("node.component.endpoint.serves", return_value=True)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     empty = ONCE + '{"rehearsal": {"data": "empty"}}}}\''
     assert (ret.result, ret.comment) == (False, f"The rehearsal failed: {complaint}. {empty}. Nothing was touched.")
 
 
 def test_an_etcd_that_gives_no_copy_has_to_answer_first(node, stage, live, declare):
-    node.fake("component.endpoint.serves", return_value=True)
+    node.fake("node.component.endpoint.serves", return_value=True)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     assert ret.result is False
     assert ret.comment.startswith("The rehearsal failed: etcd gives no copy of its data: ")
@@ -204,7 +204,7 @@ def test_an_etcd_that_gives_no_copy_has_to_answer_first(node, stage, live, decla
 
 @pytest.mark.parametrize(("layer", "mib"), [({}, 2048 + 4 * 3), ({"memory_max_mib": 777}, 777)], ids=["by the data", "declared"])
 def test_the_memory_of_all_that_is_rehearsed_is_bounded(node, stage, live, declare, snapshot, layer, mib):
-    node.fake("etcd.snapshot.save", return_value=snapshot)
+    node.fake("node.etcd.snapshot.save", return_value=snapshot)
     components = declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot", **layer}}})
     assert node.state(STATE, NAME, components=components).result is True
     assert stage.memory_max_mib == mib
@@ -227,7 +227,7 @@ def test_an_upgrade_without_a_snapshot_is_refused_with_the_way(node, live, tmp_p
     if error == "no place":
         (tmp_path / "kept").touch()
     with pytest.raises(CommandExecutionError) as told:
-        node.core["etcd.snapshot.keep"](row, "kube-apiserver-1.37.3")
+        node.core["node.etcd.snapshot.keep"](row, "kube-apiserver-1.37.3")
     assert error in str(told.value) or "rollout:snapshots:directory)" in str(told.value)
     if error == "no place":
         assert str(told.value).endswith(ONCE + '{"snapshots": {"keep": 0}}}}\'.')
@@ -263,7 +263,7 @@ def test_who_does_not_pass_is_named_and_not_stamped(node, stage, live, declare):
 
 
 def test_a_stage_that_cannot_be_built_is_a_sentence(node, stage, live, declare):
-    node.fake("rehearsal.sandbox.build", side_effect=CommandExecutionError("ip: no such command"))
+    node.fake("node.rehearsal.sandbox.build", side_effect=CommandExecutionError("ip: no such command"))
     ret = node.state(STATE, NAME, components=declare(CHANGED))
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment == f"The rehearsal failed: ip: no such command. Nothing was touched. {OFF}"
@@ -272,7 +272,7 @@ def test_a_stage_that_cannot_be_built_is_a_sentence(node, stage, live, declare):
 def test_a_copy_that_finds_no_room_says_so(node, stage, live, declare):
     """Python's error of a whole directory has the reason of each file, and none of its own."""
     reason = "[Errno 28] No space left on device"
-    node.fake("rehearsal.sandbox.adapt", side_effect=shutil.Error([("a/start", "b/start", reason)]))
+    node.fake("node.rehearsal.sandbox.adapt", side_effect=shutil.Error([("a/start", "b/start", reason)]))
     assert reason in node.state(STATE, NAME, components=declare(CHANGED)).comment
 
 

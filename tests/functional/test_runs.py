@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from k8s_core.rollout import minions, runs
+from k8s_core.master import minions, runs
 
 JID = "20261125040000000000"
 LOCKED = """

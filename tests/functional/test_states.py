@@ -16,8 +16,8 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.component.endpoint import Answer
-from k8s_core.component.neighbours import Neighbour
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.component.neighbours import Neighbour
 from k8s_core.system.processes import Process
 
 PKI = "kubernetes_controller_pki"
@@ -366,11 +366,11 @@ def test_a_place_that_cannot_be_written_is_a_sentence(node, kubeconfig):
 @pytest.fixture(autouse=True)
 def nothing_foreign(node):
     """This machine need not run systemd, has not the addresses of controller-1, no neighbours and no etcd."""
-    node.fake("component.adoption.foreign", return_value=None)
-    node.fake("preflight.host.ports", return_value=[])
-    node.fake("component.neighbours.neighbours", return_value={})
-    node.fake("preflight.check.etcd", return_value=[])
-    node.fake("etcd.members.refusals", return_value=[])
+    node.fake("node.component.adoption.foreign", return_value=None)
+    node.fake("node.preflight.host.ports", return_value=[])
+    node.fake("node.component.neighbours.neighbours", return_value={})
+    node.fake("node.preflight.check.etcd", return_value=[])
+    node.fake("node.etcd.members.refusals", return_value=[])
 
 
 def test_a_node_whose_declaration_fits_passes(node, apply, testmode, rows):
@@ -440,15 +440,15 @@ def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_
 
 def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, rows):
     row = rows()["kube-apiserver"]
-    for part in ("preflight.check.etcd", "component.identity.refusals", "preflight.published.not_accepted"):
+    for part in ("node.preflight.check.etcd", "node.component.identity.refusals", "node.preflight.published.not_accepted"):
         node.fake(part, side_effect=CommandExecutionError(f"{part} cannot go on"))
-    node.fake("preflight.host.room", side_effect=OSError(5, "Input/output error", "/var/lib"))
+    node.fake("node.preflight.host.room", side_effect=OSError(5, "Input/output error", "/var/lib"))
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is False
     said = (
-        "preflight.check.etcd cannot",
-        "component.identity.refusals cannot",
-        "preflight.published.not_accepted cannot",
+        "node.preflight.check.etcd cannot",
+        "node.component.identity.refusals cannot",
+        "node.preflight.published.not_accepted cannot",
         "'/var/lib'",
     )
     assert [part for part in said if part not in ret.comment] == []
@@ -472,7 +472,7 @@ def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, rows, 
 
 def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, testmode, rows):
     found = "port 10259 is held by process 7 (/usr/bin/kube-scheduler)"
-    node.fake("component.adoption.foreign", return_value=found)
+    node.fake("node.component.adoption.foreign", return_value=found)
     components = {"kube-scheduler": rows()["kube-scheduler"]}
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -482,15 +482,15 @@ def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, tes
 @pytest.mark.parametrize("edited", [False, True], ids=["as prepared", "prepared again after a hand edit"])
 def test_a_good_component_is_not_asked_again(node, rows, edited):
     row = rows()["kube-scheduler"]
-    name = node.core["generation.store.prepare"](row)
+    name = node.core["node.generation.store.prepare"](row)
     if edited:
         with (Path(row["home"]) / "generations" / name / "start").open("a") as start:
             start.write("# by hand\n")
-        name = node.core["generation.store.prepare"](row)
+        name = node.core["node.generation.store.prepare"](row)
         assert name.endswith(".2")
     for link in ("live", "good"):
-        node.core["generation.store.promote"](row["home"], name, link=link)
-    check = node.fake("preflight.check.check")
+        node.core["node.generation.store.promote"](row["home"], name, link=link)
+    check = node.fake("node.preflight.check.check")
     assert node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": row}).result is True
     check.assert_not_called()
 
@@ -516,10 +516,10 @@ def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, app
     rows()
     components = {name: {**row, "release": "1.37.2"} for name, row in components.items()}
     far = Neighbour("1.35.4", clock=time.time() - 3600, here=time.time(), serves=True)
-    node.fake("component.neighbours.neighbours", return_value={"controller-2": far})
-    node.fake("preflight.host.ports", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
-    node.fake("preflight.host.room", return_value=["no room"])
-    node.fake("preflight.published.not_accepted", return_value=["a key"])
+    node.fake("node.component.neighbours.neighbours", return_value={"controller-2": far})
+    node.fake("node.preflight.host.ports", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
+    node.fake("node.preflight.host.room", return_value=["no room"])
+    node.fake("node.preflight.published.not_accepted", return_value=["a key"])
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components)
     assert (ret.result, ret.changes) == (False, {})
     *found, last = ret.comment.splitlines()
@@ -545,9 +545,9 @@ def test_a_machine_without_systemd_is_a_sentence(node, rows):
 
 def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, rows):
     row = rows()["kube-apiserver"]
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
-    node.fake("component.neighbours.neighbours", return_value={"controller-2": Neighbour(said="timed out")})
-    node.fake("preflight.accepted.problems", return_value={"errors": [], "warnings": ["an old flag"]})
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.fake("node.component.neighbours.neighbours", return_value={"controller-2": Neighbour(said="timed out")})
+    node.fake("node.preflight.accepted.problems", return_value={"errors": [], "warnings": ["an old flag"]})
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is True
     assert ret.comment.splitlines()[1:] == ["an old flag", "controller-2 was not asked: timed out"]
@@ -571,7 +571,7 @@ def test_readiness_is_a_table_and_changes_nothing(node, testmode, rows, sick, me
         assert (timeout_s == 0) is testmode
         return Answer(row["name"] not in sick, f"{row['name']} said so", 0.1)
 
-    node.fake("component.gate.wait", answer)
+    node.fake("node.component.gate.wait", answer)
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=mended_before)
     assert ret.changes == {}
@@ -590,8 +590,8 @@ def test_what_was_never_installed_is_not_ready(node, rows):
 
 @pytest.mark.parametrize(("kind", "result"), [("passing", None), ("lasting", False)])
 def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
-    node.fake("component.gate.wait", return_value=Answer(True, "fine", 0.1))
-    node.fake("component.health.member_faults", return_value={"lasting": [], "passing": [], kind: ["a member is a learner"]})
+    node.fake("node.component.gate.wait", return_value=Answer(True, "fine", 0.1))
+    node.fake("node.component.health.member_faults", return_value={"lasting": [], "passing": [], kind: ["a member is a learner"]})
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=True)
     assert ret.result is (result if testmode else False)
@@ -600,12 +600,12 @@ def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one
 
 def test_what_a_node_remembers_and_cannot_be_read_is_nothing(node, rows):
     row = rows()["kube-apiserver"]
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     for text in ("null", "[]", '{"a": 1'):
         for name in ("failed.json", "rehearsed.json"):
             (Path(row["home"]) / name).write_text(text)
-        assert node.core["generation.store.failures"](row["home"]) == {}
-        assert node.core["rehearsal.stamps.needed"](row, "x") is True
+        assert node.core["node.generation.store.failures"](row["home"]) == {}
+        assert node.core["node.rehearsal.stamps.needed"](row, "x") is True
 
 
 # -- k8s_object.applied -----------------------------------------------------------------------------------------------
@@ -643,7 +643,7 @@ def api(node):
 
     api = Api()
     api.objects, api.asked = {}, []
-    node.fake("component.endpoint.api", api)
+    node.fake("node.component.endpoint.api", api)
     return api
 
 
@@ -686,7 +686,7 @@ def test_what_the_api_server_refuses_is_told_in_test_mode_too(node, testmode, ap
 
 def test_while_the_api_server_is_to_change_a_test_run_does_not_know_what_it_will_refuse(node, testmode, api, rows):
     api.refuse = {"status": 404, "body": "no such group"}
-    node.fake("config.pillar.load", return_value={"components": rows()})
+    node.fake("system.pillar.load", return_value={"components": rows()})
     ret = node.state("k8s_object.applied", "reader", test=testmode, api={}, document=ROLE)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
 
@@ -724,7 +724,7 @@ def pki(resolve, tmp_path):
 
 def test_all_certificates_are_made_once_and_fit(node, apply, testmode, pki, resolve):
     node.state("k8s_pki.managed", test=True, **pki())
-    before = node.core["pki.material.differences"](pki()["pki"])
+    before = node.core["master.pki.material.differences"](pki()["pki"])
     ret = apply(testmode, node, "k8s_pki.managed", **pki())
     assert ret.changes == {path: {"old": change.why, "new": "as declared"} for path, change in before.items()}
     assert ret.result is expected(testmode)
@@ -1022,7 +1022,7 @@ def test_workers_that_are_no_minions_are_named_once_while_both_cas_are_trusted(n
     assert (ret.result, ret.changes) == (True, {})
     assert "This master cannot update worker-2" in ret.warnings[0]
     assert ret.pending == ("" if testmode else "is not complete: it waits for the workers above")
-    assert node.core["pki.rotation.plan"](pki()["pki"], "kubernetes")["waited"] is not testmode
+    assert node.core["master.pki.rotation.plan"](pki()["pki"], "kubernetes")["waited"] is not testmode
 
 
 def test_workers_that_an_exchange_cuts_off_are_named_with_the_commands(node, apply, resolve, testmode, pki):
@@ -1146,7 +1146,7 @@ def test_what_is_declared_no_more_is_kept_and_leaves_the_shares(node, apply, tes
     assert {str(path) for path in files} <= removed
     for path, text in files.items():
         assert path.exists() is testmode
-        kept = node.core["pki.archive.listed"](str(tmp_path / "pki"), str(path.relative_to(tmp_path / "pki")))
+        kept = node.core["master.pki.archive.listed"](str(tmp_path / "pki"), str(path.relative_to(tmp_path / "pki")))
         assert [Path(one).read_text() for one in kept] == ([] if testmode else [text])
     assert declared_no_more(tmp_path, "kubernetes-ca.crt")
 
@@ -1194,7 +1194,7 @@ def test_what_a_clock_ahead_has_made_is_made_anew(node, pki, monkeypatch):
     """The master's clock was days ahead during a renewal. Each rollout was refused afterwards."""
     node.state("k8s_pki.managed", **pki())
     with monkeypatch.context() as ahead:
-        ahead.setitem(node.core.names("pki.issue"), "CLOCK_SKEW", datetime.timedelta(days=-3))
+        ahead.setitem(node.core.names("system.pki.issue"), "CLOCK_SKEW", datetime.timedelta(days=-3))
         node.state("k8s_pki.managed", force=True, **pki())
     assert {change["old"] for change in node.state("k8s_pki.managed", **pki()).changes.values()} == {"not valid yet"}
     assert node.state("k8s_pki.managed", **pki()).changes == {}
@@ -1233,7 +1233,7 @@ def test_what_is_no_text_is_kept_byte_by_byte(node, pki, tmp_path):
     blob, odd = tmp_path / f"pki/hosts/controller-2/{PKI}/blob", b"\xff\xfe\x00\r\n"
     blob.write_bytes(odd)
     assert node.state("k8s_pki.managed", **pki(TWO, {"controllers": {"controller-2": None}})).result is True
-    (kept,) = node.core["pki.archive.listed"](str(tmp_path / "pki"), f"hosts/controller-2/{PKI}/blob")
+    (kept,) = node.core["master.pki.archive.listed"](str(tmp_path / "pki"), f"hosts/controller-2/{PKI}/blob")
     assert (Path(kept).read_bytes(), blob.exists()) == (odd, False)
 
 

@@ -61,7 +61,7 @@ def test_a_share_has_all_that_a_kubelet_needs_for_root_alone(master, config, mad
 
 
 def test_a_worker_with_an_ipv6_address_gets_commands_that_a_shell_takes(core):
-    said = core["pki.workers.guide"]({"directory": "/pki"}, "worker-1", "fd00::9")
+    said = core["master.pki.workers.guide"]({"directory": "/pki"}, "worker-1", "fd00::9")
     assert "  scp /pki/hosts/worker-1/kubernetes_worker/* 'root@[fd00::9]:/etc/kubernetes/'\n" in said
     assert "  ssh root@fd00::9 install " in said
 
@@ -193,14 +193,14 @@ def kubelet(master, config, made, https_server, authorities):
     def ask(nodes, function, *arguments, **_):
         return {nodes[0]: serve() if function == "state.apply" else master.modules[function](*arguments)}
 
-    master.fake("rollout.minions.ask", ask)
+    master.fake("master.minions.ask", ask)
     serve()
     assert master.state("k8s_pki.managed", name="pki", pki=config()["pki"], force=True).result
     return serve
 
 
 def test_a_renewed_certificate_reaches_a_worker_that_is_a_minion(master, apply, config, kubelet, testmode):
-    master.fake("rollout.minions._keys", return_value={"minions": ["worker-1"]})
+    master.fake("master.minions._keys", return_value={"minions": ["worker-1"]})
     ret = apply(testmode, master, "k8s_workers.renewed", name="workers", cfg=config())
     assert (ret.result, ret.warnings) == (None if testmode else True, [])
     assert ret.changes == {"worker-1": {"old": "former certificate", "new": "renewed certificate"}}

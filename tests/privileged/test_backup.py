@@ -15,9 +15,11 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.backup import objects, restoring, sealed
-from k8s_core.config import schedule
-from k8s_core.etcd import backups
+from k8s_core.master.backup import restoring
+from k8s_core.model import sealed
+from k8s_core.model.config import schedule
+from k8s_core.node.backup import objects
+from k8s_core.node.etcd import backups
 
 NAME, HOUR = "20261217T201500Z", 3600
 MEMBER = """\
@@ -194,12 +196,12 @@ def test_pieces_of_a_snapshot_can_be_read_by_those_they_are_for_alone():
 )  # fmt: skip
 def test_a_controller_that_sends_no_snapshot_ends_its_part_of_a_backup_in_a_sentence(node, tmp_path, monkeypatch, answer):
     monkeypatch.setattr(sealed, "BITS", 1024)  # which is made at once
-    node.fake("backup.transfer.ask", side_effect=lambda nodes, step, order: {nodes[0]: answer(order["public"])})
+    node.fake("master.backup.transfer.ask", side_effect=lambda nodes, step, order: {nodes[0]: answer(order["public"])})
     offered = {"path": "/x", "size": 9, "sha256": ""}
     with pytest.raises(CommandExecutionError, match=r"^controller-2 sent no snapshot: .*\. Run this again\.$"):
-        node.core["backup.transfer.fetch"]("controller-2", offered, str(tmp_path / "a"))
+        node.core["master.backup.transfer.fetch"]("controller-2", offered, str(tmp_path / "a"))
     with pytest.raises(CommandExecutionError, match="controller-2 sent no snapshot: 'size'"):
-        node.core["backup.transfer.fetch"]("controller-2", {}, str(tmp_path / "a"))
+        node.core["master.backup.transfer.fetch"]("controller-2", {}, str(tmp_path / "a"))
 
 
 def test_the_question_says_what_would_be_lost():
@@ -261,9 +263,9 @@ def cluster(node, resolve, tmp_path):
         moment = {"stopped": 100.0, "ready": 112.5} if step == "start" else {}
         return {one: {"revision": 50, "whole": one in whole, "joins": one in joins, "step": "ready", **moment} for one in nodes}
 
-    node.fake("backup.transfer.ask", side_effect=ask)
-    node.fake("backup.transfer.deliver", return_value=True)
-    run = lambda: node.core["backup.restoring.carry_out"](cfg, {"file": "/f"}, NAME)  # noqa: E731
+    node.fake("master.backup.transfer.ask", side_effect=ask)
+    node.fake("master.backup.transfer.deliver", return_value=True)
+    run = lambda: node.core["master.backup.restoring.carry_out"](cfg, {"file": "/f"}, NAME)  # noqa: E731
     return SimpleNamespace(
         run=run, done=done, faults=faults, whole=whole, steps=lambda: [step for step, _ in done if step != "known"],
         directory=tmp_path, joins=joins,
@@ -325,16 +327,16 @@ def member(node, rows, tmp_path):
         (made / "db").write_text(flags["initial-cluster-token"])
         return True
 
-    node.fake("etcd.snapshot.restore", side_effect=restore)
+    node.fake("node.etcd.snapshot.restore", side_effect=restore)
     return row
 
 
 @pytest.mark.parametrize("killed_at", [None, 1, 2, 3, 4])
 def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(node, member, monkeypatch, killed_at):
     core, data = node.core, Path(member["settings"]["data-dir"])
-    core["backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
+    core["node.backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
     assert (data / "member/snap/db").read_text() == "present", "touched before anything was stopped"
-    names, calls = core.names("backup.data"), []
+    names, calls = core.names("node.backup.data"), []
 
     def dying(real):
         def step(*args, **kw):
@@ -350,25 +352,25 @@ def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(
         patch.setitem(names, "note", dying(names["note"]))
         if killed_at:
             with pytest.raises(KeyboardInterrupt):
-                core["backup.data.exchange"](member, NAME)
-    core["backup.data.exchange"](member, NAME)
+                core["node.backup.data.exchange"](member, NAME)
+    core["node.backup.data.exchange"](member, NAME)
     assert (data / "member/snap/db").read_text() == "new"
-    assert (Path(core["backup.data.former"](member, NAME)) / "snap/db").read_text() == "present"
-    assert not core["backup.data.exchange"](member, NAME), "what has ended does nothing"
+    assert (Path(core["node.backup.data.former"](member, NAME)) / "snap/db").read_text() == "present"
+    assert not core["node.backup.data.exchange"](member, NAME), "what has ended does nothing"
     assert not list(data.parent.glob("*restored-*"))
 
 
 @pytest.mark.parametrize("step", ["ready", "aside"])
 def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(node, member, step):
     core, data = node.core, Path(member["settings"]["data-dir"])
-    core["backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
-    kept = Path(core["backup.data.kept"](member, NAME))
+    core["node.backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
+    kept = Path(core["node.backup.data.kept"](member, NAME))
     kept.mkdir()
     (data / "member").rename(kept / "member")
-    core["backup.data.note"](member, NAME, step=step)
+    core["node.backup.data.note"](member, NAME, step=step)
     (data / "member/snap").mkdir(parents=True)
     (data / "member/snap/db").write_text("of an etcd that found no data, and ended")
-    core["backup.data.exchange"](member, NAME)
+    core["node.backup.data.exchange"](member, NAME)
     assert (data / "member/snap/db").read_text() == "new"
     assert (kept / "member/snap/db").read_text() == "present"
 
@@ -376,10 +378,10 @@ def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(node, mem
 @pytest.mark.parametrize("serves", [True, False])
 def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, rows, serves):
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
-    node.fake("component.endpoint.serves", return_value=serves)
+    node.fake("node.component.endpoint.serves", return_value=serves)
     told, components, order = node.fake("system.processes.systemctl"), rows(), {"name": NAME}
-    node.core["backup.data.note"](components["etcd"], NAME, step="ready")
-    node.core["backup.node.stop"](components, order)
+    node.core["node.backup.data.note"](components["etcd"], NAME, step="ready")
+    node.core["node.backup.node.stop"](components, order)
     killed = [call.args[-1] for call in told.call_args_list if call.args[0] == "kill"]
     assert killed == ([] if serves else ["kube-apiserver.service"])
 
@@ -388,7 +390,7 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
     """With an alarm of corruption in the snapshot, the restored etcd refused all requests."""
     steps, components = [], rows()
     for row in components.values():
-        node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
 
     def ask(row, arguments, *_, **__):
         steps.append(" ".join(arguments))
@@ -396,49 +398,49 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
 
     def wait(row, **_):
         steps.append(f"{row['name']}{row['probe']['path']}")
-        return node.core.names("component.endpoint")["Answer"](True, "")
+        return node.core.names("node.component.endpoint")["Answer"](True, "")
 
-    node.fake("etcd.etcdctl.ask", side_effect=ask)
-    node.fake("component.gate.wait", side_effect=wait)
-    node.fake("etcd.etcdctl.put", side_effect=CommandExecutionError("database space exceeded"))
+    node.fake("node.etcd.etcdctl.ask", side_effect=ask)
+    node.fake("node.component.gate.wait", side_effect=wait)
+    node.fake("node.etcd.etcdctl.put", side_effect=CommandExecutionError("database space exceeded"))
     for quiet in (
         "system.processes.systemctl",
-        "component.identity.remember",
-        "component.process.tell",
-        "preflight.published.publish",
+        "node.component.identity.remember",
+        "node.component.process.tell",
+        "node.preflight.published.publish",
     ):
         node.fake(quiet)
-    node.core["backup.data.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
-    assert node.core["backup.node.start"](components, {"name": NAME, "back": "restored"})["ready"]
+    node.core["node.backup.data.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
+    assert node.core["node.backup.node.start"](components, {"name": NAME, "back": "restored"})["ready"]
     assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 
 def test_without_prepared_data_the_present_ones_stay(node, member):
     with pytest.raises(CommandExecutionError, match="no data of the restore"):
-        node.core["backup.data.exchange"](member, NAME)
+        node.core["node.backup.data.exchange"](member, NAME)
     assert (Path(member["settings"]["data-dir"]) / "member/snap/db").read_text() == "present"
 
 
 def test_data_without_a_key_are_no_snapshot(node, rows, tmp_path):
-    node.fake("backup.transfer.received", return_value="/snapshot.db")
-    facts = node.fake("etcd.snapshot.facts", return_value={"revision": 0, "totalKey": 0})
+    node.fake("master.backup.transfer.received", return_value="/snapshot.db")
+    facts = node.fake("node.etcd.snapshot.facts", return_value={"revision": 0, "totalKey": 0})
     components = rows({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
     with pytest.raises(CommandExecutionError, match="nothing in these data"):
-        node.core["backup.node.check"](components, {"name": NAME})
+        node.core["node.backup.node.check"](components, {"name": NAME})
     facts.return_value = {"revision": 9, "totalKey": 1}
-    assert node.core["backup.node.check"](components, {"name": NAME})["revision"] == 9
+    assert node.core["node.backup.node.check"](components, {"name": NAME})["revision"] == 9
 
 
 def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, rows, monkeypatch):
     """All controllers had moved: the rehearsal could not bind the former address, and so nothing was ever restored."""
-    monkeypatch.setitem(node.core.names("backup.node"), "_revision", lambda row: 7)
+    monkeypatch.setitem(node.core.names("node.backup.node"), "_revision", lambda row: 7)
     components = rows()
     for row in components.values():
-        node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
-    assert node.core["backup.node.known"](components, {"name": NAME})["whole"] is True
+        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    assert node.core["node.backup.node.known"](components, {"name": NAME})["whole"] is True
     etcd = components["etcd"]
     moved = {**etcd["settings"], "listen-peer-urls": "https://10.9.0.1:2380"}
-    found = node.core["backup.node.known"]({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
+    found = node.core["node.backup.node.known"]({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
     assert (found["whole"], "etcd" in found["live"]) == (False, True)
 
 
@@ -468,35 +470,35 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
     values = {"/registry/secrets/a/b": b"k8s:enc:secretbox:v1:key1:x", "/registry/secrets/a/c": b"k8s:enc:secretbox:v1:key2:x"}
     kvs = [{"key": base64.b64encode(one.encode()).decode(), "value": base64.b64encode(values[one]).decode()} for one in values]
     for name, told in {
-        "rehearsal.sandbox.inside": lambda function, *words: function(*words),
-        "rehearsal.steps._hold": hold,
-        "backup.objects.listed": lambda row, access: {"/registry/secrets/a/b": 1},
+        "node.rehearsal.sandbox.inside": lambda function, *words: function(*words),
+        "node.rehearsal.steps._hold": hold,
+        "node.backup.objects.listed": lambda row, access: {"/registry/secrets/a/b": 1},
         "system.run.program": lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
-        "backup.transfer.received": lambda path: path,
-        "backup.node._revision": lambda row: 7,
+        "master.backup.transfer.received": lambda path: path,
+        "node.backup.node._revision": lambda row: 7,
     }.items():
         node.fake(name, side_effect=told)
     material = node.opts["pillar"]["kubernetes_controller_pki"]
     material |= {f"key{number}": material["encryption-key2"] for number in (1, 2, 3)}
     before, components = rows(keys("key2")), rows(layer, {"rollout": {"snapshots": {"directory": str(tmp_path)}}})
-    live = {name: node.core["generation.store.prepare"](row) for name, row in before.items()}
+    live = {name: node.core["node.generation.store.prepare"](row) for name, row in before.items()}
     for name, row in before.items():
-        node.core["generation.store.promote"](row["home"], live[name])
-    said = node.core["backup.node.known"](components, {"name": NAME})
+        node.core["node.generation.store.promote"](row["home"], live[name])
+    said = node.core["node.backup.node.known"](components, {"name": NAME})
     assert (said["whole"], said["joins"]) == (True, joins)
     if lacking:
         with pytest.raises(
             CommandExecutionError, match=f"^the data are encrypted with {lacking}, which the API servers would not"
         ):
-            node.core["backup.node.rehearse"](components, {"name": NAME})
+            node.core["node.backup.node.rehearse"](components, {"name": NAME})
     else:
-        assert node.core["backup.node.rehearse"](components, {"name": NAME})["seconds"] == 1
+        assert node.core["node.backup.node.rehearse"](components, {"name": NAME})["seconds"] == 1
     assert [name for name in live if tried[0][name] != live[name]] == ["kube-apiserver"] * joins
 
 
 def test_a_snapshot_of_files_is_one_as_etcd_makes_it(node, member, tmp_path):
     target = tmp_path / "copy.db"
-    node.core["etcd.snapshot.of_files"](f"{member['settings']['data-dir']}/member", str(target))
+    node.core["node.etcd.snapshot.of_files"](f"{member['settings']['data-dir']}/member", str(target))
     assert target.read_bytes()[:7] == b"present"
     assert len(target.read_bytes()) == 7 + 32
     assert target.stat().st_mode & 0o777 == 0o600
@@ -505,7 +507,7 @@ def test_a_snapshot_of_files_is_one_as_etcd_makes_it(node, member, tmp_path):
 @pytest.mark.parametrize("fails", ["fetch", "_write", None])
 def test_a_backup_that_fails_leaves_the_masters_disk_as_it_was(node, resolve, tmp_path, monkeypatch, fails):
     cfg = resolve({"backups": {"sets": str(tmp_path)}}, node=None)
-    names = node.core.names("backup.sets")
+    names = node.core.names("master.backup.sets")
     others = {"restore-20261217T201500Z.db.gz", "kubernetes-20261217T201500Z.tar", "kubernetes-20261217T201501Z.tar.part"}
     killed = {"kubernetes-20261216T201500Z.tar.part", ".20261216T201500Z.db.gz", ".20261216T201500Z.db.gz.part"}
     for name in others | killed:
@@ -523,12 +525,12 @@ def test_a_backup_that_fails_leaves_the_masters_disk_as_it_was(node, resolve, tm
 
         return write
 
-    node.fake("backup.sets.survey", return_value=(list(cfg["controllers"]), {}, []))
+    node.fake("master.backup.sets.survey", return_value=(list(cfg["controllers"]), {}, []))
     monkeypatch.setattr(names["transfer"], "ask", lambda nodes, *_: dict.fromkeys(nodes, {}))
     monkeypatch.setattr(names["transfer"], "fetch", writes("fetch"))
     monkeypatch.setitem(names, "_write", writes("_write"))
     with contextlib.nullcontext() if fails is None else pytest.raises(OSError, match="No space left"):
-        node.core["backup.sets.make"](cfg)
+        node.core["master.backup.sets.make"](cfg)
     left = {path.name for path in tmp_path.iterdir()}
     assert others <= left
     assert len(left - others) == (fails is None)
@@ -550,20 +552,20 @@ def test_a_new_master_gets_the_certificates_of_a_set_and_one_that_has_some_keeps
     snapshot.write_bytes(b"\x1f\x8bdata")
     facts = {"made": "2026-12-17", "node": "controller-1", "revision": 7, "totalKey": 5, "hash": 1, "binaries": {}}
     facts["encryption"] = cfg["encryption"]
-    node.core["backup.sets._write"](cfg, str(target), str(snapshot), facts)
+    node.core["master.backup.sets._write"](cfg, str(target), str(snapshot), facts)
     assert target.stat().st_mode & 0o777 == 0o600
-    assert node.core["backup.sets.certificates"](str(target), cfg["pki"]) == 0
-    assert node.core["backup.sets.lost_keys"](str(target), cfg["pki"]) == []
+    assert node.core["master.backup.sets.certificates"](str(target), cfg["pki"]) == 0
+    assert node.core["master.backup.sets.lost_keys"](str(target), cfg["pki"]) == []
     (tmp_path / "pki/shared/encryption-key1").write_text("another")
-    assert node.core["backup.sets.lost_keys"](str(target), cfg["pki"]) == ["encryption-key1"]
+    assert node.core["master.backup.sets.lost_keys"](str(target), cfg["pki"]) == ["encryption-key1"]
     default = cfg["encryption"][0]["providers"][0]["secretbox"]["keys"]
     for declared, lacking in {(*default, "new"): [], ("new", *default): [], ("new",): [f"secretbox {default[0]}"]}.items():
-        assert node.core["backup.sets.undeclared_keys"](str(target), keys(*declared)["encryption"]) == lacking
+        assert node.core["master.backup.sets.undeclared_keys"](str(target), keys(*declared)["encryption"]) == lacking
     shutil.rmtree(tmp_path / "pki")
-    assert node.core["backup.sets.certificates"](str(target), cfg["pki"]) == 3
+    assert node.core["master.backup.sets.certificates"](str(target), cfg["pki"]) == 3
     assert (authorities / "kubernetes-ca.key").read_text() == "key"
     assert (authorities / "kubernetes-ca.key").stat().st_mode & 0o777 == 0o600
-    assert node.core["backup.sets.snapshot"](str(target), str(tmp_path / "out.gz")) == {"taken": "a set of 2026-12-17"}
+    assert node.core["master.backup.sets.snapshot"](str(target), str(tmp_path / "out.gz")) == {"taken": "a set of 2026-12-17"}
     assert (tmp_path / "out.gz").read_bytes() == b"\x1f\x8bdata"
     with tarfile.open(target) as archive:
         assert {"facts.json", "pillar.sls", "etcd.db.gz", "pki"} <= set(archive.getnames())
@@ -590,5 +592,5 @@ def test_a_master_without_certificates_gets_no_new_ones_for_a_file_that_has_none
         os.truncate(file, 9999)
     (tmp_path / "pki").mkdir()
     with pytest.raises(CommandExecutionError, match=re.escape(said)):
-        node.core["backup.sets.certificates"]("" if content == "" else str(file), cfg["pki"])
+        node.core["master.backup.sets.certificates"]("" if content == "" else str(file), cfg["pki"])
     assert not list((tmp_path / "pki").iterdir())

@@ -14,7 +14,7 @@ CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}"
 @pytest.fixture
 def installed(node, rows, tmp_path, monkeypatch):
     """Return a function: a component with a live generation, a unit and (of etcd) data; its row."""
-    monkeypatch.setitem(node.core.names("component.process"), "UNITS", str(tmp_path / "units"))
+    monkeypatch.setitem(node.core.names("node.component.process"), "UNITS", str(tmp_path / "units"))
     (tmp_path / "units").mkdir()
     node.fake("system.run.program", return_value=SimpleNamespace(returncode=0, stdout="", stderr=""))
     node.fake("system.processes.systemctl")
@@ -22,7 +22,7 @@ def installed(node, rows, tmp_path, monkeypatch):
 
     def made(name, *layers):
         row = rows(*layers)[name]
-        node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
         (tmp_path / f"units/{name}.service").write_text(Path(row["home"], "live/unit").read_text())
         if name == "etcd":
             data = Path(row["settings"]["data-dir"], "member/wal")
@@ -50,7 +50,7 @@ def test_a_component_is_taken_away_and_its_data_and_keys_are_moved_aside(node, a
         home = Path(row["home"]).name
         assert kept(tmp_path, f"{home}.removed-*/generations/*/start")
         assert bool(kept(tmp_path, "etcd-data.removed-*/etcd-member/wal/0.wal")) is (name == "etcd")
-        assert node.core["etcd.datadir.beside"](row) == [] or name != "etcd", "what was removed hinders no new cluster"
+        assert node.core["node.etcd.datadir.beside"](row) == [] or name != "etcd", "what was removed hinders no new cluster"
 
 
 def test_the_operator_may_have_all_deleted(node, apply, installed, tmp_path):
@@ -111,8 +111,8 @@ def heard(*silent, members=(1, 2, 3)):
 )
 def test_a_member_whose_loss_would_cost_the_quorum_stays(node, installed, found, ignore, change, words):
     row = installed("etcd", {"rollout": {"ignore": ignore}})
-    node.fake("etcd.datadir.member", return_value="1111")
-    node.fake("etcd.survey.survey", return_value=found)
+    node.fake("node.etcd.datadir.member", return_value="1111")
+    node.fake("node.etcd.survey.survey", return_value=found)
     ret = node.state("k8s_etcd.left", "left", test=True, component=row)
     if words:
         assert ret.result is False and words in ret.comment
@@ -126,14 +126,14 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(CLUSTER)
     row = rows({"controllers": {"controller-3": None}})["etcd"]
     etcd, made = {"found": heard(3)}, []
-    node.fake("etcd.survey.survey", side_effect=lambda *args, **kw: etcd["found"])
-    released = node.fake("component.turn.take").return_value.end
+    node.fake("node.etcd.survey.survey", side_effect=lambda *args, **kw: etcd["found"])
+    released = node.fake("node.component.turn.take").return_value.end
 
     def make(row, change, found, directory=None):
         made.append(change.how)
         etcd["found"] = heard(members=[1, 2])
 
-    node.fake("etcd.members.make", side_effect=make)
+    node.fake("node.etcd.members.make", side_effect=make)
     arguments = {"component": row, "release": False}
     assert node.state("k8s_etcd.settled", "settled", test=True, **arguments).result is None
     ret = node.state("k8s_etcd.settled", "settled", **arguments)

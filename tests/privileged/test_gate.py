@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.component.endpoint import Answer
+from k8s_core.node.component.endpoint import Answer
 from k8s_core.system.processes import Listener, Process
 
 GATE = {"consecutive": 3, "window_s": 5, "interval_s": 1, "timeout_s": 60}
@@ -43,18 +43,18 @@ class World:
 @pytest.fixture
 def world(node, monkeypatch):
     """The world of one gate; ``wait`` goes through it."""
-    world, module = World(), node.core.names("component.gate")
+    world, module = World(), node.core.names("node.component.gate")
     clock = SimpleNamespace(monotonic=world.monotonic, sleep=world.sleep, time=world.time)
     for name, fake in {
         "time": clock,
         "probe": world.probe,
     }.items():
         monkeypatch.setitem(module, name, fake)
-    node.fake("component.endpoint.serves", side_effect=lambda row, patience_s=0: bool(world.answers(world.second)))
+    node.fake("node.component.endpoint.serves", side_effect=lambda row, patience_s=0: bool(world.answers(world.second)))
     node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
     node.fake("system.processes.complaint", return_value="panic: no such host")
     row = {"name": "kube-scheduler", "home": "/nowhere", "address": "127.0.0.1", "port": 1, "directories": {"/var/lib/x": "0700"}}
-    world.wait = lambda tell=None, **gate: node.core["component.gate.wait"]({**row, "gate": {**GATE, **gate}}, tell=tell)
+    world.wait = lambda tell=None, **gate: node.core["node.component.gate.wait"]({**row, "gate": {**GATE, **gate}}, tell=tell)
     return world
 
 
@@ -113,7 +113,7 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
     """All ports are above 1023: whoever listens there while a component restarts keeps it out."""
     world.answers = lambda second: False
     assert world.wait().blameless is False
-    node.fake("component.endpoint.live_flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake("node.component.endpoint.live_flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
     node.fake("system.processes.listener", return_value=Listener(4711, "/usr/bin/nc"))
     found = world.wait()
     assert (found.ok, found.blameless) == (False, True)
@@ -153,17 +153,17 @@ def test_a_late_start_passes_and_the_time_without_an_answer_is_told(world):
 def probe(node, rows, monkeypatch, new_authority):
     """Return a function: what the probe of a scheduler finds for this answer, process and moment."""
     row = rows()["kube-scheduler"]
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
-    module = node.core.names("component.gate")
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    module = node.core.names("node.component.gate")
     own = module["_first_certificate"](f"{row['home']}/live/tls.crt")
-    node.fake("component.process.replaced", return_value=False)
+    node.fake("node.component.process.replaced", return_value=False)
     monkeypatch.setitem(module, "_leader", lambda row: "leader controller-2")
 
     def ask(status=200, certificate=own, since=None, **process):
         node.fake("system.processes.of_unit", return_value=UNIT._replace(**{"started": 50.0, **process}))
         answer = {"status": status, "body": "[+]ping ok\n[-]leaderElection failed", "certificate": certificate}
         node.fake("system.https.request", return_value=answer)
-        return node.core["component.gate.probe"](row, since=since)
+        return node.core["node.component.gate.probe"](row, since=since)
 
     return ask
 
@@ -187,10 +187,10 @@ def test_only_200_counts_and_the_check_that_failed_is_told(probe, status):
 
 def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, rows):
     withheld = "[+]ping ok\n[-]kms-providers failed: reason withheld\n[-]poststarthook/crd failed: reason withheld\nreadyz failed"
-    node.fake("component.endpoint.probe", return_value={"status": 500, "body": withheld})
+    node.fake("node.component.endpoint.probe", return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
-    reason = node.fake("component.endpoint.api", return_value={"status": 500, "body": f"internal server error: {why}\n"})
-    expect_ok, row = node.core.names("component.gate")["_expect_ok"], rows()["kube-apiserver"]
+    reason = node.fake("node.component.endpoint.api", return_value={"status": 500, "body": f"internal server error: {why}\n"})
+    expect_ok, row = node.core.names("node.component.gate")["_expect_ok"], rows()["kube-apiserver"]
     with pytest.raises(ValueError, match=r"^/readyz said 500 ") as told:
         expect_ok(row, {})
     assert str(told.value).endswith(f"[-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld")
@@ -237,8 +237,8 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     """CI met the moment between two leaders: the former one had been restarted 15 s before."""
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
     spec = {"renewTime": f"{renewed:%Y-%m-%dT%H:%M:%S.%fZ}", "leaseDurationSeconds": 15, "holderIdentity": holder}
-    node.fake("component.endpoint.api", return_value={"status": 200, "body": json.dumps({"spec": spec})})
-    leader = node.core.names("component.gate")["_leader"]
+    node.fake("node.component.endpoint.api", return_value={"status": 200, "body": json.dumps({"spec": spec})})
+    leader = node.core.names("node.component.gate")["_leader"]
     if not said:
         assert leader(rows()["kube-scheduler"]) == "leader controller-3"
         return

@@ -19,7 +19,7 @@ class Generations:
         self.minion, self.row = minion, row
 
     def __getattr__(self, name):
-        modules = [*(f"generation.{module}" for module in ("disk", "build", "store", "difference")), "rollout.decision"]
+        modules = [*(f"node.generation.{module}" for module in ("disk", "build", "store", "difference")), "node.rollout.decision"]
         return next(self.minion.core[f"{module}.{name}"] for module in modules if name in self.minion.core.names(module))
 
     @property
@@ -285,12 +285,12 @@ def test_a_repeated_flag_is_read_back_compared_and_exchanged_as_a_whole(node, ro
     assert one.flags(str(one.home)) == one.row["settings"]
     start = (one.home / "live/start").read_text()
     assert start.index("--service-account-issuer=https://b") < start.index("--service-account-issuer=it")
-    staged = node.core["generation.disk.staged_flags"](one.row, "/run/x")
+    staged = node.core["node.generation.disk.staged_flags"](one.row, "/run/x")
     assert staged["service-account-key-file"] == ["/run/x/service-account.pub", "/x"]
     swapped = rows({"apiserver": {"settings": {**two, "service-account-issuer": ["it's a", "https://b"]}}})["kube-apiserver"]
     changes = one.differences(swapped)["flags"]
     assert changes == {"service-account-issuer": {"old": ["https://b", "it's a"], "new": ["it's a", "https://b"]}}
-    with_flags = node.core["generation.disk.with_flags"]
+    with_flags = node.core["node.generation.disk.with_flags"]
     assert with_flags(start, {}) == start
     assert with_flags(start, {"service-account-issuer": None}).count("--service-account-issuer=") == 0
     other = with_flags(start, {"service-account-issuer": "https://c"})
@@ -439,7 +439,7 @@ def test_a_structured_file_with_a_certificate_inside_is_told_by_what_changed_in_
 )
 def test_only_what_the_component_takes_up_by_itself_is_a_reload(core, resolve, change, how, why):
     row = resolve()["components"]["kube-apiserver"]
-    assert core["rollout.decision.for_changes"](row, {"generation": {}, **change}) == (how, why, False, False)
+    assert core["node.rollout.decision.for_changes"](row, {"generation": {}, **change}) == (how, why, False, False)
 
 
 def test_touching_changes_times_and_no_content(apiserver, helpers):

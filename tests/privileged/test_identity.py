@@ -19,7 +19,7 @@ LIVE = {"etcd-prefix": "/registry"}
 
 @pytest.fixture
 def judged(core):
-    return core["component.identity.judged"]
+    return core["node.component.identity.judged"]
 
 
 def data(uid="uid-1", cluster="c1", empty=False, clusters=None):
@@ -69,7 +69,7 @@ def test_resources_that_move_to_another_etcd_are_left_behind(judged):
 
 
 def test_what_is_not_known_on_both_sides_is_no_difference(core):
-    same = core["component.identity.same"]
+    same = core["node.component.identity.same"]
     assert same({}, KNOWN) and same(KNOWN, {}) and same({"etcd_cluster": "c1"}, {"kube_system": "uid-1"})
     assert not same(KNOWN, {"kube_system": "uid-2"})
 
@@ -100,8 +100,8 @@ def adopted(node, rows, tmp_path):
                 said["kvs"] = [{"value": base64.b64encode(text.encode()).decode()}]
             return json.dumps(said)
 
-        node.fake("etcd.etcdctl.ask", side_effect=run)
-        node.fake("etcd.etcdctl.closed", side_effect=lambda server: None if server in stored else "Connection refused")
+        node.fake("node.etcd.etcdctl.ask", side_effect=run)
+        node.fake("node.etcd.etcdctl.closed", side_effect=lambda server: None if server in stored else "Connection refused")
         code = ["-c", "import sys, time; print(1, flush=True); time.sleep(60)", *words]
         with subprocess.Popen([binary, *code], stdout=subprocess.PIPE, env={"PYTHONHOME": sys.base_prefix}) as process:
             process.stdout.readline()
@@ -110,9 +110,9 @@ def adopted(node, rows, tmp_path):
                 {"etcd": {"managed": False, "servers": [NEW]}, "apiserver": {"settings": settings or {}}},
                 {"rollout": {"adopt": True, "ignore": list(ignore)}},
             )[API]
-            draft = node.core["generation.build.draft"](row)
+            draft = node.core["node.generation.build.draft"](row)
             try:
-                return node.core["component.identity.refusals"]({API: row}, {API: draft})
+                return node.core["node.component.identity.refusals"]({API: row}, {API: draft})
             finally:
                 process.kill()
                 shutil.rmtree(draft)
@@ -168,14 +168,14 @@ def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, rows, 
         kvs = [{"value": base64.b64encode(UID.format(1).encode()).decode()}]
         return json.dumps({"header": {"cluster_id": cluster, "member_id": 6}, "kvs": kvs})
 
-    node.fake("etcd.etcdctl.ask", side_effect=ask)
-    node.fake("etcd.etcdctl.closed", side_effect=lambda server: None if server in stored else "Connection refused")
-    node.fake("component.endpoint.serves", return_value=serves)
+    node.fake("node.etcd.etcdctl.ask", side_effect=ask)
+    node.fake("node.etcd.etcdctl.closed", side_effect=lambda server: None if server in stored else "Connection refused")
+    node.fake("node.component.endpoint.serves", return_value=serves)
     live, row = (rows({"etcd": {"managed": False, "servers": [server]}})[API] for server in (OLD, NEW))
-    node.core["generation.store.promote"](live["home"], node.core["generation.store.prepare"](live))
+    node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
     Path(live["home"], "identity.json").write_text(json.dumps({"kube_system": UID.format(1), "etcd_cluster": "1"}))
-    draft = node.core["generation.build.draft"](row)
-    said = node.core["component.identity.refusals"]({API: row}, {API: draft})
+    draft = node.core["node.generation.build.draft"](row)
+    said = node.core["node.component.identity.refusals"]({API: row}, {API: draft})
     shutil.rmtree(draft)
     assert ["So they have a copy" in one for one in said] == [True] * refused
 
@@ -190,13 +190,13 @@ def member(node, rows, monkeypatch):
     def differs(stored, answers, empty=True, api=True, told=None):
         components = rows()
         for name in ("etcd", API) if api else ("etcd",):
-            generation = node.core["generation.store.prepare"](components[name])
-            node.core["generation.store.promote"](components[name]["home"], generation)
+            generation = node.core["node.generation.store.prepare"](components[name])
+            node.core["node.generation.store.promote"](components[name]["home"], generation)
         row = components["etcd"]
         if stored is not None:
             Path(row["home"], "identity.json").write_text(json.dumps(stored))
-        node.fake("pki.founding.mark", return_value=told or {})
-        node.fake("etcd.etcdctl.closed", return_value=None)
+        node.fake("system.pki.founding.mark", return_value=told or {})
+        node.fake("node.etcd.etcdctl.closed", return_value=None)
 
         def run(row, arguments, access, partly=False):
             consistency = next(word for word in arguments if word.startswith("--consistency="))[-1]
@@ -205,8 +205,8 @@ def member(node, rows, monkeypatch):
             kvs = [] if empty else [{"value": base64.b64encode(UID.format(1).encode()).decode()}]
             return json.dumps({"header": {"cluster_id": 1, "member_id": 6}, "kvs": kvs})
 
-        node.fake("etcd.etcdctl.ask", side_effect=run)
-        return node.core["component.identity.differs"](row)
+        node.fake("node.etcd.etcdctl.ask", side_effect=run)
+        return node.core["node.component.identity.differs"](row)
 
     return differs
 

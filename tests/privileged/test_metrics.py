@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.component.endpoint import Answer
+from k8s_core.node.component.endpoint import Answer
 
 NAME = "kube-scheduler"
 
@@ -12,11 +12,13 @@ def told(node, monkeypatch):
     """Return a function: {metric with its labels: value} of a node with these components."""
 
     def ask(components, **cfg):
-        node.fake("config.pillar.load", return_value={"components": components, "endpoint": {"managed": False}, **cfg})
-        node.fake("component.health.answers", return_value={NAME: Answer(True, "ok"), "members of etcd (1)": Answer(False, "a")})
+        node.fake("system.pillar.load", return_value={"components": components, "endpoint": {"managed": False}, **cfg})
+        node.fake(
+            "node.component.health.answers", return_value={NAME: Answer(True, "ok"), "members of etcd (1)": Answer(False, "a")}
+        )
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
-        node.fake("pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
-        text = node.core["component.metrics.text"]()
+        node.fake("system.pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
+        text = node.core["node.component.metrics.text"]()
         lines = [line.rpartition(" ") for line in text.splitlines() if not line.startswith("#")]
         return {name.removeprefix("kubernetes_controller_"): float(value) for name, _, value in lines}
 
@@ -24,10 +26,10 @@ def told(node, monkeypatch):
 
 
 def promoted(node, row, good=True):
-    generation = node.core["generation.store.prepare"](row)
-    node.core["generation.store.promote"](row["home"], generation)
+    generation = node.core["node.generation.store.prepare"](row)
+    node.core["node.generation.store.promote"](row["home"], generation)
     if good:
-        node.core["generation.store.promote"](row["home"], generation, link="good")
+        node.core["node.generation.store.promote"](row["home"], generation, link="good")
     return generation
 
 
@@ -51,7 +53,9 @@ def test_a_declared_change_is_pending_and_failed_if_its_gate_said_so(node, rows,
     promoted(node, rows()[NAME])
     declared = rows({"scheduler": {"settings": {"v": 9}}})[NAME]
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 0, "cut_off": 0}
-    node.core["generation.store.remember_failure"](declared["home"], node.core["generation.store.prepare"](declared), "no answer")
+    node.core["node.generation.store.remember_failure"](
+        declared["home"], node.core["node.generation.store.prepare"](declared), "no answer"
+    )
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 1, "cut_off": 0}
 
 

@@ -14,7 +14,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.component.neighbours import Neighbour
+from k8s_core.node.component.neighbours import Neighbour
 from k8s_core.system import run
 from k8s_core.system.processes import Process
 
@@ -23,8 +23,8 @@ PKI = "kubernetes_controller_pki"
 
 def live(minion, row):
     """Do what a run does that prepared and promoted the row's generation."""
-    name = minion.core["generation.store.prepare"](row)
-    minion.core["generation.store.promote"](row["home"], name)
+    name = minion.core["node.generation.store.prepare"](row)
+    minion.core["node.generation.store.promote"](row["home"], name)
     return Path(row["home"]) / "live"
 
 
@@ -234,13 +234,13 @@ OWN = {"encryption": None, "pillar": "kubernetes_controller_pki:own"}
 def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(node, rows, material, text):
     """The whole state as an operator sees it: its comment goes to the events and the job cache."""
     live(node, rows()["kube-apiserver"])
-    node.fake("component.adoption.foreign", return_value=None)
+    node.fake("node.component.adoption.foreign", return_value=None)
     node.fake("system.processes.of_unit", return_value=Process())
-    node.fake("component.neighbours.neighbours", return_value={})
-    for name in ("preflight.host.ports", "preflight.host.unfit", "preflight.units.refusals"):
+    node.fake("node.component.neighbours.neighbours", return_value={})
+    for name in ("node.preflight.host.ports", "node.preflight.host.unfit", "node.preflight.units.refusals"):
         node.fake(name, return_value=[])
-    node.fake("preflight.host.room", return_value=["the disk is full"])
-    node.fake("preflight.check.etcd", return_value=[])
+    node.fake("node.preflight.host.room", return_value=["the disk is full"])
+    node.fake("node.preflight.check.etcd", return_value=[])
     set_pillar(node, "own", text.format(ENCRYPTED, material["encryption-key1"]))
     components = rows({"apiserver": {"files": {"encryption.yaml": OWN}}})
     ret = node.state("k8s_preflight.passed", "fits together", components=components)
@@ -254,7 +254,7 @@ def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(no
 
 
 def test_a_kubeconfig_that_is_none_is_told_without_its_key(node, rows, material):
-    text = node.core["pki.kubeconfig.render"](
+    text = node.core["system.pki.kubeconfig.render"](
         "https://x", "c", "me", *(material[name] for name in ("kubernetes-ca.crt", "scheduler.crt", "scheduler.key"))
     )
     set_pillar(node, "own", text.replace("    client-key-data", "\tclient-key-data"))
@@ -269,7 +269,7 @@ def test_what_is_staged_is_for_root_and_its_component_and_names_itself(node, row
     row = rows({"scheduler": {"files": {"kubeconfig": {"kubeconfig": {"embed": False}}}}})["kube-scheduler"]
     leftover = Path("/run/kubernetes-controller-draft-999999999-x")
     leftover.mkdir()
-    directory = Path(node.core["generation.build.draft"](row))
+    directory = Path(node.core["node.generation.build.draft"](row))
     try:
         assert not leftover.exists()
         group = grp.getgrnam(row["group"]).gr_gid
@@ -303,8 +303,8 @@ def test_a_live_url_that_is_none_is_passed_over(node, rows):
     go_live(node, rows, {})
     declared = rows({"etcd": {"settings": {"listen-metrics-urls": "http://127.0.0.1:2381"}}})["etcd"]
     strange = "http://127.0.0.1:99999,https://[::1:2379,https://10.8.0.101:2379"
-    node.fake("generation.disk.flags", return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
-    assert node.core["preflight.host.ports"]({**declared, "settings": {}}) == []
+    node.fake("node.generation.disk.flags", return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
+    assert node.core["node.preflight.host.ports"]({**declared, "settings": {}}) == []
     said = problems(node, declared)
     assert [line for line in said if "where it would not listen any more" in line] == []
 
@@ -394,7 +394,7 @@ def patience(minion, monkeypatch, seconds):
 
 
 def test_help_is_read_as_data(node, scheduler):
-    said = node.core["preflight.accepted.options"](scheduler()["binary"])
+    said = node.core["node.preflight.accepted.options"](scheduler()["binary"])
     assert said["gates"] == {"WatchList": {"stage": "BETA", "default": True}, "SizeMemory": {"stage": "ALPHA", "default": False}}
     assert said["plugins"] == ["NodeRestriction", "PodSecurity"]
     assert said["flags"]["old-one"] == {"type": "string", "help": "DEPRECATED: gone soon.", "deprecated": True}
@@ -474,7 +474,7 @@ def test_a_node_that_can_start_nothing_is_no_fault_of_the_binary(node, scheduler
 def test_the_file_that_a_generation_starts_from_is_not_said_to_be_removed(node, rows, link, script):
     row = rows()["kube-scheduler"]
     Path(row["binary"]).write_text("#!/bin/sh\n" + script)
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row), link=link)
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row), link=link)
     (found,) = problems(node, row)
     assert f"Keep the file: {row['home']}/{link} starts from it, and it has not changed since. Run this again." in found
     assert "Remove" not in found
@@ -496,7 +496,7 @@ def test_a_question_loses_against_what_serves(node, scheduler, monkeypatch, name
     looks = 'echo "  --adj-$(cat /proc/self/oom_score_adj)-nice-$(nice)-core-$(ulimit -c)-file-$(ulimit -f) string   one"\n'
     if not namespaces:
         monkeypatch.setitem(node.core.names("system.confined"), "LIBC", Refusing)
-    (flag,) = node.core["preflight.accepted.options"](scheduler(help=looks)["binary"])["flags"]
+    (flag,) = node.core["node.preflight.accepted.options"](scheduler(help=looks)["binary"])["flags"]
     assert flag == f"adj-900-nice-{min(os.nice(0) + 10, 19)}-core-0-file-131072"
 
 
@@ -715,9 +715,9 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
 
 
 def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
-    assert node.core["preflight.host.room"](rows()) == []
+    assert node.core["node.preflight.host.room"](rows()) == []
     wanting = rows({"rollout": {"preflight": {"min_free_mib": 10**9}}})
-    (found,) = node.core["preflight.host.room"](wanting)
+    (found,) = node.core["node.preflight.host.room"](wanting)
     for row in wanting.values():
         assert row["home"] in found
         assert os.path.dirname(row["binary"]) in found
@@ -740,8 +740,8 @@ def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
     ids=["little", "much data", "nothing to rehearse", "not looked at", "enough"],
 )
 def test_memory_is_asked_for_where_something_is_to_be_rehearsed(node, rows, least, data, due, wanted):
-    node.fake("rehearsal.steps.data_mib", return_value=data)
-    found = node.core["preflight.host.memory"](rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due)
+    node.fake("node.rehearsal.steps.data_mib", return_value=data)
+    found = node.core["node.preflight.host.memory"](rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due)
     if wanted is None:
         assert found == []
         return
@@ -757,17 +757,17 @@ def test_one_answer_of_etcd_says_how_large_the_data_are(node, rows, tmp_path):
     row["etcdctl"] = str(tmp_path / "etcdctl")
     Path(row["etcdctl"]).write_text('#!/bin/sh\necho \'[{"Status": {"dbSize": 543162368}}]\'\n')
     os.chmod(row["etcdctl"], 0o755)
-    assert node.core["rehearsal.steps.data_mib"]({row["name"]: row}) == 518
+    assert node.core["node.rehearsal.steps.data_mib"]({row["name"]: row}) == 518
     for other in ({"data": "empty"}, {"directory": "/var/tmp"}):
-        assert node.core["rehearsal.steps.data_mib"]({row["name"]: {**row, "rehearsal": {**row["rehearsal"], **other}}}) == 0
+        assert node.core["node.rehearsal.steps.data_mib"]({row["name"]: {**row, "rehearsal": {**row["rehearsal"], **other}}}) == 0
     Path(row["etcdctl"]).write_text("#!/bin/sh\nexit 1\n")
-    assert node.core["rehearsal.steps.data_mib"]({row["name"]: row}) == 0
+    assert node.core["node.rehearsal.steps.data_mib"]({row["name"]: row}) == 0
 
 
 @pytest.mark.parametrize("directory", ["", "x", "not/there", "/not/there", "//not/there"])
 def test_the_room_of_any_path_is_found(node, rows, directory):
     row = rows()["kube-scheduler"] | {"directories": {directory: "0750"}}
-    assert node.core["preflight.host.room"]({"kube-scheduler": row}) == []
+    assert node.core["node.preflight.host.room"]({"kube-scheduler": row}) == []
 
 
 @pytest.fixture
@@ -781,7 +781,7 @@ def bound(node, rows):
             holders.append(os.getpid() if own else 0)
             settings = {"bind-address": declared, "secure-port": port or server.getsockname()[1]}
             row = rows({"scheduler": {"settings": settings}}, binaries=False)["kube-scheduler"]
-            return server.getsockname()[1], node.core["preflight.host.ports"](row)
+            return server.getsockname()[1], node.core["node.preflight.host.ports"](row)
 
     return asked
 
@@ -819,7 +819,7 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         urls = {f"listen-{kind}-urls": f"{scheme}://127.0.0.1:{port}" for kind in ("client", "peer", "metrics")}
-        found = node.core["preflight.host.ports"](rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
+        found = node.core["node.preflight.host.ports"](rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
     assert [line.split(": ")[0].rpartition(":")[2] for line in found] == [*urls]
 
 
@@ -831,16 +831,16 @@ def moving(node, rows):
     """A function: what the preflight has against a managed etcd with restored data, where an external one was good."""
     for name in ("host.ports", "host.room", "host.memory", "host.unfit", "units.refusals"):
         node.fake(f"preflight.{name}", return_value=[])
-    node.fake("preflight.accepted.problems", side_effect=lambda *_: {"errors": [], "warnings": []})
-    node.fake("etcd.etcdctl.closed", return_value="Connection refused")
+    node.fake("node.preflight.accepted.problems", side_effect=lambda *_: {"errors": [], "warnings": []})
+    node.fake("node.etcd.etcdctl.closed", return_value="Connection refused")
     mark = {"state": "founded", "since": "then", "at": 1, "kube_system": "uid"}
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(mark)
-    node.fake("etcd.etcdctl.reach", return_value={"state": "refuses", "said": "Connection refused"})
+    node.fake("node.etcd.etcdctl.reach", return_value={"state": "refuses", "said": "Connection refused"})
     external = {"etcd": {"managed": False, "servers": ["https://10.9.9.9:2379"]}}
     for row in rows(external).values():
-        name = node.core["generation.store.prepare"](row)
+        name = node.core["node.generation.store.prepare"](row)
         for link in ("live", "good"):
-            node.core["generation.store.promote"](row["home"], name, link)
+            node.core["node.generation.store.promote"](row["home"], name, link)
     home = Path(rows(external)["kube-apiserver"]["home"])
     (home / "identity.json").write_text(json.dumps({"kube_system": "uid", "etcd_cluster": "of-the-external-one"}))
 
@@ -850,10 +850,10 @@ def moving(node, rows):
         wal.mkdir(parents=True, exist_ok=True)
         (wal / "0.wal").touch() if data else (wal / "0.wal").unlink(missing_ok=True)
         others = {"controller-2": Neighbour(serves=serves)}
-        node.fake("component.neighbours.neighbours", return_value=others)
-        node.fake("component.endpoint.serves", return_value=serves)
+        node.fake("node.component.neighbours.neighbours", return_value=others)
+        node.fake("node.component.endpoint.serves", return_value=serves)
         changing = {name: components[name] for name in ("etcd", "kube-apiserver")}
-        return node.core["preflight.check.check"](changing, components)["errors"]
+        return node.core["node.preflight.check.check"](changing, components)["errors"]
 
     return errors
 

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.rehearsal.checks import Failed
+from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.system import https
 
 A, M, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
@@ -19,21 +19,21 @@ def settings(**sections):
 
 def promote(node, components):
     for row in components.values():
-        node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
 
 
 def stamp(node, components, *names, data="snapshot"):
     """As a rehearsal of these together leaves it, with the others as they are live."""
-    cast = {name: node.core["generation.disk.links"](row["home"])["live"] for name, row in components.items()}
+    cast = {name: node.core["node.generation.disk.links"](row["home"])["live"] for name, row in components.items()}
     live = dict(cast)
-    cast |= {name: node.core["generation.store.prepare"](components[name]) for name in names}
+    cast |= {name: node.core["node.generation.store.prepare"](components[name]) for name in names}
     for name in names:
         said = {cast[name]: {"passed": "2026-11-25T02:30:00Z", "generations": cast, "live": live, "data": data}}
         Path(components[name]["home"], "rehearsed.json").write_text(json.dumps(said))
 
 
 def due(node, components):
-    return sorted(node.core["rehearsal.stamps.due"](components))
+    return sorted(node.core["node.rehearsal.stamps.due"](components))
 
 
 def test_nothing_is_due_where_nothing_runs_or_nothing_changed(node, rows):
@@ -73,9 +73,9 @@ def test_what_passed_before_something_else_became_live_is_rehearsed_again(node, 
     promote(node, old)
     stamp(node, new, A, S)
     promote(node, new)
-    node.fake("config.pillar.load", return_value={"components": old})
+    node.fake("system.pillar.load", return_value={"components": old})
     assert due(node, old) == [A, S]
-    assert node.core["rehearsal.stamps.needed"](old[A], node.core["generation.build.digest"](old[A]))
+    assert node.core["node.rehearsal.stamps.needed"](old[A], node.core["node.generation.build.digest"](old[A]))
 
 
 def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(node, rows):
@@ -83,15 +83,15 @@ def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(no
     promote(node, rows())
     changed, empty = settings(apiserver=3), {"rollout": {"rehearsal": {"data": "empty"}}}
     components = rows(changed)
-    node.fake("config.pillar.load", return_value={"components": components})
-    serves = node.fake("component.endpoint.serves", return_value=False)
+    node.fake("system.pillar.load", return_value={"components": components})
+    serves = node.fake("node.component.endpoint.serves", return_value=False)
     stamp(node, components, A, data="empty")
-    generation = node.core["generation.build.digest"](components[A])
+    generation = node.core["node.generation.build.digest"](components[A])
     assert due(node, components) == []
-    assert node.core["rehearsal.stamps.needed"](components[A], generation) is False
+    assert node.core["node.rehearsal.stamps.needed"](components[A], generation) is False
     serves.return_value = True
     assert due(node, components) == [A]
-    assert node.core["rehearsal.stamps.needed"](components[A], generation)
+    assert node.core["node.rehearsal.stamps.needed"](components[A], generation)
     assert due(node, rows(changed, empty)) == []
     stamp(node, components, A)
     assert due(node, components) == []
@@ -101,13 +101,13 @@ def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_th
     """etcd serves again first, then the API server: neither makes what passed together with them void."""
     promote(node, rows())
     components = rows(settings(apiserver=3, controller_manager=3))
-    node.fake("config.pillar.load", return_value={"components": components})
+    node.fake("system.pillar.load", return_value={"components": components})
     serving = {"etcd"}
-    node.fake("component.endpoint.serves", side_effect=lambda row: row["name"] in serving)
+    node.fake("node.component.endpoint.serves", side_effect=lambda row: row["name"] in serving)
     stamp(node, components, A, M, data="empty")
     for name in (A, M):
-        generation = node.core["generation.build.digest"](components[name])
-        assert node.core["rehearsal.stamps.needed"](components[name], generation) is False
+        generation = node.core["node.generation.build.digest"](components[name])
+        assert node.core["node.rehearsal.stamps.needed"](components[name], generation) is False
         promote(node, {name: components[name]})
         serving.add(name)
 
@@ -115,41 +115,40 @@ def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_th
 def test_while_a_rollout_brings_them_to_the_node_one_after_another_nothing_is_rehearsed_again(node, rows):
     promote(node, rows())
     components = rows(settings(apiserver=3, scheduler=3))
-    node.fake("config.pillar.load", return_value={"components": components})
+    node.fake("system.pillar.load", return_value={"components": components})
     stamp(node, components, A, S)
     for name in (A, S):
-        generation = node.core["generation.store.prepare"](components[name])
-        assert node.core["rehearsal.stamps.needed"](components[name], generation) is False
+        generation = node.core["node.generation.store.prepare"](components[name])
+        assert node.core["node.rehearsal.stamps.needed"](components[name], generation) is False
         promote(node, {name: components[name]})
 
 
 def test_what_passed_with_one_that_failed_its_gate_is_rehearsed_again_with_the_good_one(node, rows):
     promote(node, rows())
     components = rows(settings(apiserver=3, controller_manager=3))
-    node.fake("config.pillar.load", return_value={"components": components})
+    node.fake("system.pillar.load", return_value={"components": components})
     stamp(node, components, A, M)
-    manager = node.core["generation.build.digest"](components[M])
-    assert node.core["rehearsal.stamps.needed"](components[M], manager) is False
-    node.core["generation.store.remember_failure"](
-        components[A]["home"], node.core["generation.build.digest"](components[A]), "it crashed"
+    manager = node.core["node.generation.build.digest"](components[M])
+    assert node.core["node.rehearsal.stamps.needed"](components[M], manager) is False
+    node.core["node.generation.store.remember_failure"](
+        components[A]["home"], node.core["node.generation.build.digest"](components[A]), "it crashed"
     )
-    assert node.core["rehearsal.stamps.needed"](components[M], manager)
+    assert node.core["node.rehearsal.stamps.needed"](components[M], manager)
     assert due(node, components) == [M]
     stamp(node, components, M)
     assert due(node, components) == []
-    node.core["generation.store.forget_failures"](components[A]["home"])
+    node.core["node.generation.store.forget_failures"](components[A]["home"])
     assert due(node, components) == [A, M], "tried again on the operator's word, and together"
 
 
 def test_one_component_alone_is_rehearsed_with_the_others_as_they_are(node, rows):
     promote(node, rows())
     components = rows(settings(apiserver=3, scheduler=3))
-    node.fake("config.pillar.load", return_value={"components": components})
+    node.fake("system.pillar.load", return_value={"components": components})
     stamp(node, components, A)
-    needed = {name: node.core["generation.store.prepare"](components[name]) for name in (A, M, S)}
-    assert {name: node.core["rehearsal.stamps.needed"](components[name], generation) for name, generation in needed.items()} == {
-        A: False, M: False, S: True,
-    }  # fmt: skip
+    needed = {name: node.core["node.generation.store.prepare"](components[name]) for name in (A, M, S)}
+    is_needed = node.core["node.rehearsal.stamps.needed"]
+    assert {name: is_needed(components[name], generation) for name, generation in needed.items()} == {A: False, M: False, S: True}
 
 
 def test_what_is_encrypted_and_leaves_the_declaration_is_read_too(node, rows):
@@ -157,7 +156,7 @@ def test_what_is_encrypted_and_leaves_the_declaration_is_read_too(node, rows):
         entry = {"resources": list(resources), "providers": [{"secretbox": {"keys": ["encryption-key1"]}}, {"identity": {}}]}
         return rows({"encryption": [entry]})
 
-    read = node.core["rehearsal.steps._encrypted"]
+    read = node.core["node.rehearsal.steps._encrypted"]
     assert read(encrypted("secrets", "*.apps")[A]) == ["secrets"]
     promote(node, {A: encrypted("secrets", "configmaps", "things.example.com", "*.apps")[A]})
     assert read(encrypted("secrets")[A]) == ["secrets", "configmaps", "things.example.com"]
@@ -180,8 +179,8 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
             return {"status": 200, "body": json.dumps(answers[path])}
         return {"status": 500 if "things" in path else 404, "body": json.dumps({"message": "StorageError: not transformable"})}
 
-    node.fake("rehearsal.sandbox.inside", inside)
-    unreadable = node.core["rehearsal.checks.unreadable"]
+    node.fake("node.rehearsal.sandbox.inside", inside)
+    unreadable = node.core["node.rehearsal.checks.unreadable"]
     assert unreadable({"name": A}, ["gone.example.com", "gone.example.org"], 7) is None
     assert "stored things.example.com cannot be read: 500 StorageError" in unreadable({"name": A}, ["things.example.com"], 7)
     assert "/apis/example.com/v1/things" in asked
@@ -198,14 +197,16 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
 )
 def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status, why, told, ends):
     """It was to correct its declaration, and once its data were called damaged."""
-    node.fake("rehearsal.sandbox.inside", lambda function, api, path, **words: {"status": status, "body": f"dial unix /a: {why}"})
+    node.fake(
+        "node.rehearsal.sandbox.inside", lambda function, api, path, **words: {"status": status, "body": f"dial unix /a: {why}"}
+    )
     if not told:
-        assert node.core["rehearsal.checks.kms"]({"name": A, "user": "kube"}) is None
+        assert node.core["node.rehearsal.checks.kms"]({"name": A, "user": "kube"}) is None
         return
     with pytest.raises(CommandExecutionError) as found:
-        node.core["rehearsal.checks.kms"]({"name": A, "user": "kube"})
+        node.core["node.rehearsal.checks.kms"]({"name": A, "user": "kube"})
     assert type(found.value) is told
-    said = node.core["rehearsal.steps.way_out"](found.value)
+    said = node.core["node.rehearsal.steps.way_out"](found.value)
     assert said.startswith(f"{A}: its KMS does not answer: dial unix /a: {why}")
     assert said.endswith(ends)
     assert ("The account kube may not write to this socket. Name the socket's group in" in said) is (why == "permission denied")
@@ -221,8 +222,8 @@ def test_all_pages_are_read_as_they_were_before_most_of_it_was_left_out(node):
         more = {"continue": "b", "remainingItemCount": 100000} if len(asked) == 1 else {}
         return {"status": 200, "body": json.dumps({"metadata": more, "items": None})}
 
-    node.fake("rehearsal.sandbox.inside", inside)
-    assert node.core["rehearsal.checks.apiserver"]({"name": A}, ["secrets"], 7) is None
+    node.fake("node.rehearsal.sandbox.inside", inside)
+    assert node.core["node.rehearsal.checks.apiserver"]({"name": A}, ["secrets"], 7) is None
     assert asked == ["limit=500&resourceVersion=7&resourceVersionMatch=Exact", "limit=2500&continue=b"]
 
 
@@ -236,8 +237,8 @@ def test_what_a_rehearsal_writes_is_in_a_namespace_of_its_own(node):
         quota = "/namespaces/default/" in path
         return {"status": 403 if quota else 200, "body": json.dumps({"message": "exceeded quota"} if quota else {"metadata": {}})}
 
-    node.fake("rehearsal.sandbox.inside", inside)
-    assert node.core["rehearsal.checks.apiserver"]({"name": A}, ["secrets"], 7) is None
+    node.fake("node.rehearsal.sandbox.inside", inside)
+    assert node.core["node.rehearsal.checks.apiserver"]({"name": A}, ["secrets"], 7) is None
     namespace, configmaps, secrets = made
     assert namespace == "/api/v1/namespaces"
     assert configmaps.rpartition("/")[0] == secrets.rpartition("/")[0]
@@ -255,8 +256,8 @@ def test_the_pod_of_a_rehearsal_does_not_wait_for_those_that_wait_already(node):
         made.update({json.loads(body)["kind"]: json.loads(body)} if method == "POST" else {})
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
-    node.fake("rehearsal.sandbox.inside", inside)
-    assert node.core["rehearsal.checks.controllers"]({"name": A}, {S: {"files": {}}}, 9) is None
+    node.fake("node.rehearsal.sandbox.inside", inside)
+    assert node.core["node.rehearsal.checks.controllers"]({"name": A}, {S: {"files": {}}}, 9) is None
     first = made["PriorityClass"]
     assert (first["value"], first["preemptionPolicy"]) == (10**9, "Never")
     assert made["Pod"]["spec"]["priorityClassName"] == first["metadata"]["name"]
@@ -273,8 +274,8 @@ def test_an_answer_that_is_lost_is_asked_for_again_until_the_time_is_up(node):
                 raise https.NoAnswer(TimeoutError("timed out"))
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
-    node.fake("rehearsal.sandbox.inside", inside)
-    judge, scheduler = node.core["rehearsal.checks.controllers"], {S: {"files": {}}}
+    node.fake("node.rehearsal.sandbox.inside", inside)
+    judge, scheduler = node.core["node.rehearsal.checks.controllers"], {S: {"files": {}}}
     assert judge({"name": A}, scheduler, 9) is None
     assert len(asked) == 2
     with pytest.raises(Failed) as raised:
@@ -300,9 +301,9 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
         asked.append(path)
         return {"status": 200, "body": json.dumps({"status": {"certificate": "x"}})}
 
-    node.fake("rehearsal.sandbox.inside", inside)
-    node.fake("generation.disk.flags", return_value={"controllers": controllers, "cluster-signing-cert-file": "/x"})
-    assert node.core["rehearsal.checks.controllers"]({"name": A}, {"kube-controller-manager": {"home": "/x"}}, 9) is None
+    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.generation.disk.flags", return_value={"controllers": controllers, "cluster-signing-cert-file": "/x"})
+    assert node.core["node.rehearsal.checks.controllers"]({"name": A}, {"kube-controller-manager": {"home": "/x"}}, 9) is None
     assert any("certificatesigningrequests" in path for path in asked) is signs
 
 
@@ -315,15 +316,15 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
     ],
 )
 def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows, review, said):
-    live = node.fake("component.endpoint.api", return_value={"status": 201, "body": '{"status": {"token": "of before"}}'})
+    live = node.fake("node.component.endpoint.api", return_value={"status": 201, "body": '{"status": {"token": "of before"}}'})
     judged = []
 
     def inside(function, api, path, body, **words):
         judged.append(json.loads(body)["spec"])
         return {"status": 201, "body": json.dumps({"status": review})}
 
-    node.fake("rehearsal.sandbox.inside", inside)
-    ask, row = node.core["rehearsal.checks.tokens"], rows()[A]
+    node.fake("node.rehearsal.sandbox.inside", inside)
+    ask, row = node.core["node.rehearsal.checks.tokens"], rows()[A]
     with contextlib.nullcontext() if said is None else pytest.raises(Failed, match=said) as raised:
         ask({"name": A}, row)
     assert judged == [{"token": "of before"}]
@@ -340,6 +341,6 @@ def test_a_controller_without_an_api_server_beside_it_is_not_rehearsed(node, row
     components = rows()
     promote(node, {name: row for name, row in components.items() if name != A})
     changed = rows(settings(scheduler=3), {"apiserver": {"enabled": False}})
-    node.fake("config.pillar.load", return_value={"components": changed})
+    node.fake("system.pillar.load", return_value={"components": changed})
     assert due(node, changed) == []
-    assert node.core["rehearsal.stamps.needed"](changed[S], node.core["generation.store.prepare"](changed[S])) is False
+    assert node.core["node.rehearsal.stamps.needed"](changed[S], node.core["node.generation.store.prepare"](changed[S])) is False

@@ -15,7 +15,7 @@ def members(core):
 
     def made(*sizes, full=True):
         statuses = [{"dbSize": size * MIB, "dbSizeInUse": used * MIB, "dbSizeQuota": quota * MIB} for size, used, quota in sizes]
-        return [core["etcd.room.of"]({**one, "errors": [ALARM] if full else None}) for one in statuses]
+        return [core["node.etcd.room.of"]({**one, "errors": [ALARM] if full else None}) for one in statuses]
 
     return made
 
@@ -36,8 +36,8 @@ def members(core):
     ],
 )
 def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
-    assert core["etcd.room.way"](members(*sizes), declared and declared * MIB) == way
-    assert core["etcd.room.way"](members(*sizes, full=False), declared and declared * MIB) == "none"
+    assert core["node.etcd.room.way"](members(*sizes), declared and declared * MIB) == way
+    assert core["node.etcd.room.way"](members(*sizes, full=False), declared and declared * MIB) == "none"
 
 
 @pytest.mark.parametrize(
@@ -46,14 +46,14 @@ def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
 )
 def test_a_quota_without_room_for_the_data_is_refused_while_etcd_takes_writes(node, rows, members, sizes, full, refused):
     row = rows({"etcd": {"settings": {"quota-backend-bytes": 18 * MIB + 1}}})["etcd"]
-    node.fake("etcd.room.ask", return_value=members(*sizes, full=full))
-    said = node.core["etcd.room.too_small"](row)
+    node.fake("node.etcd.room.ask", return_value=members(*sizes, full=full))
+    said = node.core["node.etcd.room.too_small"](row)
     assert len(said) == refused
     assert not refused or "18 MiB are declared, and etcd's data take 17 MiB (8 MiB in use)" in said[0]
 
 
 def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
-    assert [core["etcd.room.limit"](value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
+    assert [core["node.etcd.room.limit"](value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
         0,
         16000000,
     ]
@@ -69,7 +69,7 @@ def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
 )
 def test_health_tells_of_the_room_before_there_is_none(core, members, sizes, full, ok, said):
     (room,) = members(sizes, full=full)
-    answer = core["etcd.room.judged"](room)
+    answer = core["node.etcd.room.judged"](room)
     assert answer[0] is ok
     assert said in answer[1]
 
@@ -78,7 +78,7 @@ def test_health_tells_of_the_room_before_there_is_none(core, members, sizes, ful
 def test_a_member_answers_nobody_for_a_moment_only_if_that_gives_room_back(core, members, size, used, worth_it):
     """Even a small cluster at rest frees some pages every second, so a second run would find something again."""
     (room,) = members((size, used, 2048), full=False)
-    assert core["rollout.defragmentation.is_worth_it"](room) is worth_it
+    assert core["node.rollout.defragmentation.is_worth_it"](room) is worth_it
 
 
 @pytest.fixture
@@ -89,7 +89,7 @@ def etcdctl(node, rows, tmp_path_factory):
 
     def made(size=16, script="exit 0"):
         row = {**rows({"etcd": {"settings": {"quota-backend-bytes": 16 * MIB}}})["etcd"], "etcdctl": str(place / "etcdctl")}
-        node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+        node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
         head = {"member_id": 7, "revision": 40}
         status = {"header": head, "leader": 7, "dbSize": size * MIB, "dbSizeQuota": 16 * MIB, "errors": [ALARM]}
         said = json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": status}])
@@ -106,7 +106,7 @@ def etcdctl(node, rows, tmp_path_factory):
 def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
     row, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
     with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd has no room") as raised:
-        node.core["component.turn.take"](row)
+        node.core["node.component.turn.take"](row)
     assert "`salt-run k8s_rollout.defragment`" in str(raised.value)
     assert '"ignore": ["turn"]' in str(raised.value)
 
@@ -117,7 +117,10 @@ def test_a_full_etcd_answers_all_the_same(node, etcdctl):
     row, _ = etcdctl(script=f"echo 'Error: unhealthy cluster' >&2; echo '{told}'; exit 1")
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
-        assert node.core["etcd.etcdctl._trouble"](row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""}) is None
+        assert (
+            node.core["node.etcd.etcdctl._trouble"](row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""})
+            is None
+        )
 
 
 def test_an_alarm_goes_when_there_is_room_and_etcd_has_to_take_a_write_then(etcdctl, minion, apply, testmode):

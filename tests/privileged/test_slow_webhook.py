@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from k8s_core.component import endpoint, objects
-from k8s_core.encryption import stored
+from k8s_core.node.component import endpoint, objects
+from k8s_core.node.encryption import stored
 from k8s_core.system import https
 
 DOCUMENT = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "namespace": "default"}}
@@ -39,7 +39,7 @@ def api(node, rows, https_server, authorities, monkeypatch):
     )
     monkeypatch.setattr(endpoint, "place", lambda *_: ("127.0.0.1", port))
     row = rows()["kube-apiserver"]
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     return row | {"writes": writes}
 
 

@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization as s
 
-from k8s_core.component.neighbours import Neighbour
+from k8s_core.node.component.neighbours import Neighbour
 
 A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 PKI = "kubernetes_controller_pki"
@@ -26,11 +26,11 @@ class Cluster:
 
     def __init__(self, minion, rows):
         self.minion, self.rows, self.etcd, self.down = minion, rows, {}, None
-        minion.fake("etcd.etcdctl.get", self.get)
-        minion.fake("etcd.etcdctl.put", lambda row, key, value: self.etcd.update({key: value}))
-        minion.fake("component.neighbours.neighbours", return_value=OTHERS)
-        minion.fake("component.endpoint.serves", return_value=True)
-        minion.fake("component.adoption.adopted", return_value={})
+        minion.fake("node.etcd.etcdctl.get", self.get)
+        minion.fake("node.etcd.etcdctl.put", lambda row, key, value: self.etcd.update({key: value}))
+        minion.fake("node.component.neighbours.neighbours", return_value=OTHERS)
+        minion.fake("node.component.endpoint.serves", return_value=True)
+        minion.fake("node.component.adoption.adopted", return_value={})
 
     def get(self, row, prefix, directory=None):
         if self.down:
@@ -41,13 +41,13 @@ class Cluster:
 
     def live(self, *layers):
         for row in self.rows(*layers).values():
-            self.minion.core["generation.store.promote"](row["home"], self.minion.core["generation.store.prepare"](row))
+            self.minion.core["node.generation.store.promote"](row["home"], self.minion.core["node.generation.store.prepare"](row))
 
     def published(self, minion="controller-2", *layers, **pillar):
         """Let another controller have published what the present pillar and these layers make it accept."""
         components = self.rows(*layers)
         with self.drafted(components) as drafts:
-            record = self.minion.core["preflight.trust.accepts"](components, drafts)
+            record = self.minion.core["node.preflight.trust.accepts"](components, drafts)
         self.etcd[f"/kubernetes_controller/accepts/{minion}"] = json.dumps(record | pillar)
 
     @contextlib.contextmanager
@@ -55,7 +55,7 @@ class Cluster:
         drafts = {}
         try:
             for name, row in components.items():
-                drafts[name] = self.minion.core["generation.build.draft"](row)
+                drafts[name] = self.minion.core["node.generation.build.draft"](row)
             yield drafts
         finally:
             for directory in drafts.values():
@@ -68,7 +68,7 @@ class Cluster:
     def refusals(self, *layers, names=(A, C, S, "etcd"), others=OTHERS):
         components = {name: row for name, row in self.rows(*layers).items() if name in names}
         with self.drafted(components) as drafts:
-            return self.minion.core["preflight.published.not_accepted"](components, others, drafts)
+            return self.minion.core["node.preflight.published.not_accepted"](components, others, drafts)
 
 
 @pytest.fixture
@@ -93,7 +93,7 @@ HELD = {  # by clients: no secrets
 
 def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, node, material, rows):
     cluster.live()
-    publish = node.core["preflight.published.publish"]
+    publish = node.core["node.preflight.published.publish"]
     assert publish(rows()) is True
     ((key, text),) = cluster.etcd.items()
     assert key == "/kubernetes_controller/accepts/controller-1"
@@ -106,8 +106,8 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
         assert all(re.fullmatch(r"(secrets )?([0-9a-f]{64}|identity)", one) for one in found)
     for name, secret in material.items():
         assert secret.strip() not in text, name
-    asked = node.fake("etcd.etcdctl.get", cluster.get)
-    wrote = node.fake("etcd.etcdctl.put")
+    asked = node.fake("node.etcd.etcdctl.get", cluster.get)
+    wrote = node.fake("node.etcd.etcdctl.put")
     publish(rows())
     asked.assert_not_called()
     cluster.live(keys("encryption-key2", "encryption-key1"))
@@ -117,26 +117,26 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
 
 def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, node, rows):
     cluster.live()
-    node.core["preflight.published.publish"](rows())
+    node.core["node.preflight.published.publish"](rows())
     memory = next(iter(rows().values())) and f"{rows()[A]['home']}/published.json"
     cluster.etcd.clear()
-    node.core["preflight.published.publish"](rows())
+    node.core["node.preflight.published.publish"](rows())
     assert cluster.etcd == {}
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
     with open(memory, "w", encoding="utf-8") as handle:
         json.dump(known | {"at": known["at"] - 4000}, handle)
-    node.core["preflight.published.publish"](rows())
+    node.core["node.preflight.published.publish"](rows())
     assert len(cluster.etcd) == 1
     cluster.etcd.clear()
-    node.fake("config.pillar.load", return_value={"components": rows()})
-    assert node.core["preflight.published.publish"]() is True
+    node.fake("system.pillar.load", return_value={"components": rows()})
+    assert node.core["node.preflight.published.publish"]() is True
     assert len(cluster.etcd) == 1
 
 
 def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, rows):
     cluster.live()
-    node.core["preflight.published.publish"](rows())
+    node.core["node.preflight.published.publish"](rows())
     memory = f"{rows()[A]['home']}/published.json"
     with open(memory, encoding="utf-8") as handle:
         known = json.load(handle)
@@ -145,12 +145,12 @@ def test_what_an_older_formula_published_is_told_anew_at_once(cluster, node, row
         json.dump(known, handle)
     (key,) = cluster.etcd
     cluster.etcd[key] = "{}"
-    node.core["preflight.published.publish"](rows())
+    node.core["node.preflight.published.publish"](rows())
     assert json.loads(cluster.etcd[key])["issuers"] == HELD["issuers"]
 
 
 def test_a_node_without_an_api_server_publishes_nothing(cluster, node, rows):
-    assert node.core["preflight.published.publish"](rows()) is False
+    assert node.core["node.preflight.published.publish"](rows()) is False
     assert cluster.etcd == {}
 
 
@@ -228,7 +228,7 @@ def test_what_is_live_and_unreadable_knows_nothing_and_is_repaired(cluster, node
     assert node.core.problems(rows()[A]) == {"errors": [], "warnings": []}
     assert cluster.refusals() == []
     assert "secretbox encryption-key2" in cluster.refusals(keys("encryption-key2"), names=[A])[0]
-    node.core["preflight.published.publish"](rows())
+    node.core["node.preflight.published.publish"](rows())
     assert json.loads(cluster.etcd["/kubernetes_controller/accepts/controller-1"])["encryption"] == []
 
 
@@ -307,7 +307,7 @@ def test_a_public_key_may_be_in_a_file_of_its_own(cluster, node, other_key, mate
         }
     }
     cluster.live(layer)
-    accepts = node.core["preflight.trust.accepts"]
+    accepts = node.core["node.preflight.trust.accepts"]
     assert len(accepts(cluster.rows(layer))["service-account"]) == 2
     cluster.all_published(layer)
     node.opts["pillar"][PKI] |= {"service-account.key": other_key[0]}
@@ -369,13 +369,13 @@ def test_an_external_etcd_may_take_clients_of_another_ca(cluster, node, new_auth
 
 
 def test_a_ca_renewed_with_its_key_is_the_same(node, authorities, material):
-    known = node.core["pki.pem.authorities"]
+    known = node.core["model.pki.pem.authorities"]
     assert known(material["kubernetes-ca.crt"]) != known(material["etcd-ca.crt"])
     assert (
-        node.core["pki.pem.signed_by"](material["scheduler.crt"], ["garbage", material["kubernetes-ca.crt"]])
+        node.core["model.pki.pem.signed_by"](material["scheduler.crt"], ["garbage", material["kubernetes-ca.crt"]])
         == (known(material["kubernetes-ca.crt"])[0])
     )
-    assert node.core["pki.pem.signed_by"](material["scheduler.crt"], [material["etcd-ca.crt"]]) is None
+    assert node.core["model.pki.pem.signed_by"](material["scheduler.crt"], [material["etcd-ca.crt"]]) is None
 
 
 # -- who counts -------------------------------------------------------------------------------------------------------
@@ -419,7 +419,7 @@ def test_without_etcd_it_refuses_while_something_serves_and_never_otherwise(clus
     assert "To override this" not in line
     silent = {minion: Neighbour(said="refused") for minion in OTHERS}
     assert len(cluster.refusals(keys("encryption-key2"), names=[A], others=silent)) == 1
-    node.fake("component.endpoint.serves", return_value=False)
+    node.fake("node.component.endpoint.serves", return_value=False)
     assert cluster.refusals(keys("encryption-key2"), names=[A], others=silent) == []
 
 
@@ -439,7 +439,7 @@ def taken_over(cluster, node, material, tmp_path):
             (tmp_path / "former.yaml").write_text(json.dumps({"kind": "EncryptionConfig", "resources": [entry]}))
             former["encryption-provider-config"] = str(tmp_path / "former.yaml")
         node.opts["pillar"][PKI]["key1"] = material["encryption-key1"]
-        node.fake("component.adoption.adopted", side_effect=lambda row: former if row["adopt"] and row["name"] == A else {})
+        node.fake("node.component.adoption.adopted", side_effect=lambda row: former if row["adopt"] and row["name"] == A else {})
         adopt = {"rollout": {"adopt": True}}
         row = cluster.rows(adopt, *layers)[A]
         lost = [line for line in node.core.problems(row)["errors"] if "of the live configuration" in line]

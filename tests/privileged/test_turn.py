@@ -45,17 +45,17 @@ def prepared(node, rows):
         section = section or {A: "apiserver", "etcd": "etcd", S: "scheduler"}[name]
         row = rows({section: {key: port}}, *layers)[name]
         row |= {"address": "127.0.0.1", "neighbours": {"controller-2": "127.0.0.1"}}
-        return row, f"{row['home']}/generations/{node.core['generation.store.prepare'](row)}"
+        return row, f"{row['home']}/generations/{node.core['node.generation.store.prepare'](row)}"
 
     return made
 
 
 def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, server):
     row, _ = prepared(A, server(status=500), {"rollout": {"turn": {"neighbours_timeout_s": 0.5}}})
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
     with pytest.raises(CommandExecutionError) as raised:
-        node.core["component.turn.neighbours_ready"](row)
+        node.core["node.component.turn.neighbours_ready"](row)
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
         "controller-2 is not ready (/readyz said 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
@@ -68,39 +68,39 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
     """As where ``apiserver:port`` changes: some neighbours have had their turn, others not yet."""
     here, there = server(), server(status=500)
     live, _ = prepared(A, here)
-    node.core["generation.store.promote"](live["home"], node.core["generation.store.prepare"](live))
-    assert node.core["component.turn.refusals"](prepared(A, 1)[0]) == []
-    assert node.core["component.turn.refusals"](prepared(A, here)[0]) == []
+    node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
+    assert node.core["node.component.turn.refusals"](prepared(A, 1)[0]) == []
+    assert node.core["node.component.turn.refusals"](prepared(A, here)[0]) == []
     live, _ = prepared(A, there)
-    node.core["generation.store.promote"](live["home"], node.core["generation.store.prepare"](live))
-    (said,) = node.core["component.turn.refusals"](prepared(A, 1)[0])
+    node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
+    (said,) = node.core["node.component.turn.refusals"](prepared(A, 1)[0])
     assert said.startswith("controller-2 is not ready (")
     assert said.endswith("; /readyz said 500)")
 
 
 def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):
     row, _ = prepared(A, 1)
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     process = node.fake("system.processes.of_unit", return_value=Process(pid=7))
     began = time.monotonic()
-    assert node.core["component.endpoint.serves"](row, patience_s=1) is False
+    assert node.core["node.component.endpoint.serves"](row, patience_s=1) is False
     assert time.monotonic() - began >= 1
     process.return_value = Process()
-    assert node.core["component.endpoint.serves"](row, patience_s=60) is False
+    assert node.core["node.component.endpoint.serves"](row, patience_s=60) is False
 
 
 def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     row, _ = prepared(A, 6443)
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     etcdctl, holder = Path(row["home"]) / "etcdctl", Path(row["home"]) / "pid"
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(f"#!/bin/sh\necho $$ >{holder}\necho /the/key/lease\nexec sleep 60\n")
     etcdctl.chmod(0o755)
-    node.fake("etcd.etcdctl.put", side_effect=CommandExecutionError("etcdserver: no leader"))
+    node.fake("node.etcd.etcdctl.put", side_effect=CommandExecutionError("etcdserver: no leader"))
     with pytest.raises(
         CommandExecutionError, match="no leader; nothing was touched. This step needs an answer from etcd"
     ) as told:
-        node.core["component.turn.take"](row | {"etcdctl": str(etcdctl)})
+        node.core["node.component.turn.take"](row | {"etcdctl": str(etcdctl)})
     assert "ignore" not in str(told.value)
     assert not Path("/proc", holder.read_text().strip()).exists()
 
@@ -109,9 +109,9 @@ def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, serv
     """It sent one byte every now and then, and held the turn of this node for ever."""
     monkeypatch.setitem(node.core.names("system.https"), "TIMEOUT_S", 0.5)
     row, _ = prepared(A, server(drips_s=4))
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
-    (said,) = node.core["component.turn.refusals"](row)
+    (said,) = node.core["node.component.turn.refusals"](row)
     assert time.monotonic() - began < 2
     assert said.startswith("controller-2 is not ready (")
 
@@ -119,7 +119,7 @@ def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, serv
 def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
     """In a long outage etcdctl warns again and again; a full pipe stopped it, and the turn with it."""
     row, _ = prepared(A, 6443)
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     etcdctl, goes_on = Path(row["home"]) / "etcdctl", Path(row["home"]) / "goes-on"
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(
@@ -127,7 +127,7 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
         f"touch {goes_on}; echo 'Error: at last' >&2; exec sleep 60 ;; esac\n"
     )
     etcdctl.chmod(0o755)
-    turn = node.core["component.turn.take"](row | {"etcdctl": str(etcdctl)})
+    turn = node.core["node.component.turn.take"](row | {"etcdctl": str(etcdctl)})
     deadline = time.monotonic() + 10
     while not goes_on.exists():
         assert time.monotonic() < deadline
@@ -141,8 +141,8 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     """Else the turn ends while the member that holds it restarts, and its failure counts as one of the network."""
     row, _ = prepared("etcd", 2379, key="client_port")
     row |= {"address": "10.8.0.101", "neighbours": {"controller-2": "10.8.0.102", "controller-3": "fd00::3"}}
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
-    own = node.core["etcd.etcdctl.environment"](row)
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    own = node.core["node.etcd.etcdctl.environment"](row)
     assert own["ETCDCTL_ENDPOINTS"] == "https://10.8.0.101:2379"
     etcdctl, asked = Path(row["home"]) / "etcdctl", Path(row["home"]) / "asked"
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
@@ -152,17 +152,17 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     )
     etcdctl.chmod(0o755)
     row |= {"etcdctl": str(etcdctl)}
-    turn = node.core["component.turn.take"](row)  # a lock and a put
-    node.core["etcd.etcdctl.get"](row, "/a/")
+    turn = node.core["node.component.turn.take"](row)  # a lock and a put
+    node.core["node.etcd.etcdctl.get"](row, "/a/")
     assert turn.runs() is True
     turn.end()
     assert asked.read_text().splitlines() == ["https://10.8.0.101:2379,https://10.8.0.102:2379,https://[fd00::3]:2379"] * 3
-    assert node.core["etcd.etcdctl.environment"](row) == own
+    assert node.core["node.etcd.etcdctl.environment"](row) == own
 
 
 def test_the_turn_for_an_api_server_is_kept_by_the_servers_that_it_has_itself(node, prepared):
     row, staged = prepared(A, 6443)
-    assert node.core["etcd.etcdctl.whole"](row, staged) == node.core["etcd.etcdctl.environment"](row, staged)
+    assert node.core["node.etcd.etcdctl.whole"](row, staged) == node.core["node.etcd.etcdctl.environment"](row, staged)
 
 
 # -- anonymous requests are off -----------------------------------------------------------------------------------------
@@ -174,8 +174,8 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
     port = server(nobody=nobody)
     api, row = (prepared(name, port, section="apiserver")[0] for name in (A, component))
     for one in (api, row):
-        node.core["generation.store.promote"](one["home"], node.core["generation.store.prepare"](one))
-    assert node.core["component.turn.refusals"](row) == []
+        node.core["node.generation.store.promote"](one["home"], node.core["node.generation.store.prepare"](one))
+    assert node.core["node.component.turn.refusals"](row) == []
 
 
 @pytest.mark.parametrize(
@@ -184,8 +184,8 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
 def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_formula(node, prepared, server, answers, serves):
     """It counted as one that does not serve, and so was interrupted without the turn."""
     row, _ = prepared(A, server(**answers), {"apiserver": {"settings": {"bind-address": "127.0.0.1"}}})
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
-    assert node.core["component.endpoint.serves"](row) is serves
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    assert node.core["node.component.endpoint.serves"](row) is serves
 
 
 # -- what is adopted --------------------------------------------------------------------------------------------------
@@ -203,13 +203,13 @@ def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_for
 )
 def test_what_is_to_be_adopted_serves_when_it_answers_anything_but_its_own_error(node, prepared, server, answers, serves):
     row, staged = prepared(A, 1 if answers is None else server(**answers))
-    assert node.core["component.endpoint.foreign_serves"](row, staged) is serves
+    assert node.core["node.component.endpoint.foreign_serves"](row, staged) is serves
 
 
 @pytest.mark.parametrize(("status", "serves"), [(200, True), (503, False)])
 def test_an_etcd_to_be_adopted_is_asked_as_the_member_that_replaces_it(node, prepared, server, status, serves):
     row, staged = prepared("etcd", server(status=status, required=True, authority="etcd"), key="client_port")
-    assert node.core["component.endpoint.foreign_serves"](row, staged) is serves
+    assert node.core["node.component.endpoint.foreign_serves"](row, staged) is serves
 
 
 @pytest.mark.parametrize("component", [A, S])
@@ -219,22 +219,22 @@ def test_neighbours_that_answer_no_strangers_are_asked_as_the_api_server_where_s
     port = server(nobody=401)
     api, staged = prepared(A, port)
     if component == S:
-        node.core["generation.store.promote"](api["home"], node.core["generation.store.prepare"](api))
+        node.core["node.generation.store.promote"](api["home"], node.core["node.generation.store.prepare"](api))
         row, staged = prepared(S, port, section="apiserver")
     else:
         row = api
-    assert node.core["component.turn.refusals"](row, staged) == []
+    assert node.core["node.component.turn.refusals"](row, staged) == []
 
 
 def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(node, prepared):
     row, staged = prepared(A, 6443)
-    environment = node.core["etcd.etcdctl.environment"](row, staged)
+    environment = node.core["node.etcd.etcdctl.environment"](row, staged)
     assert environment["ETCDCTL_CERT"] == f"{staged}/etcd-client.crt"
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
-        node.core["etcd.etcdctl.environment"](prepared(S, 10259)[0], staged)
+        node.core["node.etcd.etcdctl.environment"](prepared(S, 10259)[0], staged)
 
 
 def test_without_an_api_server_of_the_formula_there_is_no_neighbour_to_ask(node, rows):
     row = rows({"apiserver": {"enabled": False}})[S]
     assert row["neighbours"] and row["api"] is None
-    assert node.core["component.turn.refusals"](row) == []
+    assert node.core["node.component.turn.refusals"](row) == []

@@ -10,8 +10,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from k8s_core.config import schema
-from k8s_core.rollout import promotion
+from k8s_core.model.config import schema
+from k8s_core.node.rollout import promotion
 
 ROOT = Path(__file__).parents[2]
 sys.path.insert(0, str(ROOT / "lab"))

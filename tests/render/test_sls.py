@@ -9,8 +9,8 @@ from pathlib import Path
 import pytest
 import yaml
 
-from k8s_core.pki import rotation as rotation_of_core
-from k8s_core.rollout import order, runs
+from k8s_core.master import order, runs
+from k8s_core.master.pki import rotation as rotation_of_core
 
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
 SLS = {
@@ -76,12 +76,12 @@ def rendering(new_minion, _kept, declared, helpers):
         if pillar is None:
             pillar = {"kubernetes_controller": helpers.over(declared, layer or {})}
         one.reset(pillar)
-        one.fake("pki.material.key_names", return_value={"the-former-key"})  # of LIVE
+        one.fake("master.pki.material.key_names", return_value={"the-former-key"})  # of LIVE
         addresses = pillar.get("kubernetes_controller", {}).get("controllers", {})
         facts = {"inet": [{"address": addresses.get(name, "10.9.9.9") or "10.9.9.9"}]}
         one.fake("network.interfaces", return_value={"lo": {"inet": [{"address": "127.0.0.1"}]}, "tap0": facts})
-        one.fake("rollout.minions.behind", return_value=[])
-        one.fake("config.pillar.present_pillar", return_value=dict(pillar))  # what a test adds later is passed by the command
+        one.fake("master.minions.behind", return_value=[])
+        one.fake("system.pillar.present_pillar", return_value=dict(pillar))  # what a test adds later is passed by the command
 
         def holds(node):
             if node in silent or node in stale:
@@ -274,7 +274,7 @@ def test_only_behind_steps_that_mend_does_a_test_run_not_know_whether_a_componen
 @pytest.mark.parametrize("sls", ORCHESTRATE)
 def test_a_test_run_syncs_no_minion(rendering, sls):
     master = rendering(master=True, serving=NODES, test=True)
-    master.fake("rollout.minions.behind", return_value=["controller-2"])
+    master.fake("master.minions.behind", return_value=["controller-2"])
     master.render(sls)
     assert [call.args[1] for call in master.asked.call_args_list if "sync" in call.args[1]] == []
 
@@ -350,7 +350,7 @@ def membership(rendering):
             found = plan(*arguments)
             return {**found, "unknown": [*unknown], "membership": {**found["membership"], **changed}}
 
-        one.fake("rollout.order.plan", side_effect=planned)
+        one.fake("master.order.plan", side_effect=planned)
         chunks, errors = one.low(ORCHESTRATE[0])
         assert errors == []
         return {chunk["__id__"]: chunk for chunk in chunks}
@@ -389,7 +389,7 @@ def test_a_rollout_that_would_cut_workers_off_ends_before_its_first_step(members
 @pytest.mark.parametrize("test", [False, True])
 def test_a_rollout_that_leads_the_operator_nowhere_ends_before_its_first_step(rendering, test):
     one = rendering(master=True, serving=NODES, test=test)
-    one.fake("pki.kubeconfig.estranged", return_value="k8s.example.com has no address.")
+    one.fake("system.pki.kubeconfig.estranged", return_value="k8s.example.com has no address.")
     chunks, errors = one.low(ORCHESTRATE[0])
     assert errors == []
     found = {chunk["__id__"]: chunk for chunk in chunks}
@@ -489,10 +489,10 @@ def test_a_node_without_the_modules_is_synced_first_or_says_so(rendering, sls, t
 def test_stale_modules_are_synced_once(rendering, declared, sls):
     master = "orchestrate" in sls
     one = rendering(master=master)
-    one.fake("config.synced.is_stale", return_value=True)
+    one.fake("system.synced.is_stale", return_value=True)
     assert next(iter(next(iter(one.render(sls)[1].values())))) == "saltutil.sync_utils"
     one = rendering(master=master, pillar={"kubernetes_controller": declared, "kubernetes_controller_synced": True})
-    one.fake("config.synced.is_stale", return_value=True)
+    one.fake("system.synced.is_stale", return_value=True)
     ((_, body),) = one.render(sls)[1].items()
     assert list(body) == ["test.configurable_test_state"]
 
@@ -576,7 +576,7 @@ def join(directory, worker):
 
 
 def test_a_rotation_waits_once_for_workers_that_are_no_minions(rotation, tmp_path, monkeypatch):
-    monkeypatch.setattr("k8s_core.rollout.minions._keys", lambda: {"minions": ["controller-1", "worker-1"]})
+    monkeypatch.setattr("k8s_core.master.minions._keys", lambda: {"minions": ["controller-1", "worker-1"]})
     join(tmp_path, "worker-1")
     join(tmp_path, "worker-2")
     mark = tmp_path / "authorities/signer-ca.rotation"
@@ -598,7 +598,7 @@ def test_a_rotation_waits_once_for_workers_that_are_no_minions(rotation, tmp_pat
 
 
 def test_workers_that_are_minions_are_updated_before_the_former_ca_is_dropped(rotation, tmp_path, monkeypatch):
-    monkeypatch.setattr("k8s_core.rollout.minions._keys", lambda: {"minions": ["controller-1", "worker-1"]})
+    monkeypatch.setattr("k8s_core.master.minions._keys", lambda: {"minions": ["controller-1", "worker-1"]})
     join(tmp_path, "worker-1")
     found = list(rotation(authority="signer").items())
     ((place, (state_id, update)),) = [
@@ -666,7 +666,7 @@ def test_who_took_over_a_machine_is_put_out_in_one_order_once_that_is_confirmed(
     nodes = [node for node in declared["controllers"] if node != "controller-2"]
     one = rendering({"controllers": {"controller-2": None}, "pki": {"directory": str(tmp_path)}}, master=True, serving=nodes)
     one.opts["pillar"].update(evict="controller-2", confirm=confirm)
-    one.fake("rollout.eviction.had", return_value=(True, []))
+    one.fake("master.eviction.had", return_value=(True, []))
     (tmp_path / "cluster.json").write_text(json.dumps({"state": "founded", "nodes": declared["controllers"]}))
     _, high = one.render("kubernetes_controller.orchestrate.evict")
     assert_well_formed("kubernetes_controller.orchestrate.evict", high)
@@ -679,8 +679,8 @@ def test_who_took_over_a_machine_is_put_out_in_one_order_once_that_is_confirmed(
 
 
 def test_a_worker_that_is_evicted_is_not_brought_the_new_certificates(rendering, tmp_path, declared, monkeypatch):
-    monkeypatch.setattr("k8s_core.rollout.minions._keys", lambda: {"minions": ["worker-1", "worker-2"]})
-    monkeypatch.setattr("k8s_core.rollout.eviction.had", lambda pki, minion: (True, ["kubernetes", "signer"]))
+    monkeypatch.setattr("k8s_core.master.minions._keys", lambda: {"minions": ["worker-1", "worker-2"]})
+    monkeypatch.setattr("k8s_core.master.eviction.had", lambda pki, minion: (True, ["kubernetes", "signer"]))
     for worker in ("worker-1", "worker-2", "worker-3"):
         join(tmp_path, worker)
     one = rendering({"pki": {"directory": str(tmp_path)}}, master=True, serving=list(declared["controllers"]))
@@ -695,8 +695,8 @@ def test_a_worker_that_is_evicted_is_not_brought_the_new_certificates(rendering,
 
 
 def test_an_exchange_counts_the_holders_last(rendering, tmp_path, declared, monkeypatch):
-    monkeypatch.setattr("k8s_core.rollout.minions._keys", lambda: {"minions": ["worker-1", "worker-2"]})
-    monkeypatch.setattr("k8s_core.rollout.eviction.had", lambda pki, minion: (True, ["kubernetes", "signer"]))
+    monkeypatch.setattr("k8s_core.master.minions._keys", lambda: {"minions": ["worker-1", "worker-2"]})
+    monkeypatch.setattr("k8s_core.master.eviction.had", lambda pki, minion: (True, ["kubernetes", "signer"]))
     for worker in ("worker-1", "worker-2"):
         join(tmp_path, worker)
     layer = {"pki": {"directory": str(tmp_path)}, "endpoint": {"managed": True, "address": "10.8.0.100"}}
@@ -764,7 +764,7 @@ def test_while_a_controller_does_not_serve_nothing_is_touched_not_even_the_maste
 
 def test_a_former_key_that_is_used_again_is_a_warning_of_the_rotation(rendering, declared):
     one = rendering(master=True, serving=list(declared["controllers"]))
-    one.fake("pki.shared.former", return_value=["key1 is a former key"])
+    one.fake("master.pki.shared.former", return_value=["key1 is a former key"])
     high = one.render("kubernetes_controller.orchestrate.rotate_encryption")[1]
     assert {"warnings": ["key1 is a former key"]} in high["A former key is used again"]["test.configurable_test_state"]
 
@@ -856,7 +856,7 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     mark = {"state": "founded", "nodes": {"controller-2": "10.8.0.102"}}
     told = {"kubernetes_controller": pillar, "kubernetes_controller_known": known}
     one = rendering(pillar=told)
-    one.fake("pki.founding.mark", return_value=mark)
+    one.fake("system.pki.founding.mark", return_value=mark)
     high = one.render("kubernetes_controller.endpoint")[1]
     assert ("HAProxy and keepalived run as declared" in high) is known
     assert ("The address of the cluster waits until the other controllers know this one" in high) is not known

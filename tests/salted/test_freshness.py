@@ -19,7 +19,7 @@ EDITED = {  # what an edition adds to modules of the core
     "rollout/output": 'record_dir = "/edition {number}".format',
     "pki/rotation": """
 import os, time
-from k8s_core.system import messages
+from k8s_core.model import messages
 
 def status(directory):
     said = f"{number} {{messages.EDITION}}"

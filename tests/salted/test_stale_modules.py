@@ -60,7 +60,7 @@ def masterless(file_server, tmp_path_factory):
     return call
 
 
-def pull(checkout, path="_utils/k8s_core/config/pillar.py"):
+def pull(checkout, path="_utils/k8s_core/system/pillar.py"):
     """Update a file so that loading the configuration fails with a new marker, which is returned."""
     marker = f"edition-{next(EDITIONS)}."
     with (checkout / path).open("a") as file:

@@ -19,9 +19,9 @@ def ask(node, rows, real_binaries):
         os.makedirs(os.path.dirname(row["binary"]), exist_ok=True)
         if not os.path.exists(row["binary"]):
             os.symlink(real_binaries[name], row["binary"])
-        directory = node.core["generation.build.draft"](row)
+        directory = node.core["node.generation.build.draft"](row)
         try:
-            return node.core["preflight.accepted.problems"](row, directory)
+            return node.core["node.preflight.accepted.problems"](row, directory)
         finally:
             shutil.rmtree(directory)
 
@@ -133,13 +133,13 @@ def test_what_a_binary_refuses_is_one_sentence_with_its_pillar_key(ask, wrong, s
 
 def test_the_flags_that_are_repeated_are_those_that_the_binaries_say(core, real_binaries):
     """By type, or by a word in --help: the table of the configuration cannot go stale."""
-    table = set(core.names("config.flags")["REPEATED"])
+    table = set(core.names("model.config.flags")["REPEATED"])
     words, found = ("Repeat this flag", "flag multiple times", "specified multiple times"), set()
     for name in COMPONENTS[:3]:
-        for flag, said in core["preflight.accepted.options"](real_binaries[name])["flags"].items():
+        for flag, said in core["node.preflight.accepted.options"](real_binaries[name])["flags"].items():
             many = said["type"] in ("stringArray", "namedCertKey") or any(one in said["help"] for one in words)
             found |= {flag} if many else set()
-    said = core["preflight.accepted.options"](real_binaries["etcd"])["flags"]
+    said = core["node.preflight.accepted.options"](real_binaries["etcd"])["flags"]
     found |= {flag for flag, one in said.items() if "times" in one["help"].lower()}
     assert found == table
 
@@ -166,7 +166,7 @@ def test_repeated_flags_pass_with_their_order_and_a_list_for_one_value_does_not(
 
 @pytest.mark.parametrize("name", COMPONENTS[:3])
 def test_the_lists_of_the_defaults_are_lists_for_the_binaries(core, real_binaries, rows, defaults, name):
-    known = core["preflight.accepted.options"](real_binaries[name])["flags"]
+    known = core["node.preflight.accepted.options"](real_binaries[name])["flags"]
     declared = defaults[rows(binaries=False)[name]["key"]]["settings"]
     lists = {flag: known[flag]["type"] for flag, value in declared.items() if isinstance(value, (list, dict))}
     assert lists

@@ -33,14 +33,14 @@ def member(real_binaries, authorities, tmp_path_factory):
 def ask(node, rows, real_binaries, member):
     """Return a function: what is said of these etcd servers, for the material that the pillar has by now."""
 
-    def asked(*servers, function="preflight.check.etcd", serves=True, managed=False, **material):
+    def asked(*servers, function="node.preflight.check.etcd", serves=True, managed=False, **material):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
-        node.fake("component.endpoint.serves", return_value=serves)
+        node.fake("node.component.endpoint.serves", return_value=serves)
         components = rows({"etcd": {"managed": managed, "servers": list(servers or [member])}})
         row = components["kube-apiserver"] = {**components["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
-        directory = node.core["generation.build.draft"](row)
+        directory = node.core["node.generation.build.draft"](row)
         try:
-            if function == "preflight.check.etcd":
+            if function == "node.preflight.check.etcd":
                 return node.core[function](components, directory)
             return node.core[function](row, directory=directory)
         finally:
@@ -100,13 +100,13 @@ def test_what_was_put_is_got_and_a_reason_is_an_exception(node, rows, real_binar
     ask()
     row = {**rows({"etcd": {"managed": False, "servers": [member]}})["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
-        node.core["etcd.etcdctl.get"](row, "/a/")
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
-    node.core["etcd.etcdctl.put"](row, "/a/b", '{"x": "ü"}')
-    node.core["etcd.etcdctl.put"](row, "/b", "c")
-    assert node.core["etcd.etcdctl.get"](row, "/a/") == {"/a/b": '{"x": "ü"}'}
+        node.core["node.etcd.etcdctl.get"](row, "/a/")
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
+    node.core["node.etcd.etcdctl.put"](row, "/a/b", '{"x": "ü"}')
+    node.core["node.etcd.etcdctl.put"](row, "/b", "c")
+    assert node.core["node.etcd.etcdctl.get"](row, "/a/") == {"/a/b": '{"x": "ü"}'}
     with pytest.raises(CommandExecutionError, match="nowhere: No such file or directory"):
-        node.core["etcd.etcdctl.get"]({**row, "etcdctl": "/nowhere"}, "/a/")
+        node.core["node.etcd.etcdctl.get"]({**row, "etcdctl": "/nowhere"}, "/a/")
 
 
 @pytest.mark.parametrize("allowed", [{}, {"peer-cert-allowed-hostname": "etcd-peer"}], ids=["any certificate", "members only"])
@@ -158,12 +158,12 @@ def small(node, rows, real_binaries):
     settings |= {"listen-peer-urls": url(23801), "unsafe-no-fsync": True}
     row = rows({"controllers": alone, "etcd": {"settings": settings}})["etcd"]
     row |= {"etcdctl": str(real_binaries["etcdctl"]), "address": "127.0.0.1"}
-    node.core["generation.store.promote"](row["home"], node.core["generation.store.prepare"](row))
+    node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     first = {"initial-advertise-peer-urls": url(23801), "initial-cluster": f"controller-1={url(23801)}"}
     command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in {**row["settings"], **first}.items())]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     deadline = time.monotonic() + 20
-    while not node.core["etcd.room.ask"](row) and time.monotonic() < deadline:
+    while not node.core["node.etcd.room.ask"](row) and time.monotonic() < deadline:
         time.sleep(0.2)
     yield row
     process.kill()
@@ -172,23 +172,23 @@ def small(node, rows, real_binaries):
 
 def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_has_room(node, small):
     core = node.core
-    access = core["etcd.etcdctl.environment"](small)
-    assert core["etcd.room.state"](small)[0] is True
+    access = core["node.etcd.etcdctl.environment"](small)
+    assert core["node.etcd.room.state"](small)[0] is True
     put, value = [small["etcdctl"], "put", "/a"], b"x" * 10**6
     while not (done := subprocess.run(put, env=access, input=value, capture_output=True, check=False)).returncode:
         pass
     assert b"database space exceeded" in done.stderr
-    ok, said = core["etcd.room.state"](small)
+    ok, said = core["node.etcd.room.state"](small)
     assert not ok and "of 15.3 MiB" in said and "`salt-run k8s_rollout.defragment`" in said
-    assert set(core["etcd.etcdctl.complaints"](small).values()) == {None}
-    assert all(one["healthy"] for one in core["etcd.survey.survey"](small)["asked"].values())
+    assert set(core["node.etcd.etcdctl.complaints"](small).values()) == {None}
+    assert all(one["healthy"] for one in core["node.etcd.survey.survey"](small)["asked"].values())
     with pytest.raises(CommandExecutionError, match="A full etcd has no room for a lock"):
-        core["component.turn.take"](small)
-    assert core["etcd.room.outlook"](small)[0] == "full"
-    core["etcd.room.compact"](small)
-    core["etcd.room.compact"](small)
-    core["etcd.room.defragment"](small)
-    assert core["etcd.room.outlook"](small)[0] == "disarm"
-    core["etcd.room.disarm"](small)
-    assert core["etcd.room.state"](small)[0] is True
-    core["component.turn.take"](small).end()
+        core["node.component.turn.take"](small)
+    assert core["node.etcd.room.outlook"](small)[0] == "full"
+    core["node.etcd.room.compact"](small)
+    core["node.etcd.room.compact"](small)
+    core["node.etcd.room.defragment"](small)
+    assert core["node.etcd.room.outlook"](small)[0] == "disarm"
+    core["node.etcd.room.disarm"](small)
+    assert core["node.etcd.room.state"](small)[0] is True
+    core["node.component.turn.take"](small).end()

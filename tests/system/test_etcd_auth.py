@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.component import turn
-from k8s_core.etcd import etcdctl, snapshot
-from k8s_core.generation import store
-from k8s_core.rehearsal import room, sandbox
+from k8s_core.node.component import turn
+from k8s_core.node.etcd import etcdctl, snapshot
+from k8s_core.node.generation import store
+from k8s_core.node.rehearsal import room, sandbox
 from k8s_core.system import run
 
 GRANTS = {"objects": ["/registry/"], "locks": ["/registry/", "/kubernetes_controller/"]}  # user: its prefixes
@@ -69,7 +69,7 @@ def api_server(node, rows, real_binaries, authorities, server, monkeypatch):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
         row = rows({"etcd": {"managed": False, "servers": [server]}})["kube-apiserver"]
         row["etcdctl"] = str(real_binaries["etcdctl"])
-        store.promote(row["home"], node.core["generation.store.prepare"](row))
+        store.promote(row["home"], node.core["node.generation.store.prepare"](row))
         return row
 
     return make

@@ -5,8 +5,8 @@ import re
 
 import pytest
 
-from k8s_core.generation import disk
-from k8s_core.preflight import versions
+from k8s_core.node.generation import disk
+from k8s_core.node.preflight import versions
 
 NODE = "controller-1"
 PREFLIGHT = "kubernetes_controller.preflight"

@@ -8,8 +8,9 @@ import pytest
 import salt.minion
 import salt.utils.args
 
-from k8s_core.config import arguments
-from k8s_core.rollout import command, orchestration, output, runs
+from k8s_core.master import command, orchestration, runs
+from k8s_core.master.report import output
+from k8s_core.model import arguments
 
 
 class Started(Exception):

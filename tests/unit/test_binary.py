@@ -32,7 +32,7 @@ def row(mirror, tmp_path):
 def binary(core):
     class Binary:
         def __getattr__(self, name):
-            return core["generation.checksums.checksum" if name == "checksum" else f"component.binaries.{name}"]
+            return core["system.checksums.checksum" if name == "checksum" else f"node.component.binaries.{name}"]
 
     return Binary()
 
@@ -154,7 +154,7 @@ def test_a_place_that_cannot_be_written_is_a_sentence(binary, row, tmp_path):
 )
 def test_a_download_without_an_end_is_ended(binary, core, row, tmp_path, monkeypatch, bound, value, says):
     row["checksum"] = digest(CONTENT)
-    monkeypatch.setitem(core.names("component.mirror"), bound, value)
+    monkeypatch.setitem(core.names("system.mirror"), bound, value)
     with pytest.raises(CommandExecutionError) as raised:
         binary.install(row)
     assert str(raised.value).startswith("kubernetes_controller:binaries:mirror: ")

@@ -14,7 +14,7 @@ FOUNDED = {"state": "founded", "at": 5, "since": "then", "kube_system": "uid"}
 def judged(core):
     def decide(present, etcd, api):
         good = {"etcd": dict(zip(NODES, etcd, strict=True)), "kube-apiserver": dict(zip(NODES, api, strict=True))}
-        return core["rollout.cluster.judged"](present, good, NOW)
+        return core["master.cluster.judged"](present, good, NOW)
 
     return decide
 
@@ -79,22 +79,22 @@ def test_a_cluster_exists_whoever_says_so(node, rows, told, master, own, state):
     if own:
         Path(row["home"]).mkdir(parents=True, exist_ok=True)
         (Path(row["home"]) / "cluster.json").write_text(json.dumps(own))
-    assert node.core["pki.founding.mark"](row).get("state") == state
+    assert node.core["system.pki.founding.mark"](row).get("state") == state
 
 
 def test_a_node_keeps_that_its_cluster_exists_and_whose_data_it_has(node, rows, told):
     row = rows()["etcd"]
     Path(row["home"]).mkdir(parents=True, exist_ok=True)
     told({"state": "founding", "at": 1, "since": "then", "controllers": NODES})
-    assert node.core["pki.founding.keep"](row, kube_system="uid") is True
+    assert node.core["system.pki.founding.keep"](row, kube_system="uid") is True
     told(None)
-    kept = node.core["pki.founding.mark"](row)
+    kept = node.core["system.pki.founding.mark"](row)
     assert (kept["state"], kept["kube_system"]) == ("founded", "uid")
-    assert node.core["pki.founding.keep"](row, kube_system="uid") is False
+    assert node.core["system.pki.founding.keep"](row, kube_system="uid") is False
 
 
 def test_a_master_that_lost_its_directory_is_told_what_shows_that_the_cluster_is_there(core):
-    there = core["rollout.cluster.there"]
+    there = core["master.cluster.there"]
     assert there({"a": False, "b": False}, "/live") == ""
     assert there({"a": True, "b": None}, "/live") == "kube-apiserver of this formula is live on a (/live), and b did not answer"
     assert there({"a": False, "b": None}, "/live").startswith("b did not answer whether kube-apiserver is live there")
@@ -103,10 +103,10 @@ def test_a_master_that_lost_its_directory_is_told_what_shows_that_the_cluster_is
 @pytest.mark.parametrize("written", [["/pki/cluster.json"], []], ids=["new", "as it was"])
 def test_who_is_told_that_the_cluster_exists_gets_it_from_no_cache(node, written):
     cfg = {"pki": {"directory": "/pki"}, "controllers": dict.fromkeys(NODES, "10.8.0.1")}
-    node.fake("rollout.cluster.settled", return_value=False)
-    node.fake("rollout.cluster.learned", return_value=FOUNDED)
-    node.fake("rollout.cluster.write", return_value=written)
-    forget = node.fake("config.pillar.forget", return_value=True)
+    node.fake("master.cluster.settled", return_value=False)
+    node.fake("master.cluster.learned", return_value=FOUNDED)
+    node.fake("master.cluster.write", return_value=written)
+    forget = node.fake("system.pillar.forget", return_value=True)
     assert node.state("k8s_cluster.known", "/pki", cfg=cfg).result is True
     assert [call.args for call in forget.call_args_list] == [(NODES,)] * bool(written)
 
@@ -130,7 +130,7 @@ def test_controllers_that_serve_different_data_get_no_mark(node, tmp_path, told,
     """Three etcds were founded, and the mark of one of them was handed out to all."""
     cfg = {"pki": {"directory": str(tmp_path), "deliveries": []}, "controllers": dict.fromkeys(NODES), "etcd": {"managed": True}}
     cfg["rollout"] = {"ignore": []}
-    node.fake("rollout.minions.ask", return_value=dict(zip(NODES, told, strict=True)))
+    node.fake("master.minions.ask", return_value=dict(zip(NODES, told, strict=True)))
     ret = node.state("k8s_cluster.known", str(tmp_path), cfg=cfg)
     assert ret.result is (words is None)
     assert (tmp_path / "cluster.json").exists() is (words is None)
@@ -143,37 +143,44 @@ HAD = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-4
 
 
 def test_the_master_tells_who_comes_until_a_whole_rollout_has_ended(core):
-    expecting, mark = core["pki.founding.expecting"], {**FOUNDED, "nodes": HAD}
+    expecting, mark = core["system.pki.founding.expecting"], {**FOUNDED, "nodes": HAD}
     assert expecting(mark, HAD) == mark
     coming = expecting(mark, {**HAD, "controller-3": "10.8.0.103", "controller-2": "10.8.0.112"})
     assert coming["coming"] == {"controller-3": "10.8.0.103", "controller-2": "10.8.0.112"}
     assert expecting(coming, HAD) == coming, "what was begun is known, whatever is declared since"
-    assert core["pki.founding.traces"]({**coming, "members": {"controller-3": "33"}})["controller-3"] == ["10.8.0.103", "33"]
+    assert core["system.pki.founding.traces"]({**coming, "members": {"controller-3": "33"}})["controller-3"] == [
+        "10.8.0.103",
+        "33",
+    ]
     assert expecting(FOUNDED, HAD) == FOUNDED, "a cluster of an earlier release of the formula"
 
 
 def test_a_node_knows_who_is_new_who_moved_and_who_left(node, rows, told):
     row = rows()["etcd"]
     told({**FOUNDED, "nodes": {**HAD, "controller-2": "10.8.0.112"}})
-    assert node.core["pki.founding.newcomers"](row) == ["controller-3"]
-    assert node.core["pki.founding.former"](row) == {"controller-4": "10.8.0.104"}
-    assert node.core["pki.founding.former_address"](row, "controller-2") == "10.8.0.112"
+    assert node.core["system.pki.founding.newcomers"](row) == ["controller-3"]
+    assert node.core["system.pki.founding.former"](row) == {"controller-4": "10.8.0.104"}
+    assert node.core["system.pki.founding.former_address"](row, "controller-2") == "10.8.0.112"
     told({**FOUNDED, "nodes": {**HAD, "another": "10.8.0.103"}})
-    assert node.core["pki.founding.newcomers"](row) == [], "a machine with another minion id is not new"
-    assert node.core["pki.founding.former"](row) == {"controller-4": "10.8.0.104"}
-    restored = node.core["pki.founding.restored"]({**FOUNDED, "nodes": HAD, "members": {"controller-4": "44"}}, {"a": "10.8.0.9"})
+    assert node.core["system.pki.founding.newcomers"](row) == [], "a machine with another minion id is not new"
+    assert node.core["system.pki.founding.former"](row) == {"controller-4": "10.8.0.104"}
+    restored = node.core["system.pki.founding.restored"](
+        {**FOUNDED, "nodes": HAD, "members": {"controller-4": "44"}}, {"a": "10.8.0.9"}
+    )
     told(restored)
-    assert node.core["pki.founding.former"](row) == {}, "the cluster that was copied runs on there, or a member with former data"
+    assert node.core["system.pki.founding.former"](row) == {}, (
+        "the cluster that was copied runs on there, or a member with former data"
+    )
     assert restored["nodes"] == {**HAD, "a": "10.8.0.9"}
     told({"state": "founding", "nodes": HAD})
-    assert node.core["pki.founding.newcomers"](row) == [], "all are new, and all are needed"
+    assert node.core["system.pki.founding.newcomers"](row) == [], "all are new, and all are needed"
 
 
 def test_only_a_machine_that_is_not_declared_is_cleaned(minion, declared):
     def leaving(**more):
         left = minion({"kubernetes_controller": {**declared, **more}}, name="controller-9")
         left.fake("network.interfaces", return_value={"tap0": {"inet": [{"address": "10.8.0.109"}]}})
-        return left.core["config.pillar.leaving"]()
+        return left.core["system.pillar.leaving"]()
 
     found = leaving()
     assert "errors" not in found and "kube-scheduler" in found["components"], found

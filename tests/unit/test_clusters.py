@@ -6,10 +6,10 @@ import time
 import pytest
 import yaml
 
-from k8s_core.config import clusters
-from k8s_core.config.schema import ConfigError
-from k8s_core.pki import links
-from k8s_core.rollout import fleet
+from k8s_core.errors import ConfigError
+from k8s_core.master import fleet
+from k8s_core.master.pki import links
+from k8s_core.model.config import clusters
 
 ONE, KEY = "kubernetes_controller", "kubernetes_controller_clusters"
 
@@ -175,11 +175,11 @@ def test_the_master_loads_the_cluster_that_the_run_names(minion, defaults):
     etcd = {"interface": "lo", "etcd": {"managed": True}}
     pillar = {KEY: {"a": of("m-1", **etcd), "b": of("m-2", **etcd)}}
     one = minion({**pillar, "kubernetes_controller_cluster": "b"}, master=True)
-    assert list(one.core["config.pillar.load"](defaults)["controllers"]) == ["m-2"]
+    assert list(one.core["system.pillar.load"](defaults)["controllers"]) == ["m-2"]
     one.opts["pillar"]["kubernetes_controller_cluster"] = "a"
-    assert list(one.core["config.pillar.load"](defaults)["controllers"]) == ["m-1"]
+    assert list(one.core["system.pillar.load"](defaults)["controllers"]) == ["m-1"]
     del one.opts["pillar"]["kubernetes_controller_cluster"]
-    assert "This master has a, b" in one.core["config.pillar.load"](defaults)["errors"][0]
+    assert "This master has a, b" in one.core["system.pillar.load"](defaults)["errors"][0]
 
 
 @pytest.fixture

@@ -89,7 +89,7 @@ def test_all_faults_are_told_at_once(resolve):
 @pytest.mark.parametrize("pillar", [None, {}, "text", []])
 def test_without_a_pillar_it_is_said_who_lacks_it(core, defaults, node, who, pillar):
     with pytest.raises(CommandExecutionError) as raised:
-        core["config.resolve.resolve"](defaults, pillar, node)
+        core["model.config.resolve.resolve"](defaults, pillar, node)
     assert f"Pillar has no key `kubernetes_controller` for {who}." in str(raised.value)
     assert "pillar.example" in str(raised.value)
 
@@ -107,7 +107,7 @@ def test_each_number_of_the_defaults_has_a_range_in_the_table(core, defaults):
                 yield f"{above}{key}"
 
     # What that one can be depends on the algorithm.
-    assert list(bare(defaults, core.names("config.schema")["TABLE"])) == ["pki:key_size_bits"]
+    assert list(bare(defaults, core.names("model.config.schema")["TABLE"])) == ["pki:key_size_bits"]
 
 
 def test_the_table_has_no_key_that_the_defaults_lack(core, defaults):
@@ -118,12 +118,12 @@ def test_the_table_has_no_key_that_the_defaults_lack(core, defaults):
             elif isinstance(row, dict):
                 yield from strange(row, cfg[key], f"{above}{key}:")
 
-    assert list(strange(core.names("config.schema")["TABLE"], defaults)) == []
+    assert list(strange(core.names("model.config.schema")["TABLE"], defaults)) == []
 
 
 def test_the_defaults_are_what_the_table_allows(core, defaults):
     pillar = {key: value for key, value in defaults.items() if key != "version"}
-    cfg, faults = core["config.merge.over"](defaults, pillar)
+    cfg, faults = core["model.config.merge.over"](defaults, pillar)
     assert cfg == pillar
     assert [fault.split(": ")[0].split(":", 1)[1] for fault in faults] == ["controllers", "etcd:servers"]
 
@@ -173,7 +173,7 @@ def test_a_flag_that_kubernetes_repeats_is_given_once_per_element(core, resolve,
     layer = {"settings": {"authentication-config": None, flag: value}, "files": {"authentication.yaml": None}}
     row = resolve({"apiserver": layer})["components"]["kube-apiserver"]
     assert row["settings"][flag] == given
-    lines = [line for line in core["generation.script.start_script"](row, "abc").splitlines() if f"--{flag}=" in line]
+    lines = [line for line in core["node.generation.script.start_script"](row, "abc").splitlines() if f"--{flag}=" in line]
     assert len(lines) == (len(given) if isinstance(given, list) else 1)
 
 
@@ -221,13 +221,13 @@ def test_the_start_script_hands_every_value_to_the_binary_as_it_is(core, resolve
     spy.write_text('#!/bin/sh\nfor word; do printf "%s\\0" "$word"; done\n')
     spy.chmod(0o755)
     start = tmp_path / "start"
-    start.write_text(core["generation.script.start_script"]({**row, "binary": str(spy)}, "abc"))
+    start.write_text(core["node.generation.script.start_script"]({**row, "binary": str(spy)}, "abc"))
     seen = subprocess.run(["/bin/sh", str(start)], capture_output=True, check=True).stdout.decode().split("\0")[:-1]
     assert seen == [f"--{flag}={text}" for flag, text in row["settings"].items()]
 
 
 def test_the_start_script_names_release_and_checksum(core, resolve):
-    text = core["generation.script.start_script"](resolve()["components"]["kube-scheduler"], "abc123")
+    text = core["node.generation.script.start_script"](resolve()["components"]["kube-scheduler"], "abc123")
     assert text.startswith(
         "#!/bin/sh\n# kube-scheduler 1.37.2 sha256:abc123\n# never shown: kubeconfig\n"
         "exec /opt/kubernetes/1.37.2/bin/kube-scheduler \\\n"
@@ -241,19 +241,19 @@ def test_the_start_script_names_release_and_checksum(core, resolve):
 def test_a_components_unit_lies_over_the_common_one(core, resolve):
     layer = {"unit": {"Service": {"Nice": 5}}, "scheduler": {"unit": {"Service": {"Nice": 7, "Environment": ["A=1", "B=2"]}}}}
     components = resolve(layer)["components"]
-    text = core["generation.script.unit_text"](components["kube-scheduler"]["unit"])
+    text = core["node.generation.script.unit_text"](components["kube-scheduler"]["unit"])
     assert "\nNice=7\n" in text
     assert "\nEnvironment=A=1\nEnvironment=B=2\n" in text
     assert "\nExecStart=/bin/sh /var/lib/kube-scheduler/live/start\n" in text
     assert "\nUser=kube-scheduler\n" in text
     assert "\nNoNewPrivileges=true\n" in text
     assert text.index("[Unit]") < text.index("[Service]") < text.index("[Install]")
-    assert "\nNice=5\n" in core["generation.script.unit_text"](components["kube-apiserver"]["unit"])
+    assert "\nNice=5\n" in core["node.generation.script.unit_text"](components["kube-apiserver"]["unit"])
 
 
 def test_a_component_may_write_to_its_directories(core, resolve):
     def writable(layer):
-        text = core["generation.script.unit_text"](resolve(layer)["components"]["kube-apiserver"]["unit"])
+        text = core["node.generation.script.unit_text"](resolve(layer)["components"]["kube-apiserver"]["unit"])
         return [line.partition("=")[2] for line in text.splitlines() if line.startswith("ReadWritePaths=")]
 
     own = "/var/log/kubernetes/kube-apiserver"
@@ -613,7 +613,7 @@ def test_downloads_are_at_the_mirror_for_this_architecture(resolve):
 def test_a_node_fetches_for_its_own_architecture(minion, declared, defaults, machine, arch):
     one = minion({"kubernetes_controller": declared}, grains={"cpuarch": machine})
     one.fake("network.interfaces", return_value={"tap0": {"inet": [{"address": "10.8.0.101"}]}})
-    rows = {row["name"]: row for row in one.core["config.pillar.load"](defaults)["downloads"]}
+    rows = {row["name"]: row for row in one.core["system.pillar.load"](defaults)["downloads"]}
     assert rows["kubectl"]["source"] == f"https://dl.k8s.io/v1.37.2/bin/linux/{arch}/kubectl"
     assert rows["etcd"]["source"].endswith(f"/v3.7.3/etcd-v3.7.3-linux-{arch}.tar.gz")
     assert rows["etcd"]["members"]["etcdctl"] == f"etcd-v3.7.3-linux-{arch}/etcdctl"
@@ -646,8 +646,8 @@ def loaded(minion, declared):
         known = {key: value for key, value in declared.items() if key not in drop}
         one = minion({"kubernetes_controller": {**known, **(layer or {})}}, **kw)
         one.fake("network.interfaces", return_value=facts)
-        one.fake("config.downloads.notes", return_value=[])  # nothing is installed here
-        return one.core["config.pillar.load"](defaults)
+        one.fake("model.config.downloads.notes", return_value=[])  # nothing is installed here
+        return one.core["system.pillar.load"](defaults)
 
     return load
 

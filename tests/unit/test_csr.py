@@ -36,8 +36,8 @@ def pki(resolve, core, tmp_path):
     found = resolve({"pki": {"directory": str(tmp_path)}}, node=None)["pki"]
     (tmp_path / "authorities").mkdir()
     path = tmp_path / "authorities/signer-ca"
-    core["pki.issue.make_key"](found, f"{path}.key")
-    path.with_suffix(".crt").write_text(core["pki.issue.public_half"](found, "signer", f"{path}.key"))
+    core["system.pki.issue.make_key"](found, f"{path}.key")
+    path.with_suffix(".crt").write_text(core["system.pki.issue.public_half"](found, "signer", f"{path}.key"))
     return found
 
 
@@ -52,7 +52,7 @@ def pki(resolve, core, tmp_path):
     ids=["user", "user for a week", "kubelet that joins", "server of a kubelet"],
 )
 def test_what_kubernetes_would_sign_is_signed_for_that_purpose_alone(core, pki, request_, usage, days):
-    found = x509.load_pem_x509_certificate(core["pki.csr.sign"](pki, request_).encode())
+    found = x509.load_pem_x509_certificate(core["master.pki.csr.sign"](pki, request_).encode())
     own = x509.load_pem_x509_csr(request_["request"].encode())
     assert (found.subject, found.public_key()) == (own.subject, own.public_key())
     assert list(found.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value) == [usage]
@@ -80,14 +80,14 @@ def test_what_kubernetes_would_sign_is_signed_for_that_purpose_alone(core, pki, 
 )
 def test_anything_else_is_refused_with_the_reason(core, pki, request_, says):
     with pytest.raises(CommandExecutionError, match=says):
-        core["pki.csr.sign"](pki, request_)
+        core["master.pki.csr.sign"](pki, request_)
 
 
 def test_of_an_answer_only_requests_count(core):
     good = asked(CLIENT, "jane")
     strange = [None, {}, {**good, "name": "../x"}, {**good, "request": 1}, {**good, "expires_s": "1"}, {**good, "usages": None}]
-    assert core["pki.csr.shaped"]([*strange, good]) == [good]
-    assert core["pki.csr.shaped"]("no answer") == []
+    assert core["master.pki.csr.shaped"]([*strange, good]) == [good]
+    assert core["master.pki.csr.shaped"]("no answer") == []
 
 
 # -- on a controller ------------------------------------------------------------------------------------------------------
@@ -111,17 +111,17 @@ def api(node):
         found = next((one for one in items if path.endswith(f"/{one['metadata']['name']}")), {"items": items})
         return {"status": 200, "body": json.dumps(found)}
 
-    node.fake("component.endpoint.api", side_effect=answer)
+    node.fake("node.component.endpoint.api", side_effect=answer)
     return told
 
 
 def test_a_controller_tells_what_is_approved_and_waits(node, core, api):
-    assert [one["name"] for one in node.core["component.csr.waiting"]({})] == ["waits"]
-    assert core["pki.csr.shaped"](node.core["component.csr.waiting"]({}))
+    assert [one["name"] for one in node.core["node.component.csr.waiting"]({})] == ["waits"]
+    assert core["master.pki.csr.shaped"](node.core["node.component.csr.waiting"]({}))
 
 
 def test_an_answer_is_a_certificate_or_a_reason_and_no_request_gets_two(node, api):
-    answer = node.core["component.csr.answer"]
+    answer = node.core["node.component.csr.answer"]
     answer({}, "waits", "PEM", "")
     answer({}, "waits", "", "why not")
     answer({}, "signed", "PEM", "")

@@ -4,8 +4,8 @@ import shutil
 
 import pytest
 
-from k8s_core.pki import material, rotation
-from k8s_core.rollout import eviction
+from k8s_core.master import eviction
+from k8s_core.master.pki import material, rotation
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
 MARK = {"state": "founded", "nodes": NODES}
@@ -33,7 +33,7 @@ LEFT = {node: address for node, address in NODES.items() if node != "controller-
     ],
 )
 def test_a_machine_is_evicted_that_was_a_controller_and_is_none(core, minion, controllers, known, says):
-    said = core["rollout.eviction.refusal"](minion, controllers, MARK, known)
+    said = core["master.eviction.refusal"](minion, controllers, MARK, known)
     assert said.startswith(says) if says else said == ""
 
 
@@ -41,17 +41,17 @@ def test_all_that_a_machine_had_is_exchanged_once(core, resolve, tmp_path):
     def master(controllers):
         return resolve({"controllers": controllers}, {"pki": {"directory": str(tmp_path)}}, node=None)
 
-    core["pki.material.make"](master({})["pki"])
+    core["master.pki.material.make"](master({})["pki"])
     cfg = master({"controller-2": None})
-    had, make = core["rollout.eviction.had"], core["pki.material.make"]
+    had, make = core["master.eviction.had"], core["master.pki.material.make"]
     make(cfg["pki"])  # which takes its share away
     every = ["kubernetes", "signer", "etcd", "front-proxy", "service-account"]
     assert had(cfg["pki"], "controller-2") == (True, every)
     assert had(cfg["pki"], "controller-9") == (False, every)
-    keys, logins = core["rollout.eviction.by_hand"](cfg, "controller-2")
+    keys, logins = core["master.eviction.by_hand"](cfg, "controller-2")
     assert keys.startswith("encryption-key1: what etcd stores is encrypted with it.")
     assert "/etc/rclone.conf" in logins
-    core["pki.rotation.exchange"](cfg["pki"], every)
+    core["master.pki.rotation.exchange"](cfg["pki"], every)
     make(cfg["pki"])
     assert had(cfg["pki"], "controller-2") == (True, [])
 
@@ -83,20 +83,20 @@ def test_a_machine_whose_copies_are_lost_may_have_had_the_ca(without_controller_
 def test_a_worker_loses_both_cas_that_it_knows_and_gets_nothing_new(core, resolve, tmp_path):
     """Its files have names of their own, so it counted as a machine that had nothing."""
     cfg = resolve({"pki": {"directory": str(tmp_path)}}, node=None)
-    had, make = core["rollout.eviction.had"], core["pki.material.make"]
+    had, make = core["master.eviction.had"], core["master.pki.material.make"]
     make(cfg["pki"])
     for name, address in (("worker-1", "10.8.0.201"), ("worker-2", "10.8.0.202")):
-        core["pki.material.for_worker"](cfg, name, address)
+        core["master.pki.material.for_worker"](cfg, name, address)
     for _ in range(2):  # killed in between, the same command goes on
         assert had(cfg["pki"], "worker-1") == (True, ["kubernetes", "signer"])
-        pods, _ = core["rollout.eviction.by_hand"](cfg, "worker-1")
+        pods, _ = core["master.eviction.by_hand"](cfg, "worker-1")
         assert "`kubectl delete node worker-1`" in pods
-        core["pki.workers.withdraw"](cfg["pki"], "worker-1")
-    core["pki.rotation.exchange"](cfg["pki"], ["kubernetes", "signer"])
+        core["master.pki.workers.withdraw"](cfg["pki"], "worker-1")
+    core["master.pki.rotation.exchange"](cfg["pki"], ["kubernetes", "signer"])
     make(cfg["pki"])
     assert had(cfg["pki"], "worker-1") == (True, [])
     assert had(cfg["pki"], "worker-2") == (True, ["kubernetes", "signer"])
-    assert core["pki.workers.names"](cfg["pki"]) == ["worker-2"]
+    assert core["master.pki.workers.names"](cfg["pki"]) == ["worker-2"]
 
 
 def made(name, **more):
@@ -115,7 +115,7 @@ def test_a_binding_to_a_role_that_can_do_all_or_give_itself_more_is_listed(core)
         made(f"to-{role['metadata']['name']}", roleRef={"kind": "ClusterRole", "name": role["metadata"]["name"]}, subjects=who)
         for role in roles
     ]
-    found = core["component.review.powerful"](roles, bindings)
+    found = core["node.component.review.powerful"](roles, bindings)
     assert [(one.name, one.said) for one in found] == [
         ("to-cluster-admin", "cluster-admin for ServiceAccount default/x, User y"),
         ("to-of-roles", "of-roles for ServiceAccount default/x, User y"),
@@ -145,7 +145,7 @@ def rule(verbs, resources, group=""):
 )
 def test_what_gives_power_is_found_however_it_is_written(core, rules, counts):
     binding = made("x", roleRef={"kind": "ClusterRole", "name": "x"})
-    assert bool(core["component.review.powerful"]([made("x", rules=rules)], [binding])) is counts
+    assert bool(core["node.component.review.powerful"]([made("x", rules=rules)], [binding])) is counts
 
 
 def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
@@ -154,7 +154,7 @@ def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
     for one, day in ((binding, "2026-12-18T00:00:00Z"), (role, "2026-12-19T00:00:00Z")):
         changes = [{"time": day}, {"time": "2026-12-20T00:00:00Z", "subresource": "status"}]
         one["metadata"]["managedFields"] = changes
-        assert core["component.review.powerful"]([role], [binding])[0].made == day
+        assert core["node.component.review.powerful"]([role], [binding])[0].made == day
 
 
 @pytest.mark.parametrize(
@@ -171,4 +171,4 @@ def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
     ],
 )
 def test_of_other_objects_those_are_listed_that_give_power(core, item, said):
-    assert [one.said for one in core["component.review.judged"](made("it", **item))] == ([] if said is None else [said])
+    assert [one.said for one in core["node.component.review.judged"](made("it", **item))] == ([] if said is None else [said])

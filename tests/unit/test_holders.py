@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.component import shared
-from k8s_core.component.endpoint import Answer
+from k8s_core.node.component import shared
+from k8s_core.node.component.endpoint import Answer
 from k8s_core.system import link
 
 ADDRESS = "10.8.0.100"

@@ -13,10 +13,10 @@ PKI = "kubernetes_controller_pki"
 @pytest.fixture
 def controllers(node):
     """A function of ``rollout.minions`` by its name, or of what that is built on."""
-    node.fake("config.pillar.refresh", return_value=node.opts["pillar"])
-    places = {"forget": "config.pillar", "outdated": "config.pillar"}
-    places |= dict.fromkeys(("holds", "formula", "mark"), "rollout.inventory")
-    return lambda name: node.core[f"{places.get(name, 'rollout.minions')}.{name}"]
+    node.fake("system.pillar.refresh", return_value=node.opts["pillar"])
+    places = {"forget": "system.pillar", "outdated": "system.pillar"}
+    places |= dict.fromkeys(("holds", "formula", "mark"), "node.rollout.inventory")
+    return lambda name: node.core[f"{places.get(name, 'master.minions')}.{name}"]
 
 
 # -- what a controller tells of itself ----------------------------------------------------------------------------------
@@ -24,8 +24,8 @@ def controllers(node):
 
 def test_a_controller_tells_fingerprints_and_never_what_it_holds(controllers, node, declared, material, resolve):
     pillar = {"kubernetes_controller": declared, PKI: {**material, "a": {"directory": "in it"}}}
-    node.fake("config.pillar.refresh", return_value=pillar)
-    node.fake("config.pillar.load", return_value=resolve())
+    node.fake("system.pillar.refresh", return_value=pillar)
+    node.fake("system.pillar.load", return_value=resolve())
     node.fake("service.status", lambda name, sig=None: name == "etcd")
     said = controllers("holds")()
     assert (said["errors"], said["controllers"]) == ([], declared["controllers"])
@@ -37,7 +37,7 @@ def test_a_controller_tells_fingerprints_and_never_what_it_holds(controllers, no
 
 
 def test_a_controller_whose_pillar_is_not_in_order_tells_that_alone(controllers, node):
-    node.fake("config.pillar.load", return_value={"errors": ["kubernetes_controller:a: no such key."]})
+    node.fake("system.pillar.load", return_value={"errors": ["kubernetes_controller:a: no such key."]})
     assert controllers("holds")() == {"formula": controllers("formula")(), "errors": ["kubernetes_controller:a: no such key."]}
 
 
@@ -78,18 +78,18 @@ def test_who_did_not_answer_is_not_waited_for_again_and_none_is_an_answer(contro
 
 
 def test_who_is_accepted_and_was_passed_over_is_asked_again(controllers, node, monkeypatch):
-    monkeypatch.setitem(node.core.names("rollout.minions"), "PAUSE_S", 0)
-    monkeypatch.setitem(node.core.names("rollout.minions"), "_keys", lambda: {"minions": ["a", "b"], "minions_pre": ["c"]})
+    monkeypatch.setitem(node.core.names("master.minions"), "PAUSE_S", 0)
+    monkeypatch.setitem(node.core.names("master.minions"), "_keys", lambda: {"minions": ["a", "b"], "minions_pre": ["c"]})
     asked = node.fake("saltutil.cmd", side_effect=[{"a": {"ret": 1}}, {}, {"b": {"ret": 2}}])
     assert controllers("ask")(["a", "b", "c"], "test.ping") == {"a": 1, "b": 2, "c": None}
     assert [call.args[0] for call in asked.call_args_list] == [["a", "b", "c"], ["b"], ["b"]]
-    monkeypatch.setitem(node.core.names("rollout.minions"), "ANSWER_S", 0)
+    monkeypatch.setitem(node.core.names("master.minions"), "ANSWER_S", 0)
     node.fake("saltutil.cmd", return_value={})
     assert controllers("ask")(["a"], "test.ping") == {"a": None}
 
 
 def test_who_has_just_got_the_function_is_asked_again_until_he_knows_it(controllers, node, monkeypatch):
-    monkeypatch.setitem(node.core.names("rollout.minions"), "PAUSE_S", 0)
+    monkeypatch.setitem(node.core.names("master.minions"), "PAUSE_S", 0)
     unknown, good = {"ret": "'k8s_controller.holds' is not available."}, {"ret": {"errors": []}}
     asked = node.fake("saltutil.cmd", side_effect=[{"a": unknown, "b": good}, {"a": unknown}, {"a": good}])
     assert controllers("hear")(["a", "b"], patience_s=5) == {"a": {"errors": []}, "b": {"errors": []}}
@@ -229,7 +229,7 @@ def test_where_all_was_held_at_the_begin_nobody_is_asked_again(controllers, node
 
 
 def test_only_those_that_lack_something_are_asked_until_it_arrives(controllers, node, shares, monkeypatch):
-    monkeypatch.setitem(node.core.names("rollout.minions"), "PAUSE_S", 0)
+    monkeypatch.setitem(node.core.names("master.minions"), "PAUSE_S", 0)
     old, new = held(controllers, "controller-2"), held(controllers, "controller-2")
     old["files"]["a.key"] = "another"
     first = {"controller-1": {"ret": held(controllers, "controller-1")}, "controller-2": {"ret": old}}
@@ -262,7 +262,7 @@ class Cache:
 @pytest.fixture
 def cache(controllers, node, monkeypatch):
     made = Cache()
-    module = node.core.names("config.pillar")
+    module = node.core.names("system.pillar")
     monkeypatch.setitem(module, "_pillar_cache", lambda: made)
     monkeypatch.setitem(module, "__opts__", {**node.opts, "pillar_cache": True, "id": "salt_master", "pillarenv": None})
     return made
@@ -279,7 +279,7 @@ def test_a_run_that_has_the_pillar_of_before_knows_it_and_the_next_one_has_the_p
     controllers, cache, node, cached, outdated
 ):
     cache.kept = {"salt_master": {"kubernetes_controller": cached} if cached else {}}
-    node.fake("config.pillar.present_pillar", return_value={"kubernetes_controller": {"release": "1"}})
+    node.fake("system.pillar.present_pillar", return_value={"kubernetes_controller": {"release": "1"}})
     assert controllers("outdated")() is outdated
     assert cache.kept == {}
 
@@ -293,5 +293,5 @@ def test_salt_gets_options_and_grains_that_another_thread_can_read(node, monkeyp
     """Salt 3006 and 3007 ask the master in one, where the names of the loader mean nothing."""
     asked = mock.Mock()
     monkeypatch.setattr("salt.pillar.get_pillar", asked)
-    node.core["config.pillar.present_pillar"]()
+    node.core["system.pillar.present_pillar"]()
     assert [type(argument) for argument in asked.call_args.args[:2]] == [dict, dict]

@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.pki import workers
+from k8s_core.master.pki import workers
 
 NODES = ["controller-1", "controller-2", "controller-3"]
 INSTALLED = ("/var/lib/kubernetes", "/var/lib/kubernetes-etcd", "/opt/kubernetes", "/opt/etcd")
@@ -53,10 +53,10 @@ def plan(node, resolve):
             return {one: {"ret": answer(one)} for one in nodes if one not in unreachable}
 
         node.fake("saltutil.cmd", side_effect=ask)
-        node.fake("rollout.cluster.known", return_value=mark or {})
-        node.fake("rollout.minions.behind", return_value=[])
+        node.fake("master.cluster.known", return_value=mark or {})
+        node.fake("master.minions.behind", return_value=[])
         servers = {} if managed else {"etcd": {"managed": False, "servers": ["https://10.8.0.9:2379"]}}
-        return node.core["rollout.order.plan"](resolve(servers, more, node=None))
+        return node.core["master.order.plan"](resolve(servers, more, node=None))
 
     return made
 
@@ -118,7 +118,7 @@ def test_nothing_runs_anywhere(plan):
 def test_a_scheduled_run_leaves_all_but_renewals_to_the_operator_if_he_said_so(node, resolve, said, scheduled, mode):
     node.fake("saltutil.cmd", return_value={})
     cfg = resolve({"rollout": {"mode": said}}, node=None)
-    assert node.core["rollout.order.plan"](cfg, scheduled=scheduled)["mode"] == mode
+    assert node.core["master.order.plan"](cfg, scheduled=scheduled)["mode"] == mode
 
 
 # -- the controllers change -------------------------------------------------------------------------------------------
@@ -208,7 +208,7 @@ def test_who_is_new_or_has_moved_shares_the_address_when_the_others_know_it(plan
 
 @pytest.mark.parametrize(("silent", "evicted", "left"), [([], [], True), (NODES[2:], [], False), (NODES[2:], NODES[2:], True)])
 def test_one_that_is_off_may_come_back_with_the_shared_address_unless_it_was_evicted(plan, node, silent, evicted, left):
-    node.fake("rollout.minions.rejected", return_value=evicted)
+    node.fake("master.minions.rejected", return_value=evicted)
     gone = {"controller-2": "10.8.0.112", "controller-3": None}
     membership = plan(mark=MARK, endpoint=SHARED, controllers=gone, unreachable=silent)["membership"]
     assert membership["left"] == ["10.8.0.102"] + ["10.8.0.103"] * left

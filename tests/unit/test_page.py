@@ -5,7 +5,7 @@ import json
 
 import pytest
 
-from k8s_core.rollout import changes, page
+from k8s_core.master.report import changes, page
 
 STARTED = "2026-11-24T20:54:19Z"
 DIGEST = {"old": "8ec40bbe06dfb56a", "new": "abc77f5a918ab38a"}

@@ -2,8 +2,8 @@
 
 import pytest
 
-from k8s_core.rollout import plan
-from k8s_core.rollout.record import UNKNOWN
+from k8s_core.master.report import plan
+from k8s_core.master.report.record import UNKNOWN
 
 FLAG = {"flags": {"v": {"old": "2", "new": "3"}}, "process": "restart (flag v)"}
 

@@ -5,7 +5,7 @@ import base64
 import pytest
 import yaml
 
-from k8s_core.component import discovery, pods
+from k8s_core.node.component import discovery, pods
 
 BEFORE, SIGNED, AFTER = "2026-12-17T09:00:00Z", "2026-12-17T10:00:00Z", "2026-12-17T10:00:01Z"
 ROOT_CA = {"configMap": {"name": "kube-root-ca.crt"}}

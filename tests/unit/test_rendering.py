@@ -6,9 +6,11 @@ import pytest
 import salt.config
 import salt.pillar
 
-from k8s_core.config import pillar, rendering
-from k8s_core.config.schema import ConfigError
-from k8s_core.rollout import inventory, minions, output
+from k8s_core.errors import ConfigError
+from k8s_core.master import minions
+from k8s_core.master.report import output
+from k8s_core.node.rollout import inventory
+from k8s_core.system import pillar, rendering
 
 MASTER = "salt.example.org_master"
 GOOD = "kubernetes_controller: {controllers: {controller-1: 10.8.0.101}}\n"

@@ -5,9 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.pki import material, pem, rotation
-from k8s_core.preflight import trust
-from k8s_core.rollout import rotating
+from k8s_core.master import rotating
+from k8s_core.master.pki import material, rotation
+from k8s_core.model.pki import pem
+from k8s_core.node.preflight import trust
 from k8s_core.system import files
 
 NAMES = {"front-proxy": ("front-proxy-ca", "front-proxy-client.crt"), "service-account": ("service-account", None)}

@@ -13,11 +13,13 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.config import pillar as of_master
-from k8s_core.pki import expiry
-from k8s_core.rollout import command, inventory, orchestration, output
-from k8s_core.rollout import record as records
-from k8s_core.rollout import summary as as_text
+from k8s_core.master import command, orchestration
+from k8s_core.master.report import output
+from k8s_core.master.report import record as records
+from k8s_core.master.report import summary as as_text
+from k8s_core.node.rollout import inventory
+from k8s_core.system import pillar as of_master
+from k8s_core.system.pki import expiry
 
 JID = "20261124205419274372"
 BEGAN = 1795553659.0  # 2026-11-24T20:54:19Z
@@ -860,7 +862,7 @@ def test_the_record_has_each_certificate_with_its_days_left(runner, record, defa
         return {"controller-1": {"etcd": {"peer.crt": LEFT}}, "controller-2": "no such function"}
 
     def ends(directory):
-        asked.append((directory, "pki.expiry.ends"))
+        asked.append((directory, "system.pki.expiry.ends"))
         return {"etcd-ca.crt": {**LEFT, "days": 364}} if directory.endswith("/authorities") else {}
 
     monkeypatch.setattr(expiry, "ends", ends)
@@ -870,7 +872,7 @@ def test_the_record_has_each_certificate_with_its_days_left(runner, record, defa
     assert found["master"] == {"authorities": {"etcd-ca.crt": {**LEFT, "days": 364}}}
     root = defaults["pki"]["directory"]
     assert asked[0] == (["controller-1", "controller-2"], "k8s_certificate.expiry")
-    assert asked[1:] == [(f"{root}/{part}", "pki.expiry.ends") for part in ("authorities", "admin")]
+    assert asked[1:] == [(f"{root}/{part}", "system.pki.expiry.ends") for part in ("authorities", "admin")]
     record.data["certificates"] = found
     last = as_text.summary(record.data).splitlines()[-1]
     assert last == "The next certificate to expire: controller-1 etcd peer.crt: 29 days, until 2026-12-24 (CN=a)."
@@ -905,7 +907,11 @@ def test_certificates_that_the_first_release_told_in_words_hide_nothing(runner):
 
 
 def test_the_core_is_one_name_among_the_modules_that_the_master_got_anew(record):
-    names = {"utils": ["utils.k8s_core.pki.pem", "utils.k8s_core.pki.issue"], "modules": ["modules.k8s_config"], "states": None}
+    names = {
+        "utils": ["utils.k8s_core.model.pki.pem", "utils.k8s_core.system.pki.issue"],
+        "modules": ["modules.k8s_config"],
+        "states": None,
+    }
     (line,) = record.synced(names)
     assert line.endswith("synced modules of the formula: k8s_config, k8s_core")
 

@@ -51,7 +51,7 @@ class Master:
 def _made(core, resolve, tmp_path_factory):
     root = tmp_path_factory.mktemp("master") / "pki"
     pki = resolve(ONE, {"pki": {"directory": str(root)}}, node=None)["pki"]
-    core["pki.material.make"](pki)
+    core["master.pki.material.make"](pki)
     shutil.copytree(root, root.with_name("fresh"))
     return Master(core, pki, root)
 
@@ -116,7 +116,7 @@ def is_signed(leaf, bundle):
 
 
 def kept(master, name):
-    return [Path(path).read_text() for path in master.core["pki.archive.listed"](str(master.root), name)]
+    return [Path(path).read_text() for path in master.core["master.pki.archive.listed"](str(master.root), name)]
 
 
 def half(name):
@@ -129,7 +129,7 @@ def assert_right(master, name, before):
     assert public(master.text(f"{base}.key")) == public(master.text(f"{base}.{kind}"))
     bundle = master.share(f"{base.rpartition('/')[2]}.{kind}")
     assert master.text(f"{base}.{kind}") in bundle
-    stands = master.core["pki.rotation.status"](str(master.root)).get(name, "")
+    stands = master.core["master.pki.rotation.status"](str(master.root)).get(name, "")
     if "trust:" in stands or "sign:" in stands:
         assert before in bundle
         assert len(bundle) > len(before)
@@ -198,7 +198,7 @@ def test_who_trusts_the_former_one_only_believes_each_certificate_until_it_is_dr
         for name, usage in (("apiserver", "serverAuth"), ("apiserver-kubelet-client", "clientAuth"), ("scheduler", "clientAuth")):
             leaf, key = master.share(f"{name}.crt"), master.share(f"{name}.key")
             for trusted in (old, master.share("kubernetes-ca.crt")):
-                faults = core["pki.pem.problems"](leaf, key=key, authority=trusted, usage=usage)
+                faults = core["model.pki.pem.problems"](leaf, key=key, authority=trusted, usage=usage)
                 assert bool(faults) == (trusted == old and step in ("drop", "end")), (step, name, faults)
             assert len(certificates(leaf)) == (2 if step == "sign" else 1)
 
@@ -239,9 +239,11 @@ def test_a_kubelet_that_knows_the_former_ca_only_lets_the_api_server_in_until_it
 def test_the_operators_kubeconfig_shows_the_former_cas_word_too(master, core):
     list(master.run(["kubernetes"], until="sign"))
     pair = {part: master.text(f"admin/admin.{part}") for part in ("crt", "key")}
-    said = core["pki.kubeconfig.render"]("https://x:6443", "c", "u", authority="ca", certificate=pair["crt"], key=pair["key"])
-    assert list(core["pki.kubeconfig.pair"](said)) == [pair["crt"], pair["key"]]
-    assert len(certificates(core["pki.kubeconfig.certificate"](said))) == 2
+    said = core["system.pki.kubeconfig.render"](
+        "https://x:6443", "c", "u", authority="ca", certificate=pair["crt"], key=pair["key"]
+    )
+    assert list(core["system.pki.kubeconfig.pair"](said)) == [pair["crt"], pair["key"]]
+    assert len(certificates(core["system.pki.kubeconfig.certificate"](said))) == 2
 
 
 def test_openssl_finds_its_way_from_the_former_one_to_a_servers_certificate(master, tmp_path):
@@ -265,7 +267,7 @@ def test_several_go_together_and_the_one_that_is_ahead_waits(master):
     assert master.plan(["signer", "etcd"])["steps"] == list(STEPS)
     assert master.advance(["signer", "etcd"], "trust") == {"etcd": {"old": None, "new": "trust"}}
     list(master.run(["signer", "etcd"]))
-    assert master.core["pki.rotation.status"](str(master.root)) == {}
+    assert master.core["master.pki.rotation.status"](str(master.root)) == {}
 
 
 @pytest.mark.parametrize(
@@ -318,7 +320,7 @@ def test_a_plan_goes_on_with_the_rollout_of_the_step_at_which_it_stands(master, 
 )
 def test_what_cannot_be_rotated_is_one_sentence(core, resolve, tmp_path, layer, authority, until, says):
     pki = resolve({"pki": {"directory": str(tmp_path), **layer}}, node=None)["pki"]
-    plan = core["pki.rotation.plan"](pki, authority, until=until)
+    plan = core["master.pki.rotation.plan"](pki, authority, until=until)
     assert plan["fault"].startswith(says), plan["fault"]
     assert (plan["names"], plan["steps"]) == ([], [])
 
@@ -375,10 +377,10 @@ def test_a_ca_keeps_its_name_whatever_the_pillar_says_so_that_the_former_one_can
         (master.root / f"authorities/kubernetes-ca.{part}").write_text(getattr(adopted, part))
     master.make()
     bundles = [master.share("kubernetes-ca.crt") for _ in master.run(["kubernetes"])]
-    assert [core["pki.pem.lost_authorities"](*two) for two in itertools.pairwise([adopted.crt, *bundles])] == [[]] * 4
+    assert [core["model.pki.pem.lost_authorities"](*two) for two in itertools.pairwise([adopted.crt, *bundles])] == [[]] * 4
     assert adopted.crt not in bundles[-1]
     master.exchange(["kubernetes"])  # there the pillar counts
-    assert "CN=kubernetes-ca" in core["pki.pem.describe"](master.text("authorities/kubernetes-ca.crt"))
+    assert "CN=kubernetes-ca" in core["model.pki.pem.describe"](master.text("authorities/kubernetes-ca.crt"))
 
 
 def test_what_cannot_be_made_is_told_before_a_rotation_begins(master):
@@ -415,7 +417,7 @@ def test_below_a_ca_there_may_be_the_next_one_and_below_that_only_what_is_no_ca(
 def test_before_the_first_rollout_there_is_nothing_to_rotate(core, resolve, tmp_path):
     pki = resolve({"pki": {"directory": str(tmp_path / "none")}}, node=None)["pki"]
     with pytest.raises(CommandExecutionError, match="there is nothing to rotate"):
-        core["pki.rotation.advance"](pki, ["kubernetes"], "trust")
+        core["master.pki.rotation.advance"](pki, ["kubernetes"], "trust")
 
 
 # -- without overlap ----------------------------------------------------------------------------------------------------
@@ -450,7 +452,7 @@ def test_without_overlap_nobody_trusts_what_anybody_had_before(master, name, sta
         assert public(master.text(f"{base}.{kind}")) not in known
     assert master.exchange([name]) == {}
     master.advance([name], "end")
-    assert master.core["pki.rotation.status"](str(master.root)) == {}
+    assert master.core["master.pki.rotation.status"](str(master.root)) == {}
 
 
 @pytest.mark.parametrize("name", ["kubernetes", "service-account"])
@@ -476,7 +478,7 @@ def test_an_exchange_without_overlap_that_is_killed_anywhere_goes_on(master, kil
         monkeypatch.undo()
         if done:
             break
-        if master.core["pki.rotation.exchanged"](str(master.root)):
+        if master.core["master.pki.rotation.exchanged"](str(master.root)):
             assert master.plan("kubernetes")["fault"].endswith("rotate_ca kubernetes overlap=False confirm=True`.")
             assert master.plan("signer", overlap=False)["names"] == ["signer", "kubernetes"]
         master.exchange(["kubernetes"])
@@ -521,7 +523,7 @@ def test_a_renewal_that_is_cut_off_anywhere_leaves_pairs_that_the_next_run_makes
     pki = {**master.pki, "certificates": [row], "by_hand": others}
     name = os.path.relpath(row["key"], master.root)
     old = Path(row["key"]).read_text()
-    make = master.core["pki.material.make"]
+    make = master.core["master.pki.material.make"]
     reasons = set()
     for at in range(1, 50):
         fresh(master)
@@ -548,8 +550,8 @@ def test_of_what_is_kept_in_a_bounded_number_the_oldest_goes(core, tmp_path):
     path = tmp_path / "kubeconfig"
     for day in range(1, 8):
         path.write_text(f"of day {day}")
-        core["pki.archive.keep"](str(tmp_path), str(path), name="admin/kubeconfig", stamp=f"2026110{day}T000000Z", most=5)
-    found = core["pki.archive.listed"](str(tmp_path), "admin/kubeconfig")
+        core["master.pki.archive.keep"](str(tmp_path), str(path), name="admin/kubeconfig", stamp=f"2026110{day}T000000Z", most=5)
+    found = core["master.pki.archive.listed"](str(tmp_path), "admin/kubeconfig")
     assert [Path(one).read_text() for one in found] == [f"of day {day}" for day in (7, 6, 5, 4, 3)]
 
 
@@ -562,10 +564,10 @@ def test_what_was_brought_and_is_exchanged_is_kept_from_the_share(core, resolve,
     client = first.issue("front-proxy-client")
     for name, text in {"ca.crt": first.crt, "client.crt": client.crt, "client.key": client.key}.items():
         (brought / f"front-proxy-{name}").write_text(text)
-    core["pki.material.make"](pki)
+    core["master.pki.material.make"](pki)
     (brought / "front-proxy-ca.crt").write_text(authorities["etcd"].crt)
-    core["pki.material.make"](pki)
-    (path,) = core["pki.archive.listed"](str(tmp_path / "pki"))
+    core["master.pki.material.make"](pki)
+    (path,) = core["master.pki.archive.listed"](str(tmp_path / "pki"))
     assert path.endswith(f"hosts/controller-1/{PKI}/front-proxy-ca.crt")
     assert Path(path).read_text() == first.crt
 
@@ -578,7 +580,7 @@ def test_a_lost_key_is_restored_from_a_backup_that_fits(master, tmp_path, name):
     with pytest.raises(CommandExecutionError, match=f"{name} is lost .* k8s_archive.restore {master.root} {name}"):
         master.make()
     (tmp_path / "wrong").write_text(master.text("authorities/etcd-ca.key"))
-    restore = master.core["pki.archive.restore"]
+    restore = master.core["master.pki.archive.restore"]
     with pytest.raises(CommandExecutionError, match="not an encryption key|does not belong to"):
         restore(str(master.root), name, str(tmp_path / "wrong"))
     assert not (master.root / name).exists()
@@ -594,7 +596,7 @@ def test_what_a_minion_has_a_share_of_is_restored_without_a_backup(master, name)
     place.unlink()
     with pytest.raises(CommandExecutionError, match=f"` from {master.root}/hosts/controller-1/{PKI}/{name}"):
         master.make()
-    master.core["pki.archive.restore"](str(master.root), str(place.relative_to(master.root)))
+    master.core["master.pki.archive.restore"](str(master.root), str(place.relative_to(master.root)))
     assert place.read_text() == text
     assert master.make() == {}
 
@@ -605,11 +607,11 @@ def test_a_lost_certificate_of_a_ca_is_never_signed_anew_and_comes_back_from_a_s
     text = path.read_text()
     path.unlink()
     share = f"{master.root}/hosts/controller-1/{PKI}/{name}-ca.crt"
-    for judge in (master.make, lambda: master.core["pki.material.differences"](master.pki)):
+    for judge in (master.make, lambda: master.core["master.pki.material.differences"](master.pki)):
         with pytest.raises(CommandExecutionError, match=f"{name}-ca.crt is lost .but {share} exists.* from {share}"):
             judge()
     assert not path.exists()
-    master.core["pki.archive.restore"](str(master.root), f"authorities/{name}-ca.crt")
+    master.core["master.pki.archive.restore"](str(master.root), f"authorities/{name}-ca.crt")
     assert path.read_text() == text
     assert master.make() == {}
 
@@ -625,11 +627,11 @@ def test_a_first_run_cut_off_between_a_cas_key_and_its_certificate_goes_on(core,
     pki = resolve(ONE, {"pki": {"directory": str(tmp_path / "pki")}}, node=None)["pki"]
     kill(2)
     with pytest.raises(Killed):
-        core["pki.material.make"](pki)
+        core["master.pki.material.make"](pki)
     monkeypatch.undo()
     assert [path.name for path in (tmp_path / "pki/authorities").glob("k*")] == ["kubernetes-ca.key"]
-    core["pki.material.make"](pki)
-    assert core["pki.material.differences"](pki) == {}
+    core["master.pki.material.make"](pki)
+    assert core["master.pki.material.differences"](pki) == {}
 
 
 @pytest.mark.parametrize("name", ["authorities/signer-ca.key", "authorities/etcd-ca.crt", "shared/encryption-key1"])
@@ -640,19 +642,19 @@ def test_a_share_shows_what_is_lost_under_the_name_that_the_pillar_gives_it_and_
     file = name.rpartition("/")[2]
     layer = {"pki": {"directory": str(tmp_path / "pki"), "files": {file: f"our-{file}"}}}
     pki = resolve(ONE, layer, node=None)["pki"]
-    core["pki.material.make"](pki)
+    core["master.pki.material.make"](pki)
     for lost in (tmp_path / "pki").glob(f"{name.rpartition('.')[0]}.*" if "." in name else name):
         lost.unlink()
     (tmp_path / "pki" / place).parent.mkdir(parents=True, exist_ok=True)
     (tmp_path / "pki/hosts").rename(tmp_path / "pki" / place)
     with pytest.raises(CommandExecutionError, match=f"{place}/controller-1/{PKI}/our-.* exists"):
-        core["pki.material.make"](pki)
+        core["master.pki.material.make"](pki)
 
 
 def test_without_anything_that_fits_restore_says_so(master):
     (master.root / "authorities/kubernetes-ca.key").unlink()
     with pytest.raises(CommandExecutionError, match="this master has no matching copy"):
-        master.core["pki.archive.restore"](str(master.root), "authorities/kubernetes-ca.key")
+        master.core["master.pki.archive.restore"](str(master.root), "authorities/kubernetes-ca.key")
 
 
 def test_a_pair_that_was_mixed_up_is_restored_from_what_is_kept(master):
@@ -662,7 +664,7 @@ def test_a_pair_that_was_mixed_up_is_restored_from_what_is_kept(master):
     (master.root / "authorities/kubernetes-ca.crt").write_text(old)  # by a careless hand
     with pytest.raises(CommandExecutionError, match="kubernetes-ca.key is not the key of .* from .*/kept/"):
         master.make()
-    master.core["pki.archive.restore"](str(master.root), "authorities/kubernetes-ca.key")
+    master.core["master.pki.archive.restore"](str(master.root), "authorities/kubernetes-ca.key")
     assert new in kept(master, "authorities/kubernetes-ca.key")
     assert_right(master, "signer", master.text("authorities/signer-ca.crt"))
 
@@ -670,7 +672,7 @@ def test_a_pair_that_was_mixed_up_is_restored_from_what_is_kept(master):
 @pytest.mark.parametrize("name", ["hosts/controller-1/x", "../x", "authorities/../../x", "authorities/"])
 def test_only_what_cannot_be_made_again_is_restored(master, name):
     with pytest.raises(Exception, match="expected authorities/NAME or shared/NAME"):
-        master.core["pki.archive.restore"](str(master.root), name, "/etc/hostname")
+        master.core["master.pki.archive.restore"](str(master.root), name, "/etc/hostname")
 
 
 @pytest.mark.parametrize("text", [b"`step: sign`", b"step: [", b"\0", b"\xff", b"step: 2026-99-99", b"nonsense"])
@@ -680,7 +682,7 @@ def test_a_step_that_cannot_be_read_is_one_sentence_with_what_to_write(master, n
     path.write_bytes(text)
     said = f"{path}: expected a step (trust, sign, drop). Restore it from a backup, or replace its content by step: trust"
     assert master.plan("signer")["fault"] == said
-    assert master.core["pki.rotation.status"](str(master.root)) == {"signer": said}
+    assert master.core["master.pki.rotation.status"](str(master.root)) == {"signer": said}
     for state, more in (("managed", {}), ("rotated", {"authorities": ["signer"], "step": "sign"})):
         ret = node.state(f"k8s_pki.{state}", str(master.root), pki=master.pki, **more)
         assert (ret.result, ret.comment) == (False, said)
@@ -689,7 +691,7 @@ def test_a_step_that_cannot_be_read_is_one_sentence_with_what_to_write(master, n
 
 
 def test_a_directory_that_is_gone_is_made_again_by_a_restore_and_a_line_break_ends_no_key(master, tmp_path):
-    restore, backup = master.core["pki.archive.restore"], tmp_path / "backup"
+    restore, backup = master.core["master.pki.archive.restore"], tmp_path / "backup"
     backup.write_text(master.text("shared/encryption-key1") + "\n")
     shutil.rmtree(master.root / "shared")
     restore(str(master.root), "shared/encryption-key1", str(backup))

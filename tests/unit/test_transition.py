@@ -90,18 +90,18 @@ WELL = [(1, "well"), (2, "leads"), (3, "well")]
     ],
 )  # fmt: skip
 def test_the_way_from_the_members_to_the_controllers(core, declared, found, lost, expected):
-    changes = core["etcd.transition.changes"](declared, heard(*found), known(1, 2, 3, 4, 5), lost)
+    changes = core["model.etcd.transition.changes"](declared, heard(*found), known(1, 2, 3, 4, 5), lost)
     assert [f"{one.how} {one.minion} {one.member}".strip() for one in changes] == expected
 
 
 def test_a_member_that_the_cluster_never_had_as_a_controller_is_left_alone(core):
-    assert core["etcd.transition.changes"](controllers(1, 2), heard(*WELL), known(1, 2)) == []
-    assert core["etcd.transition.changes"](controllers(1, 2), heard(*WELL), {"controller-3": ["3333"]})[0].how == "release"
+    assert core["model.etcd.transition.changes"](controllers(1, 2), heard(*WELL), known(1, 2)) == []
+    assert core["model.etcd.transition.changes"](controllers(1, 2), heard(*WELL), {"controller-3": ["3333"]})[0].how == "release"
 
 
 def test_the_operator_reads_what_happens_and_why(core):
     found = heard(*WELL[:2], (3, SILENT))
-    said = list(map(str, core["etcd.transition.changes"](controllers(1, 2, 4), found, known(1, 2, 3))))
+    said = list(map(str, core["model.etcd.transition.changes"](controllers(1, 2, 4), found, known(1, 2, 3))))
     assert said == [
         "member 3333 of controller-3 has to leave (not declared any more, and does not answer)",
         "controller-4 has to join (it is declared)",
@@ -130,6 +130,6 @@ def test_the_operator_reads_what_happens_and_why(core):
 )  # fmt: skip
 def test_a_change_waits_while_it_could_cost_the_quorum(core, declared, found, lost, words):
     found = heard(*found)
-    first = core["etcd.transition.changes"](declared, found, known(1, 2, 3), lost)[0]
-    why = core["etcd.transition.hindrance"](first, found)
+    first = core["model.etcd.transition.changes"](declared, found, known(1, 2, 3), lost)[0]
+    why = core["model.etcd.transition.hindrance"](first, found)
     assert why is None if words is None else words in why

@@ -5,7 +5,6 @@ It calls the C library, as no program does the same: `mount` of util-linux 2.38 
 complaint and leaves all writable, and `setpriv` and `unshare` hide no sockets. Python can enter a namespace since 3.12 only.
 """
 
-import contextlib
 import contextvars
 import ctypes
 import errno
@@ -22,8 +21,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, ParamSpec, TypedDict, TypeVar
 
-from salt.exceptions import CommandExecutionError
-
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Account, CutOff, Failed, finish
 
 TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy node
@@ -52,7 +50,7 @@ class Answer(TypedDict):
     said: str
 
 
-class Damaged(CommandExecutionError):
+class Damaged(FormulaError):
     """The fault lies in the file of the binary."""
 
 
@@ -90,12 +88,12 @@ def run(command: list[str], writable: str | None = None, account: Account = NOBO
     except CutOff as exc:
         raise _unasked(command, exc.reason) from exc
     except Failed as exc:
-        raise CommandExecutionError(f"{_asked(command)}: {exc.reason}.") from exc
+        raise FormulaError(f"{_asked(command)}: {exc.reason}.") from exc
     if process.returncode == -signal.SIGKILL:
         raise _unasked(command, "it was ended by SIGKILL")
     if process.returncode < 0:
         ended = f"{_asked(command)} was ended by {signal.Signals(-process.returncode).name}"
-        raise Damaged(f"{ended}: is it damaged?") if is_question else CommandExecutionError(f"{ended}.")
+        raise Damaged(f"{ended}: is it damaged?") if is_question else FormulaError(f"{ended}.")
     return {"status": process.returncode, "said": said}
 
 
@@ -139,9 +137,9 @@ def _popen(command: list[str], before: Callable[[], None]) -> subprocess.Popen[b
     )  # fmt: skip
 
 
-def _unasked(command: list[str], reason: str) -> CommandExecutionError:
+def _unasked(command: list[str], reason: str) -> FormulaError:
     said = f"{_asked(command)} could not be asked: {reason} (is the node busy, or out of memory?). Run this again."
-    return CommandExecutionError(said)
+    return FormulaError(said)
 
 
 def _asked(command: list[str]) -> str:
@@ -154,7 +152,7 @@ def _step_back(account: Account | None = None) -> None:
     serves.
     """
     for name, value in {"oom_score_adj": FIRST_TO_GO, "autogroup": NICE}.items():
-        with contextlib.suppress(OSError), open(f"/proc/self/{name}", "w", encoding="ascii") as handle:
+        with suppress(OSError), open(f"/proc/self/{name}", "w", encoding="ascii") as handle:
             handle.write(str(value))
     os.nice(NICE)
     for kind, most in LIMITS.items():
@@ -197,7 +195,7 @@ def _alone(writable: str | None, sockets: set[str], account: Account) -> None:
     for path in filter(os.path.isdir, COMMANDS):
         _checked(LIBC.mount(b"none", os.fsencode(path), b"tmpfs", READ_ONLY, None), "mount")
     for path in sockets:
-        with contextlib.suppress(FileNotFoundError):  # covered already, or gone
+        with suppress(FileNotFoundError):  # covered already, or gone
             _bind("/dev/null", path)
     if writable:
         _bind(writable, writable)

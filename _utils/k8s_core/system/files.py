@@ -5,7 +5,6 @@ There is one way to write a file that something else relies on: set owner and mo
 final place, sync, rename, and sync the directory.
 """
 
-import contextlib
 import errno
 import glob
 import grp
@@ -17,6 +16,8 @@ import re
 import tempfile
 from collections.abc import Callable, Iterable
 from typing import Any
+
+from k8s_core.errors import suppress
 
 SCRATCH = ".new-"
 OF_PROCESS = re.compile(r"-(\d+)-\w+$")  # how the name of what a process writes ends until it is whole
@@ -43,7 +44,7 @@ def write(path: str, text: str, mode: str = "0600", user: str | None = None, gro
     """
     directory, owner = os.path.dirname(path), _ids(path, user, group)
     for left in orphans(f"{glob.escape(directory)}/{SCRATCH}*"):
-        with contextlib.suppress(FileNotFoundError):
+        with suppress(FileNotFoundError):
             os.unlink(left)
     handle, scratch = tempfile.mkstemp(prefix=f"{SCRATCH}{os.getpid()}-", dir=directory)
     try:
@@ -53,7 +54,7 @@ def write(path: str, text: str, mode: str = "0600", user: str | None = None, gro
             file.write(text)
         move(scratch, path)
     except OSError:
-        with contextlib.suppress(FileNotFoundError):
+        with suppress(FileNotFoundError):
             os.unlink(scratch)
         raise
 

@@ -1,6 +1,5 @@
 """The local network segment: routes, and which machines claim an address (ARP, RFC 826; neighbor discovery, RFC 4861)."""
 
-import contextlib
 import ipaddress
 import json
 import socket
@@ -9,6 +8,7 @@ import time
 from collections.abc import Collection
 from typing import Any
 
+from k8s_core.errors import suppress
 from k8s_core.system import run
 
 ARP, IPV6, ETHERNET = 0x0806, 0x86DD, 1
@@ -46,7 +46,7 @@ def claimants(interface: str, source: str, addresses: Collection[str], timeout_s
             deadline = time.monotonic() + timeout_s / ATTEMPTS
             while (remaining_s := deadline - time.monotonic()) > 0:
                 connection.settimeout(remaining_s)
-                with contextlib.suppress(TimeoutError):
+                with suppress(TimeoutError):
                     packet, (*_, mac) = connection.recvfrom(64)
                     if address := targets.get(_claimed(protocol, packet)):
                         macs[address].add(mac.hex(":"))

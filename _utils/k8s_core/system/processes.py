@@ -8,8 +8,7 @@ import sys
 import time
 from typing import NamedTuple
 
-from salt.exceptions import CommandExecutionError
-
+from k8s_core.errors import FormulaError
 from k8s_core.system import files, run
 
 PROPERTIES = "LoadState,ActiveState,MainPID,NRestarts,ExecMainStartTimestampMonotonic,FragmentPath,UnitFileState,User"
@@ -138,7 +137,7 @@ def complaint(name: str, since: float | None = None) -> str:
 def systemctl(*arguments: str, check: bool = True) -> str:
     answer = run.program(["systemctl", *arguments])
     if check and answer.returncode:  # its last line often says only where to look
-        raise CommandExecutionError(f"systemctl {' '.join(arguments)}: {(answer.stderr or answer.stdout).strip()}")
+        raise FormulaError(f"systemctl {' '.join(arguments)}: {(answer.stderr or answer.stdout).strip()}")
     return answer.stdout
 
 

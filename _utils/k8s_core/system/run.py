@@ -3,7 +3,6 @@ Run another program: with a time limit, an environment of its own, and all that 
 """
 
 import collections
-import contextlib
 import os
 import select
 import selectors
@@ -14,7 +13,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from salt.exceptions import CommandExecutionError
+from k8s_core.errors import FormulaError, suppress
 
 TIMEOUT_S = 120
 MOST_MIB, MIB = 16, 1 << 20
@@ -37,7 +36,7 @@ class Account(NamedTuple):
 NOBODY = Account(65533, 65533)  # of no account, so nobody's files can be written and nobody's processes be reached
 
 
-class Failed(CommandExecutionError):
+class Failed(FormulaError):
     """A program did not do its work; ``reason`` is why, without the name of the program."""
 
     def __init__(self, command: Command, reason: str) -> None:
@@ -98,7 +97,7 @@ def program(
     except OSError as exc:
         raise Failed(command, exc.strerror or str(exc)) from exc
     assert process.stdin
-    with contextlib.suppress(BrokenPipeError), process.stdin as words:  # it may have ended
+    with suppress(BrokenPipeError), process.stdin as words:  # it may have ended
         words.write(told.encode())
     answer = finish(process, command, timeout_s, most_mib)
     if account and answer.returncode in NOT_STARTED and answer.stderr.startswith("setpriv: failed to execute "):
@@ -172,7 +171,7 @@ def finish(
     except subprocess.TimeoutExpired as exc:
         raise CutOff(command, f"it did not end within {timeout_s:g} s") from exc
     finally:
-        with contextlib.suppress(ProcessLookupError):
+        with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
         for pipe in said:
             pipe.close()

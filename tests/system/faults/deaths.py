@@ -8,12 +8,14 @@ operator lives through, up to the correct run afterwards, whose Outcome it retur
 import contextlib
 import time
 
-from k8s_core.rollout import promotion
+from k8s_core.node.rollout import promotion
 
 from .inject import AT, HAPPENED, ROOT, deploy, here, in_background, ready
 from .judge import COMPONENTS, Outcome, etcdctl
 
-HOOKED = ("component/process", "rehearsal/sandbox", "rehearsal/checks", "etcd/snapshot", "etcd/members")  # modules of the core
+HOOKED = tuple(
+    f"node/{name}" for name in ("component/process", "rehearsal/sandbox", "rehearsal/checks", "etcd/snapshot", "etcd/members")
+)
 STEPS = [step.value for step in promotion.Step]
 REHEARSAL = (  # what a rehearsal calls, in its order
     "sandbox.build", "snapshot.size_mib", "snapshot.save", "sandbox.bound", "sandbox.restore", "sandbox.adapt", "sandbox.start",

@@ -1,1 +1,0 @@
-"""Backups of a cluster, and the way back from one."""

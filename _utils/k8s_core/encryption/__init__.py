@@ -1,1 +1,0 @@
-"""Encryption at rest: the configuration, and what etcd holds."""

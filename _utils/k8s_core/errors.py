@@ -1,0 +1,43 @@
+"""The formula's exceptions. They are Salt's CommandExecutionError, which Salt shows as a message and not as a traceback."""
+
+import contextlib
+import logging
+import traceback
+from collections.abc import Iterator
+
+from salt.exceptions import CommandExecutionError
+
+log = logging.getLogger(__name__)
+
+
+class FormulaError(CommandExecutionError):  # type: ignore[misc]  # Salt has no types
+    """A failure whose message is written for the operator, without secrets."""
+
+
+class ConfigError(FormulaError):
+    """The pillar or an argument is invalid. ``errors`` has one message per mistake, each naming its key."""
+
+    def __init__(self, errors: list[str]) -> None:
+        self.errors = errors
+        super().__init__("\n".join(errors))
+
+
+class NotYetAvailable(FormulaError):
+    """An earlier step of a real run creates what is missing, so a test run cannot know the rest."""
+
+
+def log_ignored(error: BaseException) -> None:
+    """Log a swallowed error for ``-l debug``. The message of a parser may quote a secret, so those are logged by type only."""
+    message = str(error) if isinstance(error, (CommandExecutionError, OSError)) else ""
+    frames = traceback.extract_tb(error.__traceback__)
+    places = [f"{frame.filename.rpartition('/')[2]}:{frame.lineno}" for frame in frames if frame.filename != __file__]
+    log.debug("Ignored %s at %s: %s", type(error).__name__, " > ".join(places), message)
+
+
+@contextlib.contextmanager
+def suppress(*types: type[BaseException]) -> Iterator[None]:
+    """``contextlib.suppress`` that logs what it swallows."""
+    try:
+        yield
+    except types as exc:
+        log_ignored(exc)

@@ -1,0 +1,1 @@
+"""What runs on the salt-master. It never imports from ``node``."""

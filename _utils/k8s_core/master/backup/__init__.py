@@ -1,0 +1,1 @@
+"""Backup sets, and restoring from them."""

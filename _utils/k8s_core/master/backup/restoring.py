@@ -1,0 +1,258 @@
+"""
+A restore as the master leads it: first the snapshot is tried on one node and the operator asked, then all members get its data.
+
+A plan on the master, with a name that the operator repeats as ``confirm``, says how far it is. So the same command goes on
+where one was cut off.
+"""
+
+import glob
+import json
+import os
+import shlex
+import time
+from typing import Any
+
+from salt.exceptions import CommandExecutionError, SaltInvocationError
+
+from k8s_core.errors import FormulaError
+from k8s_core.master import cluster, runs
+from k8s_core.master.backup import sets, transfer
+from k8s_core.model.config.rows import Config
+from k8s_core.node.backup import objects
+from k8s_core.node.rollout import keys
+from k8s_core.system import files
+
+PLAN = "restore.json"
+VALID_S = 3600  # a plan that is older tells of data that have changed since
+BUMP = 1_000_000_000  # revisions beyond the present one, more than can be written until all is stopped
+ASKED, BEGUN, DONE = "asked", "begun", "done"
+Plan = dict[str, Any]
+
+
+def chosen(file: str | None, former: str | None, options: dict[str, Any]) -> dict[str, str]:
+    """
+    Return the source of a restore, as ``propose`` takes it.
+
+    file, former, options
+        What the operator said; see ``k8s_rollout.restore``.
+
+    Raises SaltInvocationError if that is not one source.
+    """
+    given = {"file": os.path.abspath(file) if file else None, "from": options.get("from"), "former": former}
+    found = {key: str(value) for key, value in given.items() if value}
+    unknown = [name for name in options if name != "from" and not name.startswith("__")]
+    if len(found) != 1 or unknown:
+        raise SaltInvocationError("k8s_rollout.restore takes one of FILE, from=CONTROLLER and former=RESTORE, and confirm=…")
+    return found
+
+
+def plan(directory: str) -> Plan:
+    """Return the plan of the last restore (dict); {} without one."""
+    return files.load(os.path.join(directory, PLAN))
+
+
+def propose(cfg: Config, source: dict[str, str]) -> Plan:
+    """
+    Bring a snapshot to all controllers, let one of them try it, and return the plan with the question for the operator
+    (``said``).
+
+    source
+        ``file`` (a set or a snapshot on the master), ``from`` (a controller whose own data count) or ``former`` (the name of a
+        restore, whose former data count).
+
+    Nothing that serves is touched. If it fails, an earlier plan can still be confirmed.
+    """
+    directory = cfg["backups"]["sets"]
+    sets.provide(directory)
+    before = plan(directory)
+    if before.get("state") == BEGUN:
+        raise FormulaError(
+            f"{_unfinished(before)}\nTo abandon it and restore something else, first remove {os.path.join(directory, PLAN)}."
+        )
+    while (name := time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())) == before.get("name"):
+        time.sleep(0.2)
+    try:
+        made = _try(cfg, source, name, os.path.join(directory, f"restore-{name}.db.gz"))
+        _write(directory, made)
+    finally:
+        _clear(directory)
+    return made
+
+
+def _try(cfg: Config, source: dict[str, str], name: str, path: str) -> Plan:
+    nodes = list(cfg["controllers"])
+    found = _snapshot(nodes, name, source, path)
+    transfer.deliver(nodes, name, path)
+    found |= transfer.ask(nodes, "check", {"name": name})[nodes[0]]
+    known = transfer.ask(nodes, "known", {"name": name})
+    live = [node for node, said in known.items() if said["whole"]]
+    if not live:
+        _refuse_unreadable(cfg, source.get("file", ""))
+    tried = transfer.ask(live[:1], "rehearse", {"name": name}) if live else {}
+    sets.verify(source.get("file", ""), cfg["pki"], keys.reports(known))  # the rehearsal used the node's keys, not the set's
+    for node, said in tried.items():
+        found |= {**said, "node": node}
+    made = {"name": name, "source": source, "state": ASKED, "at": time.time(), "path": path, **found}
+    return {**made, "said": question(made, cfg["controllers"])}
+
+
+def _unfinished(made: Plan) -> str:
+    return f"The restore {made['name']} has begun and is not complete. To continue: {command(made['source'], made['name'])}"
+
+
+def _refuse_unreadable(cfg: Config, file: str) -> None:
+    """Raise FormulaError if nobody could read the Secrets of a set. For where no controller can try it."""
+    if lost := sets.lost_keys(file, cfg["pki"]):
+        raise FormulaError(
+            f"{cfg['pki']['directory']} does not have the encryption keys of {file} ({', '.join(lost)}), so the "
+            "Secrets in the file could not be read. Move the content of that directory away, and run this again: then the master "
+            "takes all certificates and keys from the file."
+        )
+    if lacking := sets.undeclared_keys(file, cfg["encryption"]):
+        raise FormulaError(
+            f"kubernetes_controller:encryption lacks {', '.join(lacking)}, with which the data in {file} are encrypted, so "
+            "the API servers could not read them. Name that there, too, and run this again."
+        )
+
+
+def question(made: Plan, controllers: dict[str, str]) -> str:
+    """Return what the operator reads before he confirms. Plain function."""
+    tried = "was not tried, as no controller has all components live at its declared address"
+    if made.get("untried"):
+        tried = f"could not be tried on {made['node']} ({made['untried'].rstrip('.')})"
+    elif made.get("node"):
+        tried = f"passed its rehearsal on {made['node']} in {made['seconds']} s"
+    differing = made.get("differing")
+    what = "The difference from the present data is not known: etcd does not answer, or has no data."
+    if differing is not None:
+        what = objects.told(differing)
+    return (
+        f"The snapshot ({made['taken']}; revision {made['revision']}, {made['totalKey']} keys) {tried}.\n{what}\n"
+        f"A restore stops the control plane on {', '.join(controllers)} for about a minute, and moves the present data aside.\n"
+        f"Nothing was stopped yet. To restore: {command(made['source'], made['name'])}"
+    )
+
+
+def command(source: dict[str, str], confirm: str = "") -> str:
+    """Return the command that asks about a restore, or confirms it. Plain function."""
+    words = [value if key == "file" else f"{key}={value}" for key, value in source.items()]
+    return " ".join(["salt-run k8s_rollout.restore", *map(shlex.quote, words), *[f"confirm={confirm}"] * bool(confirm)])
+
+
+def refusal(made: Plan, confirm: str, source: dict[str, str], now: float) -> str | None:
+    """Return why a restore cannot be confirmed so (a sentence), or None. Plain function."""
+    ask = f"First run it without confirm: {command(source)}"
+    if made.get("state") == BEGUN and (made["name"], made["source"]) != (confirm, source):
+        return _unfinished(made)
+    if made.get("name") != confirm:
+        return f"confirm={confirm} is not what the last run named. {ask}"
+    if made["source"] != source:
+        return f"confirm={confirm} belongs to another source. {ask}"
+    if made["state"] == ASKED and now - made["at"] > VALID_S:
+        return f"confirm={confirm} is older than an hour, and the cluster has changed since. {ask}"
+    return None
+
+
+def carry_out(cfg: Config, source: dict[str, str], confirm: str) -> Plan:
+    """
+    Give all members the data of the snapshot that a plan is about. Returns the plan, with ``away_s``: how long no API server
+    served.
+
+    Raises FormulaError. What was stopped is started again if no data were exchanged yet.
+    """
+    directory, nodes = cfg["backups"]["sets"], list(cfg["controllers"])
+    made = plan(directory)
+    if said := refusal(made, confirm, source, time.time()):
+        raise FormulaError(said)
+    if made["state"] == DONE:
+        return made
+    if made["state"] == ASKED:
+        transfer.deliver(nodes, confirm, made["path"])  # a node may have been installed again since
+        known = transfer.ask(nodes, "known", {"name": confirm})
+        bump = max(0, *(said["revision"] - made["revision"] for said in known.values())) + BUMP
+        whole, joining = ([node for node, said in known.items() if said[key]] for key in ("whole", "joins"))
+        made |= {"state": BEGUN, "bump": bump, "whole": whole, "joining": joining}
+        _write(directory, made)
+    order = {"name": confirm, "bump": made["bump"], "token": f"{cfg['cluster']['name']}-{confirm}"}
+    if any(said.get("step") is None for said in transfer.ask(nodes, "known", order).values()):
+        transfer.deliver(nodes, confirm, made["path"])
+    transfer.ask(nodes, "prepare", order)
+    if runs.stop_requested():  # from here on, the way to a cluster that serves leads forward
+        raise runs.Stopped
+    _stop(nodes, order, made["whole"])
+    cluster.renumber(cfg)
+    # Without a quorum of whole controllers none serves before a rollout has set up the others, and that starts them all. It also
+    # starts those whose live API server may lack a key of the data.
+    able = [node for node in made["whole"] if node not in made.get("joining", [])]
+    starting = able if len(able) > len(nodes) // 2 else []
+    if others := [node for node in nodes if node not in starting]:
+        transfer.ask(others, "replace", order)
+    if starting:
+        told = transfer.ask(starting, "start", order).values()
+        made["away_s"] = away_s([said.get("stopped") for said in told], [said.get("ready") for said in told])
+    made |= {"state": DONE, "ended": time.time(), "said": ended(made)}
+    _write(directory, made)
+    os.unlink(made["path"])
+    return made
+
+
+def ended(made: Plan) -> str:
+    """Return what the operator reads when all members have the data. Plain function."""
+    away = f" No API server served for {made['away_s']} s." if made.get("away_s") else ""
+    back = command({"former": made["name"]})
+    return f"All members of etcd have the data of the snapshot.{away} The previous data are kept. To go back: {back}"
+
+
+def away_s(stopped: list[float | None], ready: list[float | None]) -> float | None:
+    """Return for how many seconds no API server served, from the moments at which each stopped and served. Plain function."""
+    if not any(stopped) or not any(ready):
+        return None
+    return round(min(filter(None, ready)) - max(filter(None, stopped)), 1)
+
+
+def _snapshot(nodes: list[str], name: str, source: dict[str, str], path: str) -> dict[str, Any]:
+    """Put the snapshot of a source at a path on the master, and return what is known of it."""
+    if source.get("file"):
+        return sets.snapshot(source["file"], path)
+    order = {"name": name, "own": True, **({"former": source["former"]} if source.get("former") else {})}
+    asked = [source["from"]] if source.get("from") else nodes
+    unknown = set(asked) - set(nodes)
+    if unknown:
+        raise FormulaError(f"from={source['from']}: expected one of {', '.join(nodes)}")
+    found: dict[str, dict[str, Any]] = {}
+    faults = []
+    for node in asked:
+        try:
+            found |= transfer.ask([node], "save", order)
+        except CommandExecutionError as exc:  # a machine that is new has no former data
+            faults.append(str(exc))
+    if not found:
+        raise FormulaError("\n".join(faults))
+    node = max(found, key=lambda one: found[one]["revision"])
+    transfer.fetch(node, found[node], path)
+    transfer.ask([one for one in found if one != node], "clear", {"name": name})
+    return {"taken": f"what {node} has{' had before' * ('former' in source)}"}
+
+
+def _stop(nodes: list[str], order: dict[str, Any], whole: list[str]) -> None:
+    """Stop everything on all controllers. If one cannot, start again what ran, unless data were exchanged already."""
+    try:
+        transfer.ask(nodes, "stop", order)
+    except CommandExecutionError as exc:
+        known = transfer.ask(nodes, "known", order)
+        if any(said.get("step") in ("aside", "in") for said in known.values()):
+            raise
+        transfer.ask(whole, "start", {**order, "back": "as before"})
+        raise FormulaError(f"{exc}\nNo data were exchanged, and what had been stopped was started again.") from exc
+
+
+def _write(directory: str, made: Plan) -> None:
+    files.write(os.path.join(directory, PLAN), json.dumps(made, indent=1, sort_keys=True) + "\n")
+
+
+def _clear(directory: str) -> None:
+    """Remove staged snapshots that the plan does not name."""
+    for path in {*glob.glob(os.path.join(glob.escape(directory), "restore-????????T??????Z.db.gz*"))} - {
+        plan(directory).get("path")
+    }:
+        os.unlink(path)

@@ -1,0 +1,232 @@
+"""What an exchange of keys without overlap cuts off, and which keys a machine that was taken over had."""
+
+import glob
+import os
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+from k8s_core.master import cluster, minions, order
+from k8s_core.master.pki import rotation, workers
+from k8s_core.master.report import output
+from k8s_core.master.report.record import CONFIRM
+from k8s_core.model import messages
+from k8s_core.model.config import certificates
+from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.pki import pem
+from k8s_core.system import files
+from k8s_core.system.loader import __opts__, __salt__
+from k8s_core.system.pki.founding import Mark
+
+# What is refused as soon as each pair is exchanged, and the way on.
+ENDS = {
+    "kubernetes": "kubeconfigs and kubelets that trust the former kubernetes CA or have a certificate of it, until you hand out "
+    "`admin/kubernetes-ca.crt` and new certificates; and pods that ask the API server, until you restart them",
+    "signer": "kubelets and users with a certificate that the cluster signed: each kubelet has to join again",
+    "etcd": "other clients of etcd, such as your own backups",
+    "front-proxy": "aggregated API servers, until they have read the new CA (a minute)",
+    rotation.SERVICE_ACCOUNT: "every service account token: restart all pods that ask the API server",
+}
+WORKER_CAS = ("kubernetes", "signer")
+LOGINS = (
+    "logins that you stored there, such as `/etc/rclone.conf` for backups, `.netrc` for a mirror, and those of a KMS plugin. "
+    "Revoke them where they were issued."
+)
+
+
+def exchange(cfg: Config, authority: str | list[str] | None, until: str | None = None) -> dict[str, Any]:
+    """
+    Return what an exchange without overlap does: ``names`` of CAs or ``service-account`` (list), ``said`` (what the operator
+    is to confirm), and ``fault`` (why it cannot be done, or "").
+
+    authority, until
+        See ``rotation.plan``.
+    """
+    plan = rotation.plan(cfg["pki"], authority, until, overlap=False)
+    fault = plan["fault"] or other_controllers(cluster.known(cfg["pki"]), cfg["controllers"])
+    said = ends(plan["names"], list(cfg["controllers"]), minions.workers_by_hand(cfg, plan["names"]))
+    return {"names": plan["names"], "fault": fault, "said": f"{said}\n{CONFIRM}"}
+
+
+def evict(cfg: Config, minion: str) -> dict[str, Any]:
+    """
+    Return what it takes to put out who took over a machine: what ``exchange`` returns, and ``member``, whether etcd can be asked
+    to remove its member.
+
+    minion
+        The id of a minion that is no declared controller any more, or the name of a worker.
+
+    Keys that it had and that were exchanged since are not exchanged again.
+    """
+    if not minion:
+        return {"names": [], "fault": """Name the machine: pillar='{"evict": "controller-2"}'.""", "said": "", "member": False}
+    pki, mark = cfg["pki"], cluster.known(cfg["pki"])
+    known, names = had(pki, minion)
+    names = names or rotation.exchanged(pki["directory"])
+    plan = rotation.plan(pki, names, overlap=False) if names else {"fault": "", "names": []}
+    fault = refusal(minion, cfg["controllers"], mark, known) or plan["fault"]
+    if not fault and __opts__.get("open_mode"):
+        fault = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
+    if fault:
+        return {"names": [], "fault": fault, "said": "", "member": False}
+    names = list(plan["names"])
+    workers = [one for one in minions.workers_by_hand(cfg, names) if one != minion]
+    return {
+        "names": names,
+        "fault": "",
+        "said": question(minion, names, list(cfg["controllers"]), by_hand(cfg, minion), workers),
+        "member": cfg["etcd"]["managed"] and order.plan(cfg)["serving"],
+    }
+
+
+def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool) -> str:
+    """
+    Return why a machine cannot be evicted now, or "". Plain function.
+
+    known
+        Whether the master ever handed anything to it.
+    controllers, mark
+        See ``other_controllers``.
+    """
+    if minion in controllers:
+        return (
+            f"kubernetes_controller:controllers:{minion} is declared. Take it out of the pillar first, so that it gets no "
+            "new key, then run this again."
+        )
+    nodes = mark.get("nodes") or {}
+    if not known and minion not in nodes:
+        return (
+            f"This master never had a controller {minion!r} (the last rollout had {', '.join(nodes) or 'none'}), and has no "
+            "files of such a worker. Correct the name. If you deleted the worker's files: docs/workers.md, 'Remove a worker'."
+        )
+    return other_controllers({**mark, "nodes": {node: at for node, at in nodes.items() if node != minion}}, controllers)
+
+
+def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
+    """
+    Return whether the master ever handed anything to a minion, and which of the CAs and keys in use it knows (list of names).
+
+    A machine that had the certificate of a CA had pairs that the CA signed. Of a worker, these are the CAs ``kubernetes`` and
+    ``signer``. A former CA or key is in use until its rotation has ended. If the copy that would tell is gone or unreadable, the
+    machine counts as knowing the present one.
+    """
+    copies, steps = _handed(pki, minion), rotation.signing(pki["directory"])
+    known = {key for copy in copies for key in _keys(copy)}  # a worker has them under other names
+    is_worker = bool(copies) and all(copy.split("/")[-2] == workers.KEY for copy in copies)
+    names = []
+    for name in rotation.managed(pki):
+        paths = rotation.paths_of(pki["directory"], name)
+        in_use = [paths["public"], paths["former"], paths["next_public"]]
+        in_use += rotation.halves(pki, name) if steps.get(name) == "drop" else []  # controllers may not have dropped it yet
+        if is_worker:
+            handed_out, evidence = name in WORKER_CAS, _handed(pki, minion, "client-ca.crt")
+        else:
+            handed_out = any(paths["public"] in row["sources"] for row in pki["deliveries"])
+            evidence = _handed(pki, minion, os.path.basename(paths["public"]))
+        unproven = handed_out and not (evidence and all(map(_keys, [paths["public"], *evidence])))
+        if unproven or known & {key for path in in_use for key in _keys(path)}:
+            names.append(name)
+    return bool(copies), names
+
+
+def _keys(path: str) -> list[str]:
+    return pem.public_keys(files.text(path))
+
+
+def by_hand(cfg: Config, minion: str) -> list[str]:
+    """Return what a machine had that an eviction does not exchange: a sentence each, with the way."""
+    pki, directory = cfg["pki"], cfg["pki"]["directory"]
+    brought = [name for name, row in pki["authorities"].items() if not row["managed"]]
+    brought += [rotation.SERVICE_ACCOUNT] * (not pki["service_account"]["managed"])
+    keys = [
+        name
+        for name in sorted(certificates.encryption_keys(cfg["encryption"]))
+        for text in [files.text(f"{directory}/shared/{name}")]
+        if text and text in map(files.text, _handed(pki, minion, name))
+    ]
+    found = [f"{', '.join(brought)}: not made by this master. First replace it, and all that it signed."] * bool(brought)
+    if keys:
+        found.append(
+            f"{', '.join(keys)}: what etcd stores is encrypted with it. Declare another key in its place "
+            "(kubernetes_controller:encryption) after this, then `salt-run k8s_rollout.rotate_encryption`."
+        )
+    if any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
+        found.append(f"tokens of its pods, and Secrets that they use. `kubectl delete node {minion}` ends the tokens.")
+    return [*found, LOGINS]
+
+
+def other_controllers(mark: Mark, controllers: Mapping[str, str]) -> str:
+    """
+    Return why nothing can be exchanged while the declared controllers are others than those of the last rollout, or "". Plain
+    function.
+
+    mark
+        What the master knows of the cluster.
+    controllers
+        {minion: address} of all that the pillar declares.
+    """
+    had = mark.get("nodes") or {}
+    differing = [node for node in dict.fromkeys([*controllers, *had]) if had.get(node) != controllers.get(node)]
+    if not had or not differing:
+        return ""
+    return (
+        f"kubernetes_controller:controllers is not as in the last rollout ({', '.join(differing)}). Keys do not change "
+        "together with it: first `salt-run k8s_rollout.deploy`, or take the change back until the keys are exchanged."
+    )
+
+
+def ends(names: list[str], controllers: list[str], workers: Sequence[str] = ()) -> str:
+    """
+    Return what the operator is to know before pairs are exchanged without overlap. Plain function.
+
+    workers
+        Those that know one of the CAs, and are no minions.
+    """
+    cut_off = (
+        f"- kubelets of workers that are no minions of this master: {messages.some(workers, 20)}. At its end, this run names the "
+        "commands that bring them back"
+    )
+    return "\n".join(
+        [
+            f"{', '.join(names)}: {', '.join(controllers)} pass a rehearsal with new keys, stop together, and start with them. "
+            "The API is down for about half a minute. From then on these are refused:",
+            *(f"- {ENDS[name]}" for name in names),
+            *[cut_off] * bool(workers),
+        ]
+    )
+
+
+def question(minion: str, names: list[str], controllers: list[str], more: list[str], workers: Sequence[str] = ()) -> str:
+    """Return what the operator is to confirm before a machine is evicted. Plain function."""
+    lines = [
+        f"{minion}: its Salt key is rejected, its files on this master are removed, its member leaves etcd if it has one, and "
+        "all keys that it had are replaced."
+    ]
+    lines += [ends(names, controllers, workers)] if names else ["No CA or service-account key that it had is in use any more."]
+    lines += ["It also had these, which you have to replace yourself:", *(f"- {one}" for one in more)] if more else []
+    return "\n".join([*lines, CONFIRM])
+
+
+def review(node: str, since: str) -> str:
+    """
+    Return what gives power over the cluster, for the operator to review; or how to ask for it. In a runner.
+
+    node
+        The controller that is asked.
+    since
+        Only what was made or changed at this moment (UTC) or later; "" for all.
+    """
+    command = f"salt {node} k8s_review.listed" + f" since={since}" * bool(since)
+    said = __salt__["salt.execute"](node, "k8s_review.listed", kwarg={"since": since}).get(node)
+    if not isinstance(said, dict):
+        return f"\nReview what an intruder may have left in the cluster: `{command}`"
+    lines = [f"\nReview these objects, and delete all that nobody recognizes (`{command}` lists them again):"]
+    for what, found in said.items():
+        lines += [f"{what}: {len(found) or 'none'}", *(f"  {output.printable(one)}" for one in found)]
+    return "\n".join(lines)
+
+
+def _handed(pki: Pki, minion: str, name: str = "*") -> list[str]:
+    """Return the copies (paths) of a file that a minion has or had of the master, under the name that the pillar gives it."""
+    root, named = glob.escape(pki["directory"]), glob.escape(pki["files"].get(name, name)) if name != "*" else name
+    places = (f"{root}/{place}hosts/{glob.escape(minion)}/*/{named}" for place in ("", "kept/*/"))
+    return [path for place in places for path in glob.glob(place)]

@@ -1,0 +1,105 @@
+"""The digests of releases as rows of the pillar, each with what vouches for it. On the master."""
+
+import os
+import tempfile
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config import downloads
+from k8s_core.model.config.rows import Config, Download
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.node.component import binaries
+from k8s_core.system import checksums, mirror, run
+
+# Who signs the files of dl.k8s.io: https://kubernetes.io/docs/tasks/administer-cluster/verify-signed-artifacts/
+SIGNER, ISSUER = "krel-staging@k8s-releng-prod.iam.gserviceaccount.com", "https://accounts.google.com"
+TIMEOUT_S = 300
+UNVERIFIED = "To pin the mirror's checksums without verifying signatures, add `verify=False`."
+
+
+class Pin(NamedTuple):
+    """The digest of a file that nodes fetch."""
+
+    section: str  # of the pillar: binaries or etcd
+    file: str
+    arch: str
+    digest: str
+    proof: str
+
+
+def found(cfg: Config, architectures: Iterable[str], cosign: str | None) -> Iterator[Pin]:
+    """
+    Yield a pin for each file of the declared releases, as soon as it is known.
+
+    cfg
+        The configuration of the cluster.
+    architectures
+        Of the controllers, as in dl.k8s.io's paths.
+    cosign
+        Path of the program that verifies signatures; None to believe the sums that the mirrors publish.
+
+    Left out are etcd if the pillar does not name its release, and what this master itself hands out. Raises
+    CommandExecutionError if a signature is not right, or if anybody on the way could have answered.
+    """
+    for arch in sorted(architectures):
+        for row in downloads.rows({**cfg, "node": {"arch": arch}}):
+            section = "etcd" if row["members"] else "binaries"
+            is_said = section == "binaries" or "etcd:release" not in cfg["unsaid"]
+            if is_said and not row["source"].startswith(mirror.MASTER):
+                yield Pin(section, os.path.basename(row["source"]), arch, *_learned({**row, "checksum": ""}, cosign))
+
+
+def text(pins: Iterable[Pin], title: str) -> str:
+    """
+    Return pins as an SLS of the pillar, with their proofs as comments.
+
+    title
+        The first line.
+    """
+    lines, sections = [f"# {title}", f"{PILLAR}:"], dict[str, dict[str, list[str]]]()
+    for pin in pins:
+        entries = sections.setdefault(pin.section, {})
+        if pin.section == "etcd":  # the name of an archive has its architecture
+            entries[f"{pin.file}: {pin.digest} # {pin.proof}"] = []
+        else:
+            entries.setdefault(f"{pin.file}:", []).append(f"{pin.arch}: {pin.digest} # {pin.proof}")
+    for section, entries in sections.items():
+        lines += [f"  {section}:", "    checksums:"]
+        lines += [line for entry, more in entries.items() for line in (f"      {entry}", *(f"        {one}" for one in more))]
+    return "\n".join([*lines, ""])
+
+
+def _learned(row: Download, cosign: str | None) -> tuple[str, str]:
+    """Return the digest of a file, and what vouches for it."""
+    if cosign and not row["members"]:
+        return f"sha256:{_verified(row, cosign)}", f"verified by cosign: {SIGNER}"
+    if refused := mirror.untrusted(row):
+        raise FormulaError(refused)
+    algorithm, digest = binaries.published(row)
+    why = "its releases have no signature" if row["members"] else "cosign was not used"
+    return f"{algorithm}:{digest}", f"not verified, as {why}: published by the mirror"
+
+
+def _verified(row: Download, cosign: str) -> str:
+    """Return the SHA-256 of a file whose signature is right."""
+    with tempfile.TemporaryDirectory() as scratch:
+        path = os.path.join(scratch, row["name"])
+        for ending in ("", ".sig", ".cert"):  # signed is the file, not its sum
+            try:
+                mirror.fetch({**row, "source": f"{row['source']}{ending}"}, f"{path}{ending}")
+            except CommandExecutionError as exc:
+                raise FormulaError(f"{exc} {UNVERIFIED}" if ending else str(exc)) from exc
+        # cosign 3 deprecates these flags in favour of bundles, which dl.k8s.io does not publish.
+        signature = [f"--signature={path}.sig", f"--certificate={path}.cert"]
+        signer = [f"--certificate-identity={SIGNER}", f"--certificate-oidc-issuer={ISSUER}"]
+        try:
+            run.output(run.program([cosign, "verify-blob", *signature, *signer, path], env=os.environ, timeout_s=TIMEOUT_S))
+        except run.Failed as exc:
+            raise FormulaError(
+                f"{row['source']}: cosign does not verify it: {exc.reason}. Nothing was pinned. It takes cosign 2 or 3, and "
+                f"access to sigstore's public log; with both, distrust the file. {UNVERIFIED}"
+            ) from exc
+        return checksums.digests(path)["sha256"]

@@ -1,0 +1,1 @@
+"""The master's CAs, keys and certificates, and their rotation."""

@@ -1,0 +1,286 @@
+"""
+Irreplaceable files on the master: an archive of former versions, and restore.
+
+A former version is in ``kept/STAMP/`` of the directory of certificates, under its old path (STAMP is the time in UTC). Only the
+operator deletes it; of the operator's kubeconfig the latest versions stay. A file that the pillar no longer declares is in
+``kept/withdrawn/`` (``-2`` and so on, if there is one already). It comes back if it is declared again and still fits.
+
+``directory`` is the directory of certificates everywhere.
+"""
+
+import base64
+import contextlib
+import datetime
+import fcntl
+import functools
+import glob
+import os
+import re
+from collections.abc import Callable, Iterator, Sequence
+
+from salt.exceptions import SaltInvocationError
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.pki import pem
+from k8s_core.system import files
+
+KEPT = "kept"
+WITHDRAWN = ("withdrawn", "withdrawn-2", "withdrawn-3", "withdrawn-4")  # in the place of STAMP: what is no longer declared
+Undo = Callable[[], None]
+RESTORABLE = re.compile(r"(authorities|shared)/[A-Za-z0-9][\w.-]*")
+
+
+def keep(directory: str, path: str, name: str | None = None, stamp: str | None = None, most: int | None = None) -> str:
+    """
+    Keep what ``path`` is at this moment, dated, before it is replaced or removed. Returns where it is kept.
+
+    path
+        The file, below ``directory``.
+    name
+        The path below ``directory`` under which it is kept (default: its own).
+    stamp
+        The moment (default now), so that what one run replaces is in one place.
+    most
+        How many files are kept under that name; the oldest go (default: all stay).
+
+    What is kept under that name with the same content already is not kept twice.
+    """
+    name, text = name or os.path.relpath(path, directory), _read(path)
+    for known in listed(directory, name):
+        if known != path and _read(known) == text:
+            return known
+    stamp = stamp or now()
+    for number in range(1, 1000):
+        target = os.path.join(directory, KEPT, stamp if number == 1 else f"{stamp}-{number}", name)
+        if not os.path.exists(target):
+            break
+    _make_directories(directory, os.path.dirname(target))
+    files.write(target, text)
+    for old in listed(directory, name)[most:] if most else ():
+        os.unlink(old)
+    return target
+
+
+def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | None = None) -> str:
+    """
+    Move a file that is no longer declared aside; it comes back if it is declared again. Returns its new path.
+
+    path
+        The file, below ``directory``.
+    stamp
+        See ``keep``: of more than four that were withdrawn the first is kept under it.
+    spared
+        What was withdrawn there and is about to be taken back (a path, default none): it stays.
+    """
+    places = [_withdrawn_to(directory, path, place) for place in WITHDRAWN]
+    target = next((place for place in places if not os.path.exists(place)), None)
+    if target is None:
+        target = min((place for place in places if place != spared), key=os.path.getmtime)
+        _forgo(directory, path, target, stamp)
+    _make_directories(directory, os.path.dirname(target))
+    files.move(path, target)
+    os.utime(target)
+    return target
+
+
+def put(directory: str, path: str, text: str | None, stamp: str | None = None, spared: str | None = None) -> Undo:
+    """
+    Write a file that the pillar asks for, and withdraw the one of another pillar that was there. Returns what undoes it.
+
+    directory, path, stamp, spared
+        See ``withdraw``.
+    text
+        What is written; None if the pillar no longer declares the file.
+    """
+    former = withdraw(directory, path, stamp, spared) if os.path.exists(path) else ""
+    if text is not None:
+        files.write(path, text)
+    return functools.partial(_take_back, directory, path, former)
+
+
+def undo(directory: str, changes: Sequence[Undo]) -> None:
+    """Undo changes of the directory, the last one first."""
+    with locked(directory):
+        for change in reversed(changes):
+            change()
+
+
+def forgo(directory: str, path: str, stamp: str | None = None) -> None:
+    """
+    Keep the withdrawn versions of a file like all that was replaced: they no longer come back.
+
+    directory, path, stamp
+        See ``withdraw``.
+    """
+    for former in withdrawn(directory, path):
+        _forgo(directory, path, former, stamp)
+
+
+def withdrawn(directory: str, path: str) -> list[str]:
+    """
+    Return the withdrawn versions of a file (list of paths, the latest first).
+
+    directory, path
+        See ``withdraw``.
+    """
+    places = [_withdrawn_to(directory, path, place) for place in WITHDRAWN]
+    return sorted(filter(os.path.exists, places), key=os.path.getmtime, reverse=True)
+
+
+def now() -> str:
+    """Return this moment in the form that the names below ``kept/`` have."""
+    return datetime.datetime.now(datetime.timezone.utc).strftime("%Y%m%dT%H%M%SZ")
+
+
+def listed(directory: str, name: str = "**") -> list[str]:
+    """Return the paths of what is kept, the latest first: of one file (``name``, its path below the directory), or of all."""
+    pattern = os.path.join(glob.escape(os.path.join(directory, KEPT)), "*", name if name == "**" else glob.escape(name))
+    return sorted((path for path in glob.glob(pattern, recursive=True) if os.path.isfile(path)), reverse=True)
+
+
+def candidates(directory: str, name: str) -> list[str]:
+    """
+    Return the files of this master from which a lost one can be restored: they fit what is left of it.
+
+    name
+        Path below it, such as ``authorities/kubernetes-ca.key``.
+
+    Kept versions count, and copies in the shares of minions. If its other half is lost, too, none can be proven to fit.
+    """
+    found = listed(directory, name)
+    found += sorted(glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name)))))
+    return [path for path in found if _witness(directory, name) and not _misfit(directory, name, _read(path))]
+
+
+def restore(directory: str, name: str, source: str | None = None, live: Callable[[str], bool | None] | None = None) -> str:
+    """
+    Put a lost CA, key or certificate of the master back; see ``k8s_archive.restore``.
+
+    live
+        Tells whether a text is the encryption key that controllers use under this name; None if none says. Their word counts more
+        than a share, which is only the master's own copy.
+    """
+    if not RESTORABLE.fullmatch(name):
+        raise SaltInvocationError(f"{name}: expected authorities/NAME or shared/NAME, a path below {directory}.")
+    path = os.path.join(directory, name)
+    source = source or next(iter(candidates(directory, name)), None)
+    if not source:
+        raise FormulaError(
+            f"{path}: this master has no matching copy, neither in {directory}/{KEPT} nor in a minion's share. "
+            "Give the path of the file in your backup."
+        )
+    text = _read(source)
+    misfit = _misfit(directory, name, text, live)
+    if misfit:
+        raise FormulaError(f"{source}: {misfit}. {path} is as it was.")
+    if not os.path.isdir(directory):
+        raise FormulaError(f"{directory}: there is no such directory. Mount it, or restore all of it from the backup.")
+    try:
+        with locked(directory):
+            if os.path.exists(path):
+                if _read(path) == text:
+                    return f"{path} is the same as {source}; nothing was changed."
+                keep(directory, path)
+            _make_directories(directory, os.path.dirname(path))
+            files.write(path, text)
+    except OSError as exc:
+        raise FormulaError(f"{exc.filename or path}: {exc.strerror}. {path} was not restored.") from exc
+    return f"{path} was restored from {source}."
+
+
+def sweep(directory: str) -> None:
+    """
+    Remove what a write that was cut off has left.
+
+    directory
+        The directory of certificates. No other run may be writing there (``locked``).
+    """
+    for path in glob.glob(os.path.join(glob.escape(directory), "**", f"{files.SCRATCH}*"), recursive=True):
+        os.unlink(path)
+
+
+@contextlib.contextmanager
+def locked(directory: str) -> Iterator[None]:
+    """
+    A context in which no other run changes the files of the directory of certificates.
+
+    directory
+        The directory. Nothing is locked if it does not exist yet.
+    """
+    if not os.path.isdir(directory):
+        yield
+        return
+    handle = os.open(os.path.join(directory, ".lock"), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(handle)
+
+
+def _take_back(directory: str, path: str, former: str) -> None:
+    """Withdraw ``path``, and move what was withdrawn before back to it (``former``, "" for nothing)."""
+    if former and not os.path.exists(former):  # another run did
+        return
+    if os.path.exists(path):
+        withdraw(directory, path, spared=former)
+    if former:
+        files.move(former, path)
+
+
+def _withdrawn_to(directory: str, path: str, place: str) -> str:
+    return os.path.join(directory, KEPT, place, os.path.relpath(path, directory))
+
+
+def _forgo(directory: str, path: str, former: str, stamp: str | None) -> None:
+    keep(directory, former, name=os.path.relpath(path, directory), stamp=stamp)
+    os.unlink(former)
+
+
+def _make_directories(directory: str, path: str) -> None:
+    missing = []
+    while path != directory and not os.path.isdir(path):
+        missing.append(path)
+        path = os.path.dirname(path)
+    for one in reversed(missing):
+        os.mkdir(one, 0o700)
+
+
+def _read(path: str) -> str:
+    try:
+        with open(path, **files.EXACTLY) as handle:
+            return handle.read()
+    except OSError as exc:
+        raise FormulaError(f"{path}: {exc.strerror}") from exc
+
+
+def _witness(directory: str, name: str) -> str | None:
+    """Return what shows which file the lost one was: its other half, or a minion's share of it; None when nothing does."""
+    base, kind = os.path.splitext(os.path.join(directory, name))
+    if kind not in (".key", ".crt", ".pub"):
+        shares = glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name))))
+        return next(iter(sorted(shares)), None)
+    halves = (f"{base}.key",) if kind != ".key" else (f"{base}.crt", f"{base}.pub")
+    return next((half for half in halves if os.path.exists(half)), None)
+
+
+def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | None] | None = None) -> str | None:
+    """Return why ``text`` cannot be the file ``name``, or None. The text itself is never in the answer."""
+    witness = _witness(directory, name)
+    if not name.endswith((".key", ".crt", ".pub")):
+        try:
+            if not base64.b64decode(text.strip(), validate=True):
+                raise ValueError
+        except ValueError:
+            return "not an encryption key (base64)"
+        if live and (in_use := live(text)) is not None:
+            return None if in_use else "another key than the controllers use under this name"
+        return f"another key than {witness}" if witness and _read(witness).strip() != text.strip() else None
+    if name.endswith(".key") and (problem := pem.key_problem(text)):
+        return problem
+    found = list(dict.fromkeys(pem.public_keys(text)))
+    if len(found) != 1:
+        return f"expected one key or certificate, found {len(found)}"
+    if witness and found != pem.public_keys(_read(witness))[:1]:
+        return f"it does not belong to {witness}"
+    return None

@@ -1,0 +1,102 @@
+"""
+Approved CertificateSigningRequests, as the master signs them while the signer's key stays there.
+
+The rules are those of Kubernetes for its own signers
+(https://kubernetes.io/docs/reference/access-authn-authz/certificate-signing-requests/#kubernetes-signers), and no group that may
+do everything gets a certificate.
+"""
+
+from typing import Any, TypedDict, cast
+
+from cryptography import x509
+from cryptography.x509.oid import NameOID
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.pki.workers import NODE as NAME  # one rule for all objects without a namespace
+from k8s_core.model.config.rows import Pki
+from k8s_core.system.pki import issue
+
+CLIENT = "kubernetes.io/kube-apiserver-client"
+KUBELET, SERVING = f"{CLIENT}-kubelet", "kubernetes.io/kubelet-serving"
+USAGE = {CLIENT: "clientAuth", KUBELET: "clientAuth", SERVING: "serverAuth"}  # of all signers that are served here
+ALWAYS = {"digital signature", "key encipherment"}  # which a request may leave out
+NODES, EVERYTHING = "system:nodes", "system:masters"
+DAY_S = 24 * 3600
+
+
+class Request(TypedDict):
+    """A request, as a controller tells it."""
+
+    name: str
+    signer: str
+    user: str  # who made it
+    usages: list[str]
+    expires_s: int | None  # after how many seconds the certificate is to end
+    request: str  # PEM
+
+
+def shaped(found: Any) -> list[Request]:
+    """Return those requests of a controller's answer that are such. Plain function."""
+    words, items = ("name", "signer", "user", "request"), found if isinstance(found, list) else []
+    return [
+        cast(Request, one)
+        for one in items
+        if isinstance(one, dict)
+        and all(isinstance(one.get(word), str) for word in words)
+        and NAME.fullmatch(one["name"])
+        and isinstance(one.get("usages"), list)
+        and isinstance(one.get("expires_s"), (int, type(None)))
+    ]
+
+
+def sign(pki: Pki, request: Request) -> str:
+    """
+    Return the certificate (PEM) that a request asks for.
+
+    Raises FormulaError with the reason if it must not have one.
+    """
+    try:
+        asked = x509.load_pem_x509_csr(request["request"].encode())
+        valid = asked.is_signature_valid
+    except (ValueError, TypeError):
+        valid = False
+    if not valid:
+        raise FormulaError("the request is not readable, or not signed with its own key")
+    try:
+        names = asked.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+    except x509.ExtensionNotFound:
+        names = None
+    if reason := refusal(request, asked.subject, names):
+        raise FormulaError(reason)
+    days = min(pki["days_valid"], request["expires_s"] / DAY_S) if request["expires_s"] else pki["days_valid"]
+    return issue.leaf(pki, "signer", asked.subject, asked.public_key(), [USAGE[request["signer"]]], days, names)
+
+
+def refusal(request: Request, subject: x509.Name, names: x509.SubjectAlternativeName | None) -> str:
+    """
+    Return why a request must not be signed, or "". Plain function.
+
+    subject, names
+        What it asks for.
+    """
+    signer, usages = request["signer"], set(map(str, request["usages"]))
+    groups = [str(one.value) for one in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
+    users = [str(one.value) for one in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    if signer not in USAGE:
+        return f"{signer} is no signer of this formula"
+    usage = "server auth" if signer == SERVING else "client auth"
+    if not {usage} <= usages <= {usage, *ALWAYS}:
+        return f"usages: {', '.join(sorted(usages))}; {signer} signs for {usage}"
+    if EVERYTHING in groups:
+        return f"nobody gets a certificate of the group {EVERYTHING}"
+    if signer == CLIENT:
+        return ""
+    if groups != [NODES] or len(users) != 1 or not users[0].startswith("system:node:"):
+        return f"subject: {subject.rfc4514_string()}; a kubelet is system:node:NAME of the group {NODES}"
+    if signer == KUBELET:
+        return "the client certificate of a kubelet has no other names" if names else ""
+    if request["user"] != users[0]:
+        return f"{request['user']} asks for a certificate of {users[0]}"
+    if not names or any(not isinstance(name, (x509.DNSName, x509.IPAddress)) for name in names):
+        return "the serving certificate of a kubelet has DNS names and IP addresses, and nothing else"
+    return ""

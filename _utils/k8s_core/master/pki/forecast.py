@@ -1,0 +1,44 @@
+"""Which files of controllers a rollout would make or exchange before it turns to them; a test run tells them."""
+
+from typing import TypedDict
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.master.pki import material
+from k8s_core.model.config.rows import Pki
+from k8s_core.model.pki import pem
+from k8s_core.system.pki import issue
+
+
+class Coming(TypedDict):
+    """What is known of such a file."""
+
+    sans: list[str]  # DNS:… and IP:… that its certificate will be valid for; [] if nobody knows, or for none
+    key: str  # SHA-256 of the public key, if a former pair is taken back; else ""
+
+
+def coming(pki: Pki, force: bool = False) -> dict[str, dict[str, Coming]]:
+    """
+    Return the files that the master would make or exchange: {minion: {name of the file: what is known of it}}. No secrets.
+
+    force
+        Whether all leaf certificates are renewed (default False).
+
+    There are none if the master's files are not in order, which ``k8s_pki.managed`` reports.
+    """
+    try:
+        due = {path: change.done for path, change in material.differences(pki, force=force).items() if change.done != "removed"}
+    except (CommandExecutionError, OSError, ValueError):
+        return {}
+    found: dict[str, dict[str, Coming]] = {}
+    for row in pki["certificates"]:
+        pair = (row["path"], row["key"])
+        if row["minion"] and due.keys() & {*pair}:  # a certificate and its key are judged together
+            former = material.former(pki, row) if due.get(row["path"]) == "reused" else None
+            known = pem.public_keys(issue.read_text(former.path))[0] if former else ""
+            told: Coming = {"sans": issue.names(row), "key": known}
+            found.setdefault(row["minion"], {}).update({path.rpartition("/")[2]: told for path in pair})
+    for delivery in pki["deliveries"]:
+        if delivery["minion"] and delivery["target"] in due:
+            found.setdefault(delivery["minion"], {})[delivery["name"]] = {"sans": [], "key": ""}
+    return found

@@ -1,0 +1,519 @@
+"""
+The rotation of a CA or of the service-account key, on the master: trust the next one, sign with it, drop the former one. Each
+step changes files on the master, and a rollout follows. Without overlap, all steps change the files at once and one rollout
+follows, for which everything stops: at no moment are both trusted.
+"""
+
+import datetime
+import os
+import re
+from collections.abc import Callable, Iterator, Mapping
+from typing import Any
+
+import yaml
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.pki import archive
+from k8s_core.model.config.rows import Pki
+from k8s_core.model.pki import pem
+from k8s_core.system import files
+from k8s_core.system.pki import issue
+
+STEPS = ("trust", "sign", "drop")
+SERVICE_ACCOUNT = "service-account"
+SAID = {
+    "trust": "all trust the next one, too; the present one signs",
+    "sign": "the new one signs; all still trust the former one",
+    "drop": "nobody trusts the former one any more",
+}
+Paths = dict[str, str]  # {role: path} of the files of a pair and of its rotation
+Moves = Iterator[tuple[str, str, Callable[[], object]]]  # path, why, and the action
+
+
+def plan(
+    pki: Pki,
+    authority: str | list[str] | None = None,
+    until: str | None = None,
+    overlap: bool = True,
+    rewound: Mapping[str, str] | None = None,
+) -> dict[str, Any]:
+    """
+    Return what is left to do in a rotation: ``names``, ``steps`` (after the last one ``end``), ``begins`` (bool), and ``fault``
+    (str).
+
+    authority
+        Name of a CA (str), several (list), or ``all`` for each that the master made; ``service-account`` for that key.
+    until
+        The last step to take: ``trust`` or ``sign`` (default: all).
+    overlap
+        False: there is one step, ``drop``, and ``names`` includes what an earlier run without overlap did not finish.
+    rewound
+        The steps at which rotations stand once ``rewind`` was called, by their names.
+
+    A rotation that was cut off goes on with the rollout of its present step. ``fault`` is the sentence for the operator if
+    nothing can be done, otherwise "". With overlap there is also ``waited`` (bool): whether ``wait`` was called, or is too late.
+    """
+    asked = [authority] if isinstance(authority, str) else authority or []
+    if asked == ["all"]:
+        asked = [name for name in managed(pki) if name != SERVICE_ACCOUNT]
+    fault = _fault(pki, asked, until)
+    try:
+        begun = [] if fault else exchanged(pki["directory"])
+        names = list(dict.fromkeys([*asked, *begun]))
+        marks = [] if fault else [_mark(pki["directory"], name) or {"step": None} for name in names]
+    except CommandExecutionError as exc:
+        fault = str(exc)
+    if not fault and until and not overlap:
+        fault = f"until={until} is for a rotation with overlap. Without overlap there is one step: leave it out."
+    if not fault and begun and overlap:
+        fault = _way_on(begun[0])
+    if fault:
+        return {"names": [], "steps": [], "begins": False, "fault": fault}
+    if not overlap:
+        return {"names": names, "steps": ["drop", "end"], "begins": not begun, "fault": ""}
+    marks = [{"step": rewound[name]} if rewound and name in rewound else mark for name, mark in zip(names, marks, strict=True)]
+    first = min(_number(mark["step"]) or 1 for mark in marks)
+    steps = STEPS[first - 1 : _number(until)] if until else (*STEPS[first - 1 :], "end")
+    begins, waited = any(not mark["step"] for mark in marks), all("waited" in mark or mark["step"] == "drop" for mark in marks)
+    return {"names": names, "steps": list(steps), "begins": begins, "waited": waited, "fault": ""}
+
+
+def managed(pki: Pki) -> list[str]:
+    """Return the names of what can be rotated: the CAs that the master made, and ``service-account`` if it made that key."""
+    names = [name for name, row in pki["authorities"].items() if row["managed"] and row.get("enabled", True)]
+    return names + [SERVICE_ACCOUNT] * bool(pki["service_account"]["managed"])
+
+
+def status(directory: str) -> dict[str, str]:
+    """Return the present step of each rotation that is under way, in words; see ``k8s_rotation.status``."""
+    found = {}
+    for name in _under_way(directory):
+        try:
+            if mark := _mark(directory, name):
+                stands = said(name, mark["step"]) if mark["overlap"] else _way_on(name)
+                found[name] = f"{stands} Since {mark['since']}, begun {mark['begun']}."
+        except CommandExecutionError as exc:
+            found[name] = str(exc)
+    return found
+
+
+def said(name: str, step: str) -> str:
+    """
+    Return a sentence on the present step of a rotation.
+
+    name, step
+        Name of the CA (or ``service-account``), and ``trust``, ``sign``, ``drop`` or ``end``.
+    """
+    what = "service-account key" if name == SERVICE_ACCOUNT else f"{name} CA"
+    if step == "end":
+        return f"{what}: rotated."
+    return f"{what}: step {_number(step)} of {len(STEPS)}, {step}: {SAID[step]}."
+
+
+def differences(pki: Pki, names: list[str], step: str) -> dict[str, dict[str, str | None]]:
+    """
+    Return the rotations that have not reached ``step``: {name: {"old": step or None, "new": step}}.
+
+    names
+        Names of CAs, or ``service-account`` (list).
+    step
+        ``trust``, ``sign``, ``drop``, or ``end`` after the last rollout.
+    """
+    found = {}
+    for name in names:
+        old = _step(pki["directory"], name)
+        if (step == "end" and old) or (step != "end" and _number(old) < _number(step)):
+            found[name] = {"old": old, "new": step}
+    return found
+
+
+def advance(pki: Pki, names: list[str], step: str) -> dict[str, dict[str, str | None]]:
+    """
+    Bring rotations to ``step``: first write the mark, then change the pair's files. Returns what ``differences`` does.
+
+    pki, names, step
+        See ``differences``.
+
+    Raises FormulaError, before anything is changed, if a step would be left out or a file that it needs is lost.
+    """
+    with archive.locked(pki["directory"]):
+        found = differences(pki, names, step)
+        for name, change in found.items():
+            _refuse(pki, name, change["old"], step)
+        for name in found:
+            if step == "end":
+                os.unlink(paths_of(pki["directory"], name)["mark"])
+                continue
+            _write_mark(pki, name, step)
+            settle(pki, name)
+    return found
+
+
+def wait(pki: Pki, names: list[str]) -> None:
+    """Note that the step ``sign`` is rolled out, and that the operator knows who has to follow by hand before the next step."""
+    note(pki, names, {"waited": True})
+
+
+def note(pki: Pki, names: list[str], facts: dict[str, Any]) -> None:
+    """Keep facts with the rotations that are at ``sign``, until their next step."""
+    with archive.locked(pki["directory"]):
+        for name in names:
+            if (mark := _mark(pki["directory"], name)) and mark["step"] == "sign":
+                files.write(paths_of(pki["directory"], name)["mark"], yaml.safe_dump({**mark, **facts}))
+
+
+def noted(pki: Pki, name: str, fact: str) -> Any:
+    return (_mark(pki["directory"], name) or {}).get(fact)
+
+
+def signing(directory: str) -> dict[str, str]:
+    """Return the step of each rotation with overlap whose new pair signs: ``sign`` or ``drop``."""
+    marks = {name: _mark(directory, name) for name in _under_way(directory)}
+    return {name: mark["step"] for name, mark in marks.items() if mark and mark["overlap"] and mark["step"] != "trust"}
+
+
+def halves(pki: Pki, name: str) -> list[str]:
+    """Return the paths of the certificates or public keys that a pair has or had, each key once, the newest first."""
+    paths, newest = paths_of(pki["directory"], name), dict[tuple[str, ...], str]()
+    kept = archive.listed(pki["directory"], os.path.relpath(paths["public"], pki["directory"]))
+    for path in (paths["next_public"], paths["public"], paths["former"], *kept):
+        if keys := _keys(path):
+            newest.setdefault(tuple(keys), path)
+    return list(newest.values()) or [paths["public"]]
+
+
+def rewind(pki: Pki, name: str, step: str, former: str) -> None:
+    """
+    Take the files of a rotation back to ``trust`` or ``sign``, by the moves of ``_moves`` in reverse. So if it is cut off, the
+    files are as after a step that was cut off.
+
+    former
+        Path of the certificate or public key that the rotation replaces.
+
+    Raises FormulaError, before anything is changed, if its private key is not kept.
+    """
+    directory, paths = pki["directory"], paths_of(pki["directory"], name)
+    with archive.locked(directory):
+        public, keys = (
+            issue.read_text(former),
+            [paths["key"], *archive.listed(directory, os.path.relpath(paths["key"], directory))],
+        )
+        key = next((issue.read_text(path) for path in keys if _keys(path) == _keys(former)), None)
+        if key is None:
+            raise _lost(f"The private key of {former}")
+        if _step(directory, name) == "drop":
+            files.write(paths["former"], public)
+            if name != SERVICE_ACCOUNT:
+                files.write(paths["cross"], _cross_again(pki, name, public, key))
+            _write_mark(pki, name, "sign")
+        if step == "trust":
+            settle(pki, name)
+            for present, following, text in (("public", "next_public", public), ("key", "next_key", key)):
+                files.write(paths[following], issue.read_text(paths[present]))
+                files.write(paths[present], text)
+            os.unlink(paths["former"])
+            _write_mark(pki, name, "trust")
+
+
+def _cross_again(pki: Pki, name: str, certificate: str, key: str) -> str:
+    """Return the present certificate of a CA as a former pair signs it."""
+    base = f"{pki['directory']}/authorities/{files.SCRATCH}former"  # archive.sweep removes what a kill leaves
+    try:
+        files.write(f"{base}.crt", certificate)
+        files.write(f"{base}.key", key)
+        return issue.cross_half(pki, name, base, os.path.splitext(paths_of(pki["directory"], name)["key"])[0])
+    finally:
+        archive.sweep(pki["directory"])
+
+
+def exchanged(directory: str) -> list[str]:
+    """Return the names (list) of what is being exchanged without overlap and has not reached all controllers."""
+    return [name for name in _under_way(directory) if not (_mark(directory, name) or {"overlap": True})["overlap"]]
+
+
+def unexchanged(pki: Pki, names: list[str]) -> dict[str, dict[str, str | None]]:
+    """Return which of ``names`` the master has not exchanged without overlap yet, as ``differences`` does."""
+    marks = {name: _mark(pki["directory"], name) for name in names}
+    return {
+        name: {"old": mark["step"] if mark else None, "new": "drop"}
+        for name, mark in marks.items()
+        if not mark or mark["overlap"] or mark["step"] != "drop"
+    }
+
+
+def exchange(pki: Pki, names: list[str]) -> dict[str, dict[str, str | None]]:
+    """
+    Exchange pairs without overlap: a new one signs, and no other is trusted. Returns what ``unexchanged`` does.
+
+    pki, names
+        See ``differences``.
+
+    The present key and certificate may be lost. If a rotation with overlap is under way and its new pair signs already, that
+    rotation is ended first and another pair is made: the attacker may know the new pair, too.
+    """
+    found, begun = unexchanged(pki, names), exchanged(pki["directory"])
+    for name in found:
+        paths = paths_of(pki["directory"], name)
+        if name not in managed(pki):
+            raise FormulaError(_fault(pki, [name], None))
+        if not any(os.path.exists(paths[what]) for what in ("key", "public", "mark")):
+            raise FormulaError(f"{paths['key']} does not exist, so there is nothing to exchange. Is there a cluster?")
+    for name, change in found.items():
+        if name not in begun and change["old"] in STEPS[1:]:
+            settle(pki, name)
+            for step in (*STEPS, "end")[_number(change["old"]) :]:
+                advance(pki, [name], step)
+        with archive.locked(pki["directory"]):
+            for step in STEPS[max(0, _number(_step(pki["directory"], name)) - 1) :]:
+                _write_mark(pki, name, step, overlap=False)
+                settle(pki, name)
+    return found
+
+
+def pending(pki: Pki, name: str) -> dict[str, str]:
+    """
+    Return the files of a pair that differ from what the step of its rotation needs: {path: why}; {} if none, or no rotation.
+
+    pki, name
+        See ``differences``.
+
+    Raises FormulaError if a file that the step needs is lost.
+    """
+    return {path: why for path, why, _ in _moves(pki, name)}
+
+
+def settle(pki: Pki, name: str) -> None:
+    """
+    Bring the files of a pair to the present step of its rotation.
+
+    pki, name
+        See ``differences``.
+    """
+    for _, _, act in _moves(pki, name):
+        act()
+
+
+def chain(pki: Pki, name: str) -> str | None:
+    """
+    Return the path of the chain that follows each certificate of a CA, or None. It exists only during the step ``sign``.
+
+    pki, name
+        See ``differences``.
+    """
+    mark = _mark(pki["directory"], name)
+    if not mark or mark["step"] != "sign" or not mark["overlap"]:
+        return None
+    paths = paths_of(pki["directory"], name)
+    if os.path.exists(paths["cross"]):
+        return paths["cross"]
+    if issue.has_ended(paths["former" if os.path.exists(paths["former"]) else "public"]):
+        return None  # nobody trusts the former one
+    raise _lost(paths["cross"])
+
+
+def _write_mark(pki: Pki, name: str, step: str, overlap: bool = True) -> None:
+    now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
+    begun = (_mark(pki["directory"], name) or {"begun": now})["begun"]
+    mark = {"step": step, "since": now, "begun": begun} | ({} if overlap else {"overlap": False})
+    files.write(paths_of(pki["directory"], name)["mark"], yaml.safe_dump(mark))
+
+
+def _moves(pki: Pki, name: str) -> Moves:
+    paths, mark = paths_of(pki["directory"], name), _mark(pki["directory"], name) or {"step": None, "overlap": True}
+    step, overlap = mark["step"], mark["overlap"]
+    beside = [paths[what] for what in ("next_key", "next_public", "former", "cross") if os.path.exists(paths[what])]
+    if step is None and beside:
+        raise FormulaError(
+            f"{paths['mark']} is lost, but {beside[0]} shows that a rotation is under way. Restore it from a backup, or write "
+            f"`step: {_guessed(paths)}` into it. Then run this again."
+        )
+    if step == "trust":
+        yield from _make_next(pki, name, paths, overlap)
+    elif step == "sign":
+        yield from _exchange(pki, paths, overlap)
+    elif step == "drop":
+        if os.path.exists(paths["cross"]):
+            yield paths["cross"], "no longer sent", lambda: os.unlink(paths["cross"])
+        if os.path.exists(paths["former"]):
+            yield paths["former"], "no longer trusted", lambda: _drop(pki, paths)
+
+
+def _guessed(paths: Paths) -> str:
+    """Return the step of a rotation as its files alone show it."""
+    if os.path.exists(paths["next_key"]):
+        return "trust"
+    return "sign" if os.path.exists(paths["next_public"]) or os.path.exists(paths["former"]) else "drop"
+
+
+def _make_next(pki: Pki, name: str, paths: Paths, overlap: bool) -> Moves:
+    if not os.path.exists(paths["next_key"]):
+        if os.path.exists(paths["next_public"]):
+            raise _lost(paths["next_key"])
+        yield paths["next_key"], "a rotation begins", lambda: issue.make_key(pki, paths["next_key"])
+    if not os.path.exists(paths["next_public"]):
+        present = paths["public"] if overlap else None
+        yield (
+            paths["next_public"],
+            "a rotation begins",
+            lambda: files.write(paths["next_public"], issue.public_half(pki, name, paths["next_key"], present)),
+        )
+    if name == SERVICE_ACCOUNT or not overlap:
+        return
+    crossed = _keys(paths["cross"])
+    stale = crossed is None or crossed != _keys(paths["next_public"])
+    if stale and not issue.has_ended(paths["public"]):
+        yield paths["cross"], "a rotation begins", lambda: _write_cross(pki, name, paths)
+
+
+def _exchange(pki: Pki, paths: Paths, overlap: bool) -> Moves:
+    """
+    Keep a copy of the former certificate (only with overlap), then exchange the key, then its other half.
+
+    While the next key has its own name, the present pair is still the former one. Once that name is gone, only the other half
+    is left to exchange.
+    """
+    if os.path.exists(paths["next_public"]):
+        if os.path.exists(paths["next_key"]):
+            if overlap and _text(paths["former"]) != _text(paths["public"]):
+                yield paths["former"], "no longer signs", lambda: files.write(paths["former"], issue.read_text(paths["public"]))
+            yield paths["key"], "exchanged", lambda: _replace(pki, paths["next_key"], paths["key"])
+        yield paths["public"], "exchanged", lambda: _replace(pki, paths["next_public"], paths["public"])
+    elif overlap and not os.path.exists(paths["former"]):
+        raise _lost(paths["former"])
+
+
+def _write_cross(pki: Pki, name: str, paths: Paths) -> None:
+    pair = (os.path.splitext(paths[key])[0] for key in ("key", "next_key"))
+    files.write(paths["cross"], issue.cross_half(pki, name, *pair))
+
+
+def _replace(pki: Pki, source: str, target: str) -> None:
+    if os.path.exists(target):
+        archive.keep(pki["directory"], target)
+    files.move(source, target)
+
+
+def _drop(pki: Pki, paths: Paths) -> None:
+    name = os.path.relpath(paths["public"], pki["directory"])
+    archive.keep(pki["directory"], paths["former"], name=name)
+    os.unlink(paths["former"])
+
+
+def _way_on(name: str) -> str:
+    """Return a sentence on an exchange without overlap that has not reached all controllers."""
+    what = "rotate_service_account" if name == SERVICE_ACCOUNT else f"rotate_ca {name}"
+    return (
+        f"{name}: exchanged without overlap on the master, but not on all controllers yet. To go on, run "
+        f"`salt-run k8s_rollout.{what} overlap=False confirm=True`."
+    )
+
+
+def _lost(path: str) -> FormulaError:
+    return FormulaError(
+        f"{path} is lost, and a rotation needs it. Restore it from a backup, or from its kept versions (docs/files.md)."
+    )
+
+
+def paths_of(directory: str, name: str) -> Paths:
+    if name == SERVICE_ACCOUNT:
+        base, half = f"{directory}/shared/{name}", "pub"
+    else:
+        base, half = f"{directory}/authorities/{name}-ca", "crt"
+    return {
+        "key": f"{base}.key",
+        "public": f"{base}.{half}",
+        "next_key": f"{base}.next.key",
+        "next_public": f"{base}.next.{half}",
+        "former": f"{base}.former.{half}",
+        "cross": f"{base}.cross.{half}",
+        "mark": f"{base}.rotation",
+    }
+
+
+def _under_way(directory: str) -> list[str]:
+    """Return the names of the rotations that are under way."""
+    found = []
+    for place, pattern in (("authorities", r"(.+)-ca\.rotation"), ("shared", rf"({SERVICE_ACCOUNT})\.rotation")):
+        path = os.path.join(directory, place)
+        names = sorted(os.listdir(path)) if os.path.isdir(path) else []
+        found += [match[1] for match in map(re.compile(pattern).fullmatch, names) if match]
+    return found
+
+
+def _mark(directory: str, name: str) -> dict[str, Any] | None:
+    paths = paths_of(directory, name)
+    try:
+        text = _text(paths["mark"])
+        if text is None:
+            return None
+        mark = yaml.safe_load(text)
+    except (yaml.YAMLError, RecursionError, ValueError):
+        mark = None
+    if not isinstance(mark, dict) or mark.get("step") not in STEPS:
+        raise FormulaError(
+            f"{paths['mark']}: expected a step ({', '.join(STEPS)}). Restore it from a backup, or replace its content by "
+            f"step: {_guessed(paths)}"
+        )
+    return {"since": "?", "begun": "?", "overlap": True, **mark}
+
+
+def _step(directory: str, name: str) -> str | None:
+    mark = _mark(directory, name)
+    return mark["step"] if mark else None
+
+
+def _number(step: str | None) -> int:
+    return STEPS.index(step) + 1 if step in STEPS else 0
+
+
+def _refuse(pki: Pki, name: str, old: str | None, step: str) -> None:
+    """Raise if ``step`` cannot follow: a step was left out, or a file that it needs is missing."""
+    paths = paths_of(pki["directory"], name)
+    if name not in managed(pki):
+        raise FormulaError(_fault(pki, [name], None))
+    if _number(old) + 1 != (len(STEPS) + 1 if step == "end" else _number(step)):
+        raise FormulaError(f"{name}: {step} does not follow {old or 'no rotation'}; the steps are {', '.join(STEPS)}.")
+    needed = {"trust": ("key", "public"), "sign": ("next_key", "next_public")}.get(step, ())
+    for path in (paths[what] for what in needed):
+        if not os.path.exists(path):
+            raise FormulaError(f"{path} does not exist, so there is nothing to rotate. Is the cluster rolled out?")
+    if step == "trust":
+        pending(pki, name)
+        issue.public_half(pki, name, paths["key"])  # raises before the mark is written if it cannot be made
+        if name != SERVICE_ACCOUNT and not issue.has_ended(paths["public"]):
+            present = os.path.splitext(paths["key"])[0]
+            issue.cross_half(pki, name, present, present)
+
+
+def _fault(pki: Pki, asked: object, until: str | None) -> str:
+    """Return why what is asked for cannot be rotated, or ""."""
+    valid = f"Valid names: {', '.join(managed(pki)) or 'none'}; several in a list; or all, for every CA."
+    if not asked or not isinstance(asked, list):
+        return f'Say which CA to rotate: pillar=\'{{"authority": "kubernetes"}}\'. {valid}'
+    for name in asked:
+        row = pki["authorities"].get(name) if isinstance(name, str) else None
+        if name in managed(pki):
+            continue
+        if name == SERVICE_ACCOUNT or (row and not row["managed"]):
+            return f"{name} was not made by this master but brought by you (pki in the pillar): rotate it yourself. {valid}"
+        if row:
+            return f"The {name} CA is disabled (kubernetes_controller:pki:authorities:{name}:enabled). {valid}"
+        return f"There is no CA {name!r} to rotate. {valid}"
+    if until not in (None, *STEPS[:-1]):
+        return f"until is {until!r}, expected {' or '.join(STEPS[:-1])}. Leave it out to complete the rotation."
+    return ""
+
+
+def _keys(path: str) -> list[str] | None:
+    """Return the public keys of a file; None if there is no file."""
+    text = _text(path)
+    return None if text is None else pem.public_keys(text)
+
+
+def _text(path: str) -> str | None:
+    try:
+        with open(path, encoding="utf-8", newline="") as handle:
+            return handle.read()
+    except FileNotFoundError:
+        return None

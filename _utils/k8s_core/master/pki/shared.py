@@ -1,0 +1,97 @@
+"""Keys that all controllers have to share, on the master: those of Secrets and of tokens."""
+
+import os
+from collections.abc import Collection
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.pki import material
+from k8s_core.model.config.rows import Delivery, Pki
+from k8s_core.model.pki import pem
+
+SIGNS, ACCEPTS = "service-account.key", "service-account.pub"
+Texts = dict[str, dict[str, tuple[str, str]]]  # by minion and name: the path of a brought file, and its text
+
+
+def refuse_strangers(pki: Pki) -> None:
+    """
+    Raise FormulaError if an API server could not read the Secrets of another one, or would refuse its tokens, since each
+    has a key of its own. In a first rollout no controller could tell: none serves yet.
+
+    pki
+        The key ``pki`` of the cluster's configuration. What is missing is told by ``material``.
+    """
+    texts: Texts = {}
+    for row in [] if pki["encryption"]["managed"] and pki["service_account"]["managed"] else pki["deliveries"]:
+        path = next(filter(os.path.isfile, _brought(pki, row)), None)
+        if row["minion"] and path:
+            texts.setdefault(row["minion"], {})[row["name"]] = path, material.read(path, row)
+    found = [] if pki["encryption"]["managed"] else _of_secrets(pki, texts)
+    found += [] if pki["service_account"]["managed"] else _of_tokens(pki, texts)
+    if found:
+        raise FormulaError("\n".join(found))
+
+
+def former(pki: Pki, new: Collection[str], live: Collection[str]) -> list[str]:
+    """
+    Return a sentence for each encryption key that comes back: the master has it since before one that is live was made.
+
+    pki
+        See ``refuse_strangers``.
+    new, live
+        Names of the keys that are to encrypt and do not yet, and of those that are live.
+    """
+    made = {name: f"{pki['directory']}/shared/{name}" for name in (*new, *live) if pki["encryption"]["managed"]}
+    since = {name: os.stat(path).st_mtime for name, path in made.items() if os.path.isfile(path)}
+    latest = max((since[name] for name in live if name in since), default=0)
+    return [
+        f"kubernetes_controller:encryption: {name} is a former key, and is used again. Whoever learned it then can read what it "
+        f"encrypts from now on. For a new key, take a name that {pki['directory']}/shared does not have, and run this again."
+        for name in sorted(new)
+        if since.get(name, latest) < latest
+    ]
+
+
+def _brought(pki: Pki, row: Delivery) -> list[str]:
+    return [path for path in row["sources"] if path.startswith(f"{pki['directory']}/brought/")]
+
+
+def _of_secrets(pki: Pki, texts: Texts) -> list[str]:
+    found = []
+    for reference in pki["encryption_keys"]:
+        name = pki["files"].get(reference, reference)
+        first: dict[str, str] = {}
+        for held in texts.values():
+            if name in held:
+                first.setdefault(held[name][1].strip(), held[name][0])
+        if len(first) > 1:
+            found.append(
+                f"kubernetes_controller:encryption: {reference} is not the same key on all controllers "
+                f"({', '.join(first.values())}), so they could not read each other's Secrets. Put the one in use into "
+                f"{pki['directory']}/brought/{name}, and remove the others."
+            )
+    return found
+
+
+def _of_tokens(pki: Pki, texts: Texts) -> list[str]:
+    signs, accepts = (pki["files"].get(name, name) for name in (SIGNS, ACCEPTS))
+    known = {
+        minion: {
+            key
+            for name, (_, text) in held.items()
+            if name == accepts or "PRIVATE KEY" not in text  # an API server verifies with a private key, too
+            for key in pem.public_keys(text)
+        }
+        for minion, held in texts.items()
+        if accepts in held
+    }
+    found = []
+    for held in texts.values():
+        path, text = held.get(signs, ("", ""))
+        strangers = [minion for minion, keys in known.items() if not {*pem.public_keys(text)} <= keys]
+        if strangers:
+            found.append(
+                f"kubernetes_controller:pki:service_account: {', '.join(strangers)} would refuse the tokens that are signed with "
+                f"{path}. Use one pair on all controllers ({pki['directory']}/brought/{signs} and {accepts}), or add the public "
+                f"half of this key to each {accepts}."
+            )
+    return list(dict.fromkeys(found))

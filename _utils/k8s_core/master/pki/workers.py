@@ -1,0 +1,185 @@
+"""
+What a machine needs to join as a worker (docs/workers.md): a share on the master, as controllers have, under another key.
+
+Its certificate is both what the kubelet joins with, and what it serves with.
+"""
+
+import glob
+import ipaddress
+import os
+import re
+import shlex
+from collections.abc import Collection
+from typing import Any
+
+import yaml
+from cryptography import x509
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.pki import archive, rotation
+from k8s_core.model.config import placeholders
+from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
+from k8s_core.system import files, net
+from k8s_core.system.pki import issue
+
+KEY = "kubernetes_worker"  # of the pillar that file_tree makes of the share
+NODE = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")  # what Kubernetes takes as the name of a node
+SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
+
+AGAIN = "rm -f /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"  # with a new CA
+
+GUIDE = """\
+{name} can join. It needs containerd, nft, a network for pods, and kubelet and kube-proxy in /usr/local/bin or /usr/bin.
+If it is a minion:
+
+  salt {name} state.apply kubernetes_controller.worker
+
+If not, as root on this master:
+
+  ssh root@{address} install -d -m 0755 /etc/kubernetes
+  scp {directory}/* {target}
+  ssh root@{address} systemctl enable --now /etc/kubernetes/kubelet.service /etc/kubernetes/kube-proxy.service
+
+docs/workers.md has the rest: network, DNS, renewals."""
+
+
+def share(pki: Pki, worker: str) -> str:
+    """Return the directory of a worker's files on the master."""
+    return f"{pki['directory']}/hosts/{worker}/{KEY}"
+
+
+def guide(pki: Pki, worker: str, address: str) -> str:
+    """Return what an operator reads whose worker can join."""
+    return GUIDE.format(name=worker, address=address, directory=share(pki, worker), target=_target(address))
+
+
+def by_hand(pki: Pki, names: Collection[str]) -> str:
+    """Return the commands, as root on the master, that bring workers their present files and restart what reads them."""
+    known, lines = addresses(pki), []
+    for worker in names:
+        address = known.get(worker, worker)
+        lines += [f"  scp {share(pki, worker)}/* {_target(address)}", f"  ssh root@{address} '{AGAIN}'"]
+    return "\n".join(lines)
+
+
+def renewal_by_hand(pki: Pki, names: Collection[str]) -> str:
+    """Return the commands, as root on the master, that bring workers a renewed certificate. Kubelets read it by themselves."""
+    known = addresses(pki)
+    return "\n".join(f"  scp {share(pki, worker)}/kubelet.{{crt,key}} {_target(known[worker])}" for worker in names)
+
+
+def addresses(pki: Pki) -> dict[str, str]:
+    """Return the address of each worker whose certificate the master renews, by name."""
+    sans = {str(row["minion"]): row["sans"] for row in certificates(pki)}
+    return {worker: next((san[3:] for san in own if san.startswith("IP:")), worker) for worker, own in sans.items()}
+
+
+def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]:
+    """
+    Return the declared files of a worker: {path on the master: content}.
+
+    cfg
+        The cluster's configuration.
+    worker, address
+        Name and IP address of the node.
+    server
+        URL at which it finds the API servers (default: the one that the operator's kubeconfig has).
+
+    Raises FormulaError if one of them cannot be what it should.
+    """
+    if not NODE.fullmatch(worker):
+        raise FormulaError(f"{worker!r} cannot be the name of a node: lower-case letters, digits, hyphens and dots.")
+    try:
+        ipaddress.ip_address(address)
+    except ValueError:
+        raise FormulaError(f"{worker}: {address!r} is not an IP address.") from None
+    words = {**placeholders.values(cfg, None), "id": worker, "address": address, "server": server or cfg["admin"]["server"]}
+    declared = placeholders.fill(cfg["worker"]["files"], words)
+    return {f"{share(cfg['pki'], worker)}/{name}": _text(content) for name, content in declared.items()}
+
+
+def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
+    """
+    Return the row of a worker's certificate.
+
+    sans
+        Its names and addresses, as ``IP:…`` and ``DNS:…``.
+    """
+    return {
+        "name": "kubelet",
+        "minion": worker,
+        "authority": "kubernetes",
+        "usage": ["clientAuth", "serverAuth"],
+        "common_name": f"system:node:{worker}",
+        "organization": "system:nodes",
+        "sans": sans,
+        "days_valid": pki["days_valid"],
+        "path": f"{share(pki, worker)}/kubelet.crt",
+        "key": f"{share(pki, worker)}/kubelet.key",
+    }
+
+
+def names(pki: Pki) -> list[str]:
+    """Return the workers that have a certificate."""
+    places = share({**pki, "directory": glob.escape(pki["directory"])}, "*")
+    return sorted(path.split("/")[-3] for path in glob.glob(f"{places}/kubelet.crt"))
+
+
+def led_to(pki: Pki, addresses: Collection[str]) -> list[str]:
+    """Return the workers whose files lead to API servers at one of these addresses."""
+    urls = {name: SERVER.findall(files.text(f"{share(pki, name)}/bootstrap.kubeconfig")) for name in names(pki)}
+    return [name for name, found in urls.items() if {net.host(url) for url in found} & {*addresses}]
+
+
+def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
+    """
+    Keep and remove the files of a worker that gets no new ones. Returns their paths.
+
+    dry_run
+        True: nothing is changed (default False).
+    """
+    found = sorted(glob.glob(f"{glob.escape(share(pki, worker))}/*"))
+    if found and not dry_run:
+        with archive.locked(pki["directory"]):
+            for path in found:
+                archive.keep(pki["directory"], path)
+                os.unlink(path)
+    return found
+
+
+def certificates(pki: Pki) -> list[Certificate]:
+    """Return the rows of the certificates that workers have got, so that they are renewed with all others."""
+    found = []
+    for worker in names(pki) if pki["authorities"]["kubernetes"]["managed"] else ():
+        present = issue.read_certificate(f"{share(pki, worker)}/kubelet.crt")
+        sans = present.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
+        own = [f"DNS:{name}" for name in sans.get_values_for_type(x509.DNSName)]
+        found.append(certificate(pki, worker, own + [f"IP:{address}" for address in sans.get_values_for_type(x509.IPAddress)]))
+    return found
+
+
+def authorities(pki: Pki, worker: str) -> list[Delivery]:
+    """
+    Return the rows of the CAs that a worker gets: whom it believes (``ca.crt``, as in the operator's kubeconfig), and whose
+    clients its kubelet knows (``client-ca.crt``, as the API servers).
+    """
+    own = next((row for row in pki["deliveries"] if row["minion"] is None), None)
+    if own is None:
+        raise FormulaError(
+            "kubernetes_controller:pki:authorities:kubernetes: the master has no key of this CA, so it makes no certificate for "
+            f'{worker}. docs/workers.md has the way by hand ("With a CA that you brought").'
+        )
+    signer = rotation.paths_of(pki["directory"], "signer")
+    clients = [signer[half] for half in ("public", "next_public", "former")] if pki["authorities"]["signer"]["enabled"] else []
+    return [
+        {**own, "minion": worker, "name": name, "target": f"{share(pki, worker)}/{name}", "beside": [*own["beside"], *more]}
+        for name, more in (("ca.crt", []), ("client-ca.crt", clients))
+    ]
+
+
+def _target(address: str) -> str:
+    return shlex.quote(f"root@{net.bracketed(address)}:/etc/kubernetes/")
+
+
+def _text(content: Any) -> str:
+    return content if isinstance(content, str) else yaml.safe_dump(content, sort_keys=False, default_flow_style=None)

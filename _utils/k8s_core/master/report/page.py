@@ -1,0 +1,297 @@
+"""
+The record of a rollout as a page of HTML that needs nothing else: no script, no font, no network.
+
+Much of a record was said by nodes, and nodes are not trusted: whatever is put into an element is escaped, unless it is an element
+itself, and the page forbids scripts to the browser. All but ``write`` are plain functions.
+"""
+
+import html
+import os
+from collections.abc import Iterable
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.report import changes, summary
+from k8s_core.master.report.output import printable
+from k8s_core.master.report.record import Data, Progress, TableRow
+from k8s_core.system.files import account
+from k8s_core.system.files import write as to_disk
+
+POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
+NOBODY_KNOWS = float("inf")  # the days of a certificate that cannot be read
+SOON_DAYS, LATER_DAYS = 14, 60  # a certificate is marked as urgent, or as one to think of
+LONGEST, MOST = 4000, 200  # characters of one text, and lines of one diff; the record has all of it
+KINDS = {  # of a stretch of the time line, with its name in the legend
+    "ready": "prepared, rehearsed",
+    "turn": "waits for its turn",
+    "away": "restarts or reloads, is checked",
+    "good": "serves",
+    "bad": "refused or failed",
+}
+STEPS = {  # which kind of stretch begins with a step
+    "rehearsal": "ready", "rehearse": "ready", "prepare": "ready", "snapshot": "ready", "join": "ready", "turn": "turn",
+    "promote": "away", "take_up": "away", "gate": "away", "remember": "good", "settle": "good", "done": "good",
+    "go_back": "bad", "failed": "bad",
+}  # fmt: skip
+MARKS_S = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200)  # of the time line: how far apart they may be
+STYLE = """
+:root{color-scheme:light dark;--back:#fff;--text:#1c2024;--faint:#60666d;--line:#d9dde1;--track:#eef0f2;
+--ready:#7aa7d9;--turn:#d9b44a;--away:#e07b39;--good:#3d9a5f;--bad:#c9362f}
+@media(prefers-color-scheme:dark){:root{--back:#16191c;--text:#e6e8ea;--faint:#9aa1a8;--line:#353a40;--track:#24282d;
+--good:#46b06d;--bad:#e8635c}}
+*{box-sizing:border-box}
+body{margin:0 auto;padding:1rem;max-width:60rem;background:var(--back);color:var(--text);font:16px/1.45 system-ui,sans-serif}
+h1{font-size:1.4rem;margin:0 0 .3rem}h2{font-size:1.1rem;margin:2rem 0 .6rem;border-bottom:1px solid var(--line)}
+h3{font-size:1rem;margin:1rem 0 .2rem}p{margin:.3rem 0}.faint{color:var(--faint);font-size:.85rem}
+.verdict{border-left:.4rem solid var(--turn);padding:.4rem .8rem;background:var(--track);overflow-wrap:anywhere}
+.verdict.ok{border-color:var(--good)}.verdict.failed{border-color:var(--bad)}
+.legend span{display:inline-block;margin-right:1rem}.legend i{display:inline-block;width:.8rem;height:.8rem;margin-right:.3rem}
+.axis{position:relative;height:1.4rem}
+.axis span{position:absolute;border-left:1px solid var(--line);padding-left:.25rem;white-space:nowrap}
+.lane{margin:.45rem 0}.lane summary{color:inherit;overflow-wrap:anywhere}
+.track{display:block;position:relative;height:.8rem;background:var(--track)}
+.track i{position:absolute;top:0;bottom:0;min-width:2px}
+.ready{background:var(--ready)}.turn{background:var(--turn)}.away{background:var(--away)}.good{background:var(--good)}
+.bad{background:var(--bad)}pre{margin:.3rem 0;padding:.5rem;background:var(--track);font-size:.8rem;white-space:pre-wrap;
+overflow-wrap:anywhere}pre b{font-weight:400}pre b.plus{color:var(--good)}pre b.minus{color:var(--bad)}
+pre.failure{border-left:.3rem solid var(--bad)}details{margin:.2rem 0}summary{cursor:pointer;color:var(--faint);font-size:.85rem}
+table{border-collapse:collapse;width:100%;font-size:.85rem}td,th{text-align:left;padding:.2rem .5rem .2rem 0;vertical-align:top;
+border-bottom:1px solid var(--line);overflow-wrap:anywhere}td.days,td.until{white-space:nowrap}
+td.days i{display:inline-block;width:.7rem;height:.7rem;margin-right:.4rem}
+@media(max-width:36rem){th{display:none}tr{display:block;padding:.2rem 0;border-bottom:1px solid var(--line)}
+td{display:inline-block;border:0;padding:0 .7rem 0 0}}
+"""
+
+
+class Html(str):
+    """Text that is HTML already."""
+
+
+def element(name: str, *content: object, **attributes: object) -> Html:
+    """
+    Return an element of HTML. All that is not ``Html`` is escaped, attributes too.
+
+    name
+        Its name, for instance ``p``.
+    content
+        What is in it; None is nothing.
+    attributes
+        Its attributes; ``kind`` is its class.
+    """
+    named = "".join(f' {"class" if key == "kind" else key}="{_escaped(value)}"' for key, value in attributes.items())
+    inner = "".join(one if isinstance(one, Html) else _escaped(one) for one in content if one is not None)
+    return Html(f"<{name}{named}>{inner}</{name}>")
+
+
+def write(source: str, data: Data, path: str | None) -> str:
+    """
+    Write a record as a page, for its owner alone, and return the path of that.
+
+    source, data
+        Path of the record and its content, as ``output.find`` returns them.
+    path
+        Where to write it (default: beside the record).
+
+    Raises FormulaError if there is no record, or the page cannot be written.
+    """
+    if "error" in data:
+        raise FormulaError(data["error"])
+    path = os.path.abspath(path or f"{source.removesuffix('.json')}.html")
+    try:
+        to_disk(path, build(data, summary.verdict(data)), mode="600")
+    except OSError as exc:
+        raise FormulaError(f"{path} cannot be written: {exc.strerror} (salt-run runs as {account()})") from exc
+    return path
+
+
+def build(data: Data, verdict: str) -> str:
+    """
+    Return the record as a page of HTML.
+
+    data
+        The record. Those of older releases have no time line.
+    verdict
+        The sentence on how it ended, from ``summary.verdict``.
+    """
+    what = "Test run" if data.get("test") else str(data.get("what") or "rollout").capitalize()
+    title = f"{what} of {str(data.get('started')).replace('T', ' ').rstrip('Z')}"
+    content = [
+        element("h1", title),
+        element("p", verdict, kind=f"verdict {data.get('result') if data.get('result') in ('ok', 'failed') else ''}".strip()),
+        element("p", f"Controllers: {', '.join(map(str, data.get('nodes', [])))}. All times UTC.", kind="faint"),
+        *_failures(data),
+        *_time_line(data),
+        *_what_changed(data),
+        *_steps(data),
+        *_certificates(data.get("certificates")),
+    ]
+    head = [
+        Html('<meta charset="utf-8">'),
+        Html(f'<meta http-equiv="Content-Security-Policy" content="{POLICY}">'),
+        Html('<meta name="viewport" content="width=device-width, initial-scale=1">'),
+        element("title", title),
+        Html(f"<style>{STYLE}</style>"),
+    ]
+    return "\n".join(["<!DOCTYPE html>", '<html lang="en">', element("head", *head), element("body", *content), "</html>", ""])
+
+
+def _failures(data: Data) -> Iterable[Html]:
+    """Return each failure, and each thing that is not known yet, once, with all nodes that report it."""
+    for title, found, kind in (
+        ("What it would do" if summary.asks(data) else "What failed", summary.headed(data, "failures"), "failure"),
+        ("Not known yet", summary.headed(data, "unknown"), ""),
+    ):
+        if found:
+            yield element("h2", title)
+        for heading, said in found:
+            yield element("h3", heading)
+            yield element("pre", said, kind=kind)
+
+
+def _time_line(data: Data) -> Iterable[Html]:
+    """Return a lane for each node and component that reported progress, in the order in which they were interrupted."""
+    lanes: dict[tuple[str, str], list[Progress]] = {}
+    for told in data.get("progress", []):
+        for component in told["component"].split(", "):
+            lanes.setdefault((told["node"], component), []).append(told)
+    if not lanes:
+        return
+    end = max([_number(data.get("seconds")), *(told["after_s"] for told in data["progress"]), 1.0])
+    yield element("h2", "Time line")
+    yield element("p", *[element("span", element("i", kind=kind), name) for kind, name in KINDS.items()], kind="legend faint")
+    yield element("div", *_marks(end), kind="axis faint")
+    for (node, component), progress in sorted(lanes.items(), key=lambda lane: (_interrupted(lane[1]), lane[0])):
+        rows = [row for row in data.get("rows", []) if (row["node"], row["component"]) == (node, component)]
+        stretches = [
+            element("i", kind=kind, style=f"left:{100 * start / end:.2f}%;width:{100 * (stop - start) / end:.2f}%", title=said)
+            for kind, start, stop, said in _stretches(progress, end, any(row.get("result") == "old serving" for row in rows))
+        ]
+        steps = [f"{one['after_s']:7.1f} s  {one['step']:<9}  {one['said']}\n" for one in progress]
+        yield element(
+            "details",
+            element(
+                "summary",
+                element("b", f"{node}  {component}"),
+                f"  {'; '.join(filter(None, [_outcome(row, data) for row in rows]))}",
+                element("span", *stretches, kind="track"),
+            ),
+            element("pre", "".join(steps)),
+            kind="lane",
+        )
+
+
+def _marks(end: float) -> Iterable[Html]:
+    """Return the marks above the time line, at round times."""
+    apart = next((one for one in MARKS_S if end / one <= 6), end)
+    for number in range(int(end / apart) + 1):
+        after = number * apart
+        if after < 0.9 * end:  # the text would not fit beside the last one
+            text = f"{after:g} s" if apart < 60 else f"{after / 60:g} min"
+            yield element("span", text, style=f"left:{100 * after / end:.2f}%")
+
+
+def _interrupted(progress: list[Progress]) -> float:
+    """Return when a component was no longer only prepared: it waited for its turn, restarted or failed."""
+    return min((told["after_s"] for told in progress if STEPS.get(told["step"], "ready") != "ready"), default=float("inf"))
+
+
+def _stretches(progress: list[Progress], end: float, old_serves: bool = False) -> Iterable[tuple[str, float, float, str]]:
+    """
+    Return (kind, start, stop, words) of each stretch of a lane: from one report of progress to the next, or to the end.
+
+    If the former generation serves again after a failure (``old_serves``), only the way back is marked as bad.
+    """
+    for told, after in zip(progress, [*progress[1:], None], strict=True):
+        kind = "bad" if told["ok"] is False else STEPS.get(told["step"], "ready")
+        if old_serves and told["step"] == "failed":
+            kind = "good"
+        if told["ok"] is None or kind in ("good", "bad"):  # what only passed its rehearsal waits, as before
+            yield kind, told["after_s"], after["after_s"] if after else end, f"{told['step']} {told['said']}"
+
+
+def _outcome(row: TableRow, data: Data) -> str:
+    """Return how the change of a component went, in a line."""
+    away = f", down for {_number(row.get('away_s')):.1f} s" if row.get("away_s") else ""
+    result = summary.outcome(row, data)
+    return f"{result}{away}" if result else ""
+
+
+def _what_changed(data: Data) -> Iterable[Html]:
+    """Return what differs, as a diff; nodes on which it is the same stand together."""
+    found, others = changes.grouped(data.get("rows", [])), summary.grouped(data.get("others", []))
+    if found or others:
+        yield element("h2", "What would change" if data.get("test") else "What changed")
+    heading = ""
+    for change in found:
+        if heading != (heading := ": ".join(filter(None, change[:2]))):
+            yield element("h3", heading)
+        yield element("p", ", ".join(sorted(change.nodes)), kind="faint")
+        if change.diff:
+            signs = {"+": "plus", "-": "minus"}
+            yield element("pre", *[element("b", f"{line}\n", kind=signs.get(line[:1], "")) for line in change.diff[:MOST]])
+    if others:
+        yield element("h3", "Other changes")
+    said_by: dict[str, list[str]] = {}
+    for state, said, nodes in others:
+        said_by.setdefault(", ".join(nodes), []).append(f"{said or state}\n")
+    for names, told in said_by.items():
+        yield element("p", names, kind="faint")
+        yield element("pre", *told[:MOST])
+
+
+def _steps(data: Data) -> Iterable[Html]:
+    """Return the steps of the orchestration, and those that were not started."""
+    rows = [
+        element("tr", element("td", f"{_number(step.get('after_s')):.0f} s"), element("td", step["name"]),
+                element("td", f"{_number(step['seconds']):.1f} s"), element("td", "failed" if step["result"] is False else ""))
+        for step in data.get("steps", [])
+    ]  # fmt: skip
+    rows += [element("tr", element("td", "-"), element("td", name), element("td", "-"), element("td", "not started"))
+             for name in data.get("not_started", [])]  # fmt: skip
+    if rows:
+        heading = element("tr", *[element("th", name) for name in ("after", "step", "took", "")])
+        yield element("h2", "Steps")
+        yield element("details", element("summary", f"all {len(rows)}"), element("table", heading, *rows))
+
+
+def _certificates(found: Any) -> Iterable[Html]:
+    """Return the certificates with their days left, the next to end first. Those of one day and the same nodes share a line."""
+    ends: dict[tuple[float, str, str, str], list[str]] = {}
+    for who, parts in found.items() if isinstance(found, dict) else ():
+        for part, files in parts.items() if isinstance(parts, dict) else ():
+            for file, facts in files.items() if isinstance(files, dict) else ():
+                days = facts.get("days") if isinstance(facts, dict) else None
+                if isinstance(days, (int, float)):
+                    key = (float(days), str(facts.get("until")), str(part), str(file))
+                else:
+                    key = (NOBODY_KNOWS, str(facts if isinstance(facts, str) else "cannot be read"), str(part), str(file))
+                ends.setdefault(key, []).append(str(who))
+    if ends:
+        yield element("h2", "Certificates by days left")
+    together: dict[tuple[float, str, str], dict[str, list[str]]] = {}
+    for (days, until, part, file), nodes in sorted(ends.items()):
+        together.setdefault((days, until, ", ".join(sorted(nodes))), {}).setdefault(part, []).append(file)
+    if together:
+        yield element("table", *[_certificate(*key, parts) for key, parts in together.items()])
+
+
+def _certificate(days: float, until: str, nodes: str, parts: dict[str, list[str]]) -> Html:
+    known = days != NOBODY_KNOWS
+    kind = "bad" if not known or days < SOON_DAYS else "turn" if days < LATER_DAYS else "good"
+    names = "; ".join(f"{part}: {', '.join(files)}" for part, files in parts.items())
+    return element(
+        "tr",
+        element("td", element("i", kind=kind), f"{days:.0f} days" if known else "?", kind="days"),
+        element("td", until, kind="until" if known else ""),
+        element("td", element("span", nodes, kind="faint"), element("p", names)),
+    )
+
+
+def _escaped(text: object) -> str:
+    """Return text for HTML without elements, attributes or characters that change the direction of text."""
+    said = str(text)
+    return html.escape(printable(said if len(said) <= LONGEST else f"{said[:LONGEST]} …"))
+
+
+def _number(value: object) -> float:
+    return float(value) if isinstance(value, (int, float)) else 0.0

@@ -1,0 +1,262 @@
+"""
+Certificate material: what the components refer to, what the master makes of it, and what it hands out to each minion.
+
+Material has the names of the pillar's tables, such as ``kubernetes-ca.crt``; ``pki:files`` gives them others on disk. ``cfg`` is
+the merged configuration everywhere.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+import salt.utils.network
+
+from k8s_core.model import messages
+from k8s_core.model.config import placeholders
+from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
+
+MARK = "cluster.json"  # which says that the cluster exists (system/pki/founding.py)
+NAME = re.compile(r"(\*\.)?\w([\w.-]*\w)?")  # DNS has no underscore, but programs take it
+SIGNER_KEY = "signer-ca.key"  # the only key of a CA that controllers can have
+LONGEST_NAME = 64  # of a subject: ub-common-name of X.520
+# What a file is used as. In the place of a SERVER_AUTHORITY, clients can trust the server's self-signed certificate.
+AUTHORITY, SERVER_AUTHORITY, CERTIFICATE = "authority", "server authority", "certificate"
+PUBLIC_KEY, PRIVATE_KEY, SECRET = "public key", "private key", "secret"
+KEY_NAME = re.compile(r"key(s|file|pair)?($|[-_.])")  # not keycloak-ca.pem
+CERTIFICATE_NAME = re.compile(r"\.(crt|cert?)$|(^|[-_.])(cas?|cafile|certs?|certfile|certificates?)($|[-_.])")  # file or flag
+
+
+def runs(cfg: Config, key: str) -> bool:
+    """Tell whether controllers run the component that the pillar calls ``key``, such as ``controller_manager``."""
+    return cfg["etcd"]["managed"] if key == "etcd" else cfg[key]["enabled"]
+
+
+def signs(cfg: Config) -> bool:
+    """Tell whether the controller managers sign CertificateSigningRequests, so that they need the signer's key."""
+    signer = cfg["pki"]["authorities"]["signer"]
+    return signer["enabled"] and signer["key_on_nodes"]
+
+
+def file_name(cfg: Config, reference: str) -> str:
+    """Return the name that material has as a file."""
+    return cfg["pki"]["files"].get(reference, reference)
+
+
+def of_row(cfg: Config, row: Mapping[str, Any]) -> list[str]:
+    """Return the names of material that a row of a component's ``files`` refers to, without what the signer does not give."""
+    if "pki" in row:
+        names = [*listed(row["pki"]), *listed(row.get("fits", []))]
+        return [name for name in names if _authority(cfg, name).get("enabled", True) and (name != SIGNER_KEY or signs(cfg))]
+    if "kubeconfig" in row:
+        asked = row["kubeconfig"]
+        return [*listed(asked["authority"]), asked["certificate"], asked["key"]]
+    return list(encryption_keys(cfg["encryption"])) if "encryption" in row else []
+
+
+def encryption_keys(resources: Iterable[Mapping[str, Any]]) -> Iterator[str]:
+    """Yield the names of the keys in the pillar's ``encryption``."""
+    for entry in resources:
+        for provider in entry.get("providers", []):
+            for options in provider.values():
+                yield from (options or {}).get("keys", [])
+
+
+def used(cfg: Config) -> set[str]:
+    """Return the names of all material that components refer to."""
+    rows = [row for key in CONTROL_PLANE if runs(cfg, key) for row in cfg[key]["files"].values()]
+    return {name for row in rows for name in of_row(cfg, row)}
+
+
+def kinds(cfg: Config) -> dict[str, list[str]]:
+    """
+    Return what each file of the shares is used as: {name of the file: kinds}. ``pki:files`` can give one file several uses.
+
+    Other material than the formula's is a certificate if its name, or the file or flag that it ends up in, says so and no flag
+    reads a key from it. Anything else has no kind.
+    """
+    uses: dict[str, list[str]] = {}
+    for key in filter(lambda key: runs(cfg, key), CONTROL_PLANE):
+        for name, row in cfg[key]["files"].items():
+            flags = [flag for flag, value in cfg[key]["settings"].items() if f"{{live}}/{name}" in str(value)]
+            for reference in of_row(cfg, row):
+                role = "key" if reference == row.get("kubeconfig", {}).get("key") else "certificate"
+                uses.setdefault(reference, []).extend([role] if "kubeconfig" in row else flags or [name])
+    result: dict[str, list[str]] = {}
+    for reference, names in sorted(uses.items()):
+        result.setdefault(file_name(cfg, reference), []).append(_kind(cfg, reference, names))
+    return {name: [] if "" in found else sorted({*found}) for name, found in result.items()}
+
+
+def _kind(cfg: Config, reference: str, uses: list[str]) -> str:
+    base, suffix = os.path.splitext(reference)
+    authority = _authority(cfg, reference)
+    if reference in encryption_keys(cfg["encryption"]):
+        return SECRET
+    if suffix == ".key":
+        return PRIVATE_KEY if authority or base in (*cfg["pki"]["certificates"], "service-account") else ""
+    if authority:
+        return SERVER_AUTHORITY if base == "etcd-ca" and not authority["managed"] else AUTHORITY
+    if suffix == ".pub" or {*uses} == {"service-account-key-file"}:
+        return PUBLIC_KEY
+    needs_key = any(map(KEY_NAME.search, uses))
+    named = any(map(CERTIFICATE_NAME.search, (reference, *uses)))
+    return CERTIFICATE if suffix == ".crt" or (named and not needs_key) else ""
+
+
+def made(cfg: Config) -> dict[str, dict[str, Any]]:
+    """Return the rows of the pillar's ``pki:certificates`` that the master makes: the CA is managed, and something uses them."""
+    wanted = used(cfg)
+    return {
+        name: row
+        for name, row in cfg["pki"]["certificates"].items()
+        if cfg["pki"]["authorities"][row["authority"]]["managed"] and (row.get("for") == "master" or f"{name}.crt" in wanted)
+    }
+
+
+def rows(cfg: Config) -> list[Certificate]:
+    """Return a row for each certificate that the master makes: those of each controller, and its own (``minion`` is None)."""
+    pki, found, certificates = cfg["pki"], [], made(cfg)
+    for minion in (*cfg["controllers"], None):
+        words = placeholders.values(cfg, minion)
+        directory = _share(pki, minion) if minion else f"{pki['directory']}/admin"
+        for name, row in certificates.items():
+            if (row.get("for") == "master") != (minion is None):
+                continue
+            filled = placeholders.fill({key: value for key, value in row.items() if key != "for"}, words)
+            sans = dict.fromkeys(filled.get("sans", []))
+            own = {
+                "name": name,
+                "minion": minion,
+                "days_valid": row.get("days_valid", pki["days_valid"]),
+                "sans": [f"{'IP' if salt.utils.network.is_ip(san) else 'DNS'}:{san}" for san in sans],
+                "path": f"{directory}/{file_name(cfg, name + '.crt')}",
+                "key": f"{directory}/{file_name(cfg, name + '.key')}",
+            }
+            found.append(filled | own)
+    return found
+
+
+def deliveries(cfg: Config) -> list[Delivery]:
+    """
+    Return a row for each file that is copied to a controller's share: CAs and shared keys that the master made, what was brought,
+    and the mark that the cluster exists.
+
+    ``beside`` names what stands beside a CA during its rotation: all of it is handed out, in one file. The master itself
+    (``minion`` is None) has a share, too: the CA for the operator's kubeconfig.
+    """
+    pki, certificates, wanted = cfg["pki"], made(cfg), sorted(used(cfg))
+    found: list[Delivery] = []
+    for minion in cfg["controllers"]:
+        share = _share(pki, minion)
+        found.append({"minion": minion, "name": MARK, "target": f"{share}/{MARK}", "sources": [f"{pki['directory']}/{MARK}"]})
+        for reference in wanted:
+            if reference.rpartition(".")[0] not in certificates:
+                found.append(_delivery(cfg, reference, minion, f"{share}/{file_name(cfg, reference)}"))
+    if pki["authorities"]["kubernetes"]["managed"]:
+        found.append(_delivery(cfg, "kubernetes-ca.crt", None, f"{pki['directory']}/admin/kubernetes-ca.crt"))
+    by_name = kinds(cfg)
+    return [{**row, "kinds": by_name.get(row["name"], []) if row["minion"] else [AUTHORITY]} for row in found]
+
+
+def by_hand(cfg: Config) -> list[str]:
+    """Return the names of the files that the operator himself puts into a minion's share, for rows with ``pillar:``."""
+    asked = [row.get("pillar", "") for key in CONTROL_PLANE for row in cfg[key]["files"].values()]
+    return sorted({name for place, _, name in (one.partition(":") for one in asked) if place == cfg["pki"]["pillar"]})
+
+
+def _share(pki: Mapping[str, Any], minion: str) -> str:
+    """Return the directory from which the file_tree external pillar hands ``minion`` its files."""
+    return f"{pki['directory']}/hosts/{minion}/{pki['pillar']}"
+
+
+def _delivery(cfg: Config, reference: str, minion: str | None, target: str) -> Delivery:
+    """Return the row of a file that the master made, or that the operator brought: for this minion, or for all."""
+    directory, name = cfg["pki"]["directory"], os.path.basename(target)
+    row: Delivery = {"minion": minion, "name": name, "target": target, "sources": []}
+    if _authority(cfg, reference).get("managed"):
+        base, ending = os.path.splitext(f"{directory}/authorities/{reference}")
+    elif _is_managed_secret(cfg, reference):
+        base, ending = os.path.splitext(f"{directory}/shared/{reference}")
+    else:
+        return {**row, "sources": [f"{directory}/brought/{minion}/{name}", f"{directory}/brought/{name}"]}
+    if ending in (".crt", ".pub"):
+        row["beside"] = [f"{base}.next{ending}", f"{base}.former{ending}"]
+    return {**row, "sources": [f"{base}{ending}"]}
+
+
+def _authority(cfg: Config, reference: str) -> dict[str, Any]:
+    """Return the row of the CA whose certificate or key this is; an empty one if it is neither."""
+    authority = re.fullmatch(r"(.+)-ca\.(crt|key)", reference)
+    return cfg["pki"]["authorities"].get(authority[1], {}) if authority else {}
+
+
+def _is_managed_secret(cfg: Config, reference: str) -> bool:
+    """Tell whether this is a key that the master makes once for all controllers."""
+    if reference in ("service-account.key", "service-account.pub"):
+        return cfg["pki"]["service_account"]["managed"]
+    return reference in encryption_keys(cfg["encryption"]) and cfg["pki"]["encryption"]["managed"]
+
+
+def switched_off(cfg: Config) -> dict[str, str]:
+    """Return where the generations of each component are that the pillar switches off: {its key: path}."""
+    return {key: cfg[key].get("conf_dir", cfg["conf_dir"]) for key in CONTROL_PLANE if not runs(cfg, key)}
+
+
+def notes(cfg: Config) -> list[str]:
+    """Return a sentence for each component that the formula started here, and that goes on although it is switched off."""
+    found = []
+    for key, home in switched_off(cfg).items():
+        if os.path.lexists(f"{home}/live"):
+            name, switch = CONTROL_PLANE[key], f"{PILLAR}:{key}:{'managed' if key == 'etcd' else 'enabled'}"
+            found.append(
+                f"{switch} is false, but this node still has the {name} that the formula installed ({home}). Nothing renews its "
+                "certificates, and it fails when they end. If it is in use, set this key to true again. Otherwise run "
+                f"`systemctl disable --now {name}`, and move {home} away."
+            )
+    return found
+
+
+def misnamed(cfg: Config) -> list[str]:
+    """Find names of certificate material that mean nothing, or two things: in ``pki:files`` and in ``encryption``."""
+    pki, keys = cfg["pki"], set(encryption_keys(cfg["encryption"]))
+    known = {f"{name}.{part}" for name in pki["certificates"] for part in ("crt", "key")}
+    known |= {f"{name}-ca.{part}" for name in pki["authorities"] for part in ("crt", "key")}
+    known |= {"service-account.key", "service-account.pub"}
+    faults = [
+        f"{PILLAR}:encryption: {name} is the name of another key or certificate. Rename it." for name in sorted(keys & known)
+    ]
+    known |= keys | {name for key in CONTROL_PLANE for row in cfg[key]["files"].values() for name in of_row(cfg, row)}
+    return faults + [
+        f"{PILLAR}:pki:files:{name}: no certificate, CA or key has this name{messages.nearest(name, known)}."
+        for name in pki["files"]
+        if name not in known
+    ]
+
+
+def faults(pki: Pki) -> list[str]:
+    """Find each CA and certificate that cannot be made as it is named."""
+    faults: list[str] = []
+    paths: dict[str, str] = {}
+    for row in pki["certificates"]:
+        here, other = f"{PILLAR}:pki:certificates:{row['name']}", paths.setdefault(row["path"], row["name"])
+        if other != row["name"]:
+            faults.append(f"{here}: is the same file as {other}, by {PILLAR}:pki:files; each needs its own.")
+        faults += _subject(row, here)
+    for name, authority in pki["authorities"].items():
+        faults += _subject(authority, f"{PILLAR}:pki:authorities:{name}")
+    return list(dict.fromkeys(faults))  # what is wrong with a row is wrong on each node
+
+
+def _subject(row: Mapping[str, Any], here: str) -> Iterator[str]:
+    """Check that the names in a certificate have a valid length and valid characters."""
+    for key in ("common_name", "organization"):
+        if key in row and not 0 < len(row[key]) <= LONGEST_NAME:
+            yield f"{here}:{key}: {len(row[key])} characters, expected 1 to {LONGEST_NAME}."
+    for san in row.get("sans", []):
+        name = san.partition(":")[2]
+        if not san.isascii():
+            yield f"{here}:sans: {name!r} is not in ASCII; write its DNS form (xn--)."
+        elif san.startswith("DNS:") and not NAME.fullmatch(name):
+            yield f"{here}:sans: {name!r} is neither a name nor an address; leave out a prefix such as `DNS:`."

@@ -1,0 +1,126 @@
+"""
+Several clusters on one master: which of them a run is for, and where the master keeps what is that cluster's.
+
+All else has the configuration of one cluster, and knows of no other.
+"""
+
+import copy
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from salt.utils import dictupdate
+
+from k8s_core.errors import ConfigError
+from k8s_core.model.config.schema import PILLAR, PREFIX, listed
+
+LOCAL = re.compile(r"https?://(localhost|127\.|\[::1\])")  # another etcd on each machine
+CLUSTERS = "kubernetes_controller_clusters"  # of the master's pillar: {name: the pillar of that cluster's minions}
+CLUSTER = "kubernetes_controller_cluster"  # of the pillar of a run: the name
+NAME = re.compile(r"[A-Za-z0-9][A-Za-z0-9_.-]{0,62}")
+ROOT_DIR = "/srv/kubernetes_controller/pki"
+PLACES = {  # of a cluster with a name, if its pillar says nothing else
+    "pki": {"directory": "/srv/kubernetes_controller/clusters/{name}/pki", "file_tree": ROOT_DIR},
+    "backups": {"sets": "/srv/kubernetes_controller/clusters/{name}/backups"},
+    "rollout": {"record_dir": "/var/log/kubernetes_controller/{name}"},
+}
+OWN = (("pki", "directory"), ("backups", "sets"), ("rollout", "record_dir"), ("admin", "kubeconfig"))
+
+
+def names(pillar: Mapping[str, Any]) -> list[str]:
+    """
+    Return the names of the clusters that the master's pillar has, in its order; [] for a single one without a name.
+
+    pillar
+        The pillar of the master's own id.
+    """
+    return list(_named(pillar))
+
+
+def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
+    """
+    Return what the master's pillar declares for one cluster, as its minions have it below ``kubernetes_controller``.
+
+    pillar
+        The pillar of the master's own id, or that of a run. If clusters have names, ``kubernetes_controller`` itself has only
+        what counts for this run.
+    name
+        Which cluster (default: the one that the pillar of the run names). Needed only if there are several.
+
+    Raises ConfigError if it is not clear which one is meant, or if another one has something of it.
+    """
+    named, once = _named(pillar), pillar.get(PILLAR)
+    name = str(name or pillar.get(CLUSTER) or (next(iter(named)) if len(named) == 1 else ""))
+    if not named and (not name or "_errors" in pillar):  # Salt itself refuses to go on with an SLS that does not render
+        return once
+    if name not in named:
+        raise ConfigError([_unknown(name, list(named))])
+    if once and (not isinstance(once, dict) or once.get("controllers")):
+        raise ConfigError([
+            f"The master's pillar has {PILLAR}:controllers beside {CLUSTERS}, so their cluster is not known. In top.sls, give "
+            f"the master only {CLUSTERS}, not the pillar of a cluster."
+        ])  # fmt: skip
+    if faults := [*_common(name, named)]:
+        raise ConfigError(faults)
+    return dictupdate.update(copy.deepcopy(named[name]), copy.deepcopy(once or {}), merge_lists=False)
+
+
+def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return what is declared for each cluster, its places on the master included."""
+    given, found = pillar.get(CLUSTERS) or {}, {}
+    if not isinstance(given, dict):
+        raise ConfigError([f"{CLUSTERS}: expected a dictionary of clusters by their names."])
+    for name, own in ((str(name), own) for name, own in given.items()):
+        if not NAME.fullmatch(name):
+            raise ConfigError([f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."])
+        places = {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
+        one = own.get(PILLAR) if isinstance(own, dict) else None
+        found[name] = dictupdate.update(places, copy.deepcopy(one), merge_lists=False) if isinstance(one, dict) else {}
+    return found
+
+
+def _unknown(name: str, known: list[str]) -> str:
+    """Return a sentence on a name that leads to no cluster, or is missing."""
+    if not known:
+        return f"There is no cluster {name!r}: this master has a single one, without a name ({CLUSTERS} names several)."
+    said = f"There is no cluster {name!r}" if name else "Name the cluster that you mean"
+    how = f"add `cluster={known[0]}`, or to the pillar of a run `{CLUSTER}: {known[0]}`"
+    return f"{said}. This master has {', '.join(known)}: {how}."
+
+
+def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
+    """Yield a sentence for each thing that this cluster has in common with another one, and may not."""
+    mine = named[name]
+    if not mine:
+        yield f"{CLUSTERS}:{name}: no key {PILLAR}. Include the pillar SLS of its minions there (docs/multi-cluster.md)."
+    for other, theirs in named.items():
+        if other == name:
+            continue
+        for minion in _section(mine, "controllers"):
+            if minion in _section(theirs, "controllers"):
+                yield f"{minion} is a controller of {name} and of {other}. A minion belongs to one cluster: take it out of one."
+        for section, key in OWN:
+            place = _section(mine, section).get(key)
+            if place and "{" not in str(place) and place == _section(theirs, section).get(key):
+                yield f"{PILLAR}:{section}:{key}: {name} and {other} have the same {place}; each needs its own."
+        if places := sorted(_keyspace(mine) & _keyspace(theirs)):
+            server, prefix = places[0]
+            yield (
+                f"{PILLAR}:etcd:servers: {name} and {other} have the same {server}, and there the same prefix {prefix}, so each "
+                f"would serve and delete the objects of the other. Give the new one its own {PILLAR}:apiserver:settings:"
+                f"etcd-prefix and its own {PILLAR}:rollout:turn:key. One that runs must keep its prefix."
+            )
+
+
+def _keyspace(declared: dict[str, Any]) -> set[tuple[str, str]]:
+    """Return where a cluster has its objects in an external etcd, as (server, prefix), if no placeholder says it."""
+    etcd, settings = _section(declared, "etcd"), _section(_section(declared, "apiserver"), "settings")
+    servers = [] if etcd.get("managed") else listed(etcd.get("servers") or [])
+    prefix = "/" + str(settings.get("etcd-prefix") or PREFIX).strip("/")
+    return {(str(one).rstrip("/"), prefix) for one in servers if "{" not in f"{one}{prefix}" and not LOCAL.match(str(one))}
+
+
+def _section(declared: dict[str, Any], key: str) -> dict[str, Any]:
+    """Return a part of a pillar; {} if it is not what it should be, which is told when its own cluster is rolled out."""
+    found = declared.get(key)
+    return found if isinstance(found, dict) else {}

@@ -1,0 +1,201 @@
+"""One row for each component of a node, with everything that its states need."""
+
+from collections.abc import Mapping
+from typing import Any
+
+from k8s_core.model.config import certificates, consistency, election, flags, placeholders, work
+from k8s_core.model.config.rows import ApiRow, Common, Components, Config, Row, Settings
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, listed
+from k8s_core.system.files import holds
+
+# What a member of etcd without data reads at its first start (node/etcd/members.py writes it).
+FIRST_START_FILE = "/run/kubernetes-controller-first-start.env"
+# Flags of etcd that only a member without data reads (https://etcd.io/docs/v3.6/op-guide/configuration/): they are no part of a
+# generation. ``state`` says what a member without data does while nothing allows it to start: it ends.
+FIRST_START = ("initial-advertise-peer-urls", "initial-cluster", "initial-cluster-state", "initial-cluster-token")
+NEVER_EMPTY = {"Environment": "ETCD_INITIAL_CLUSTER_STATE=existing", "EnvironmentFile": f"-{FIRST_START_FILE}"}
+
+
+def rows(cfg: Config, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
+    """
+    Return the row of each component that ``minion`` runs, by name, and a sentence for each fault that only these rows show.
+
+    minion
+        Id of a controller.
+    defaults
+        The content of ``defaults.yaml``.
+    """
+    components: Components = {}
+    faults: list[str] = []
+    words, common = placeholders.values(cfg, minion), _common(cfg, minion)
+    for key, name in CONTROL_PLANE.items():
+        if certificates.runs(cfg, key):
+            components[name], found = _row(cfg, key, name, words, common, defaults)
+            faults += found
+    places = [cfg["release_dir"], cfg["etcd"]["release_dir"], cfg["bin_dir"], cfg["rollout"]["snapshots"]["directory"]]
+    return components, faults + consistency.of_directories(components, places)
+
+
+def _common(cfg: Config, minion: str) -> Common:
+    """Return what the rows of all components of a node have in common."""
+    rollout, pki, etcd, address = cfg["rollout"], cfg["pki"], cfg["etcd"], cfg["controllers"][minion]
+    api: ApiRow = {"name": "kube-apiserver", "home": cfg["conf_dir"], "address": address, "port": cfg["apiserver"]["port"]}
+    return {
+        "api": api if cfg["apiserver"]["enabled"] else None,
+        "etcd_managed": etcd["managed"],
+        "etcdctl": f"{etcd['release_dir']}/{etcd['release']}/bin/etcdctl",
+        "neighbours": {other: where for other, where in cfg["controllers"].items() if other != minion},
+        "log_dir": cfg["log_dir"],
+        "pki": {"pillar": pki["pillar"], "files": pki["files"], "directory": pki["directory"]},
+        "gate": rollout["gate"],
+        "adopt": rollout["adopt"],
+        "found": rollout["found"],
+        "replace": rollout["replace"],
+        "delete_data": rollout["delete_data"],
+        "drop_encryption_keys": rollout["drop_encryption_keys"],
+        "mode": rollout["mode"],
+        "rehearsal": rollout["rehearsal"],
+        "turn": rollout["turn"],
+        "snapshots": rollout["snapshots"],
+        "ignore": rollout["ignore"],
+        "preflight": rollout["preflight"],
+        "keep_generations": rollout["keep_generations"],
+    }
+
+
+def _row(
+    cfg: Config, key: str, name: str, words: Mapping[str, Any], common: Common, defaults: Mapping[str, Any]
+) -> tuple[Row, list[str]]:
+    """Return the row of a component, and its faults. ``defaults`` is the content of ``defaults.yaml``."""
+    own = defaults[key]
+    declared, owner, here = cfg[key], cfg["etcd"] if key == "etcd" else cfg, f"{PILLAR}:{key}"
+    home, port = declared.get("conf_dir", cfg["conf_dir"]), declared["client_port" if key == "etcd" else "port"]
+    words = {**words, "live": f"{home}/live", "port": port, "user": declared["user"], "group": declared["group"]}
+    files, unit = _files(cfg, key, words), _unit(cfg["unit"], declared["unit"], words)
+    settings, faults = flags.of_settings(declared["settings"], words, f"{here}:settings")
+    if key == "controller_manager" and not certificates.signs(cfg):
+        unused = [flag for flag in settings if flag.startswith("cluster-signing-")]
+        settings = {
+            flag: value
+            for flag, value in settings.items()
+            if flag not in unused or declared["settings"][flag] != own["settings"].get(flag)
+        }
+    faults += consistency.of_flags(key, settings, files, words) + consistency.of_pairs(key, declared, own)
+    first_start = {}
+    if key == "etcd":
+        first_start = {flag: settings.pop(flag) for flag in FIRST_START if flag in settings}
+        unit["Service"] |= {option: [*listed(unit["Service"].get(option, [])), ours] for option, ours in NEVER_EMPTY.items()}
+    directories, strange = _directories(declared["directories"], words, f"{here}:directories")
+    writable = listed(unit["Service"].get("ReadWritePaths", []))
+    unit["Service"]["ReadWritePaths"] = writable + [path for path in directories if path not in writable]
+    needed, kept = [home, owner["release_dir"], *directories], unit["Service"].get("InaccessiblePaths", [])
+    unit["Service"]["InaccessiblePaths"] = _closed(cfg, needed, settings, kept)
+    row: Row = {
+        **common,
+        "name": name,
+        "key": key,
+        "home": home,
+        "address": words["address"],
+        "port": port,
+        "user": declared["user"],
+        "group": declared["group"],
+        "release": owner["release"],
+        "release_said": ("etcd:release" if key == "etcd" else "release") not in cfg["unsaid"],
+        "binary": f"{owner['release_dir']}/{owner['release']}/bin/{name}",
+        "binary_managed": key == "etcd" or name in cfg["binaries"]["names"],
+        "settings": settings,
+        "joined": _joined(declared["settings"], own["settings"], settings),
+        "files": files,
+        "pairs": {file: placeholders.fill(pair, words) for file, pair in declared["pairs"].items() if file in files},
+        "directories": directories,
+        "unit": unit,
+        "own_options": _own_options(cfg, key, defaults),
+        "first_start": first_start,
+        "probe": _probe(declared["probe"], name, settings, files, words["live"]),
+    }
+    return row, faults + strange + work.faults(row, len(cfg["controllers"]))
+
+
+def _files(cfg: Config, key: str, words: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return the file rows of a component with placeholders filled in, without those of which nothing is handed out."""
+    files = {}
+    for name, declared in cfg[key]["files"].items():
+        row = placeholders.fill(declared, words)
+        if "pki" in row:
+            row["pki"] = certificates.of_row(cfg, {"pki": row["pki"]})
+            if not row["pki"] or ("fits" in row and not certificates.of_row(cfg, {"pki": row["fits"]})):
+                continue
+        if "kubeconfig" in row:
+            row["kubeconfig"]["authority"] = listed(row["kubeconfig"]["authority"])
+        if row.pop("config", None):
+            row["yaml"] = placeholders.fill(cfg[key]["config"], words)
+        if "encryption" in row:
+            row["encryption"] = cfg["encryption"]
+        files[name] = row
+    return files
+
+
+def _unit(common: Mapping[str, Any], own: Mapping[str, Any], words: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+    """Return the systemd unit as a dictionary of sections; the component's own options replace the common ones."""
+    unit = {section: {**common.get(section, {}), **own.get(section, {})} for section in SECTIONS}
+    return {
+        section: placeholders.fill({option: value for option, value in options.items() if value is not None}, words)
+        for section, options in unit.items()
+    }
+
+
+def _own_options(cfg: Config, key: str, defaults: Mapping[str, Any]) -> dict[str, str]:
+    """Return the place in the pillar of each unit option that the operator set himself: {SECTION:OPTION: place}."""
+    found: dict[str, str] = {}
+    for place, declared, known in (
+        ("unit", cfg["unit"], defaults["unit"]),
+        (f"{key}:unit", cfg[key]["unit"], defaults[key]["unit"]),
+    ):
+        for section, options in declared.items():
+            said = [option for option, value in options.items() if value != known.get(section, {}).get(option)]
+            found |= {f"{section}:{option}": f"{PILLAR}:{place}:{section}:{option}" for option in said}
+    return found
+
+
+def _closed(cfg: Config, own: list[str], settings: Settings, declared: Any) -> list[str]:
+    """
+    Return the ``InaccessiblePaths`` of a unit: the directories of the other components, except those that its flags name.
+
+    own
+        Directories that it needs.
+    declared
+        What the unit has for this option.
+    """
+    values = "\n".join(part for value in settings.values() for part in listed(value))
+    homes = [cfg[key].get("conf_dir", cfg["conf_dir"]) for key in CONTROL_PLANE]
+    others = [path for path in (*homes, cfg["etcd"]["data_dir"]) if not any(holds(path, one) for one in own)]
+    return [*listed(declared), *(f"-{path}" for path in others if f"{path}/" not in values)]
+
+
+def _joined(declared: Mapping[str, Any], defaults: Mapping[str, Any], settings: Settings) -> list[str]:
+    """Return the flags whose list of the operator's became one value: the preflight asks the binary whether it takes that."""
+    own = {flag: value for flag, value in declared.items() if defaults.get(flag) != value}
+    several = [flag for flag, value in own.items() if isinstance(value, (list, dict)) and len(value) > 1]
+    return sorted(flag for flag in several if isinstance(settings.get(flag), str))
+
+
+def _directories(declared: Mapping[str, str], words: Mapping[str, Any], here: str) -> tuple[dict[str, str], list[str]]:
+    """Return the directories with placeholders filled in, as path and mode, and a sentence for each that is not a path."""
+    filled, faults = {}, []
+    for name, mode in declared.items():
+        place, strange = placeholders.fill(name, words), placeholders.unknown(name, words, f"{here}:{name}")
+        faults += strange
+        if not strange and not place.startswith("/"):
+            faults.append(f"{here}:{name}: {'not' if place == name else f'means {place}, which is not'} an absolute path.")
+        filled[place] = mode
+    return filled, faults
+
+
+def _probe(
+    probe: dict[str, Any], name: str, settings: Settings, files: Mapping[str, dict[str, Any]], live: str
+) -> dict[str, Any]:
+    """Return what the gate asks. If the operator names no lease, it is that of the flags and the configuration."""
+    if probe.get("lease") != "{lease}":
+        return probe
+    file = files.get(settings.get("config", "").removeprefix(f"{live}/"), {})
+    return {**probe, "lease": election.lease(name, settings, file.get("yaml", file.get("text"))), "by_flags": True}

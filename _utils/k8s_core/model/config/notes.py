@@ -1,0 +1,137 @@
+"""Settings that are allowed, but seldom intended: what each run tells the operator, and does all the same."""
+
+import ipaddress
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from k8s_core.model.config import flags
+from k8s_core.model.config.rows import Config
+from k8s_core.model.config.schema import PILLAR, listed
+
+# Keys of rollout that overrule a check, or allow what cannot be undone.
+ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "replace")
+LASTING = ["plain-mirror"]  # of ignore: a mirror stays as it is, so this is no override of one run
+DEFAULT_PROFILE = "default-scheduler"
+DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)(?:\.\d+)?s)?")  # as Go writes one, from a second on
+AFTER_DELAY_S = 15  # that an API server may take to end requests, once it refuses new connections
+START_S = 60  # within which one is ready, also on a busy machine
+
+
+def notes(cfg: Config, pillar: Mapping[str, Any]) -> list[str]:
+    """Return a sentence for each setting that is allowed, but seldom intended. ``pillar`` is what the operator declared."""
+    pods, services = (list(map(ipaddress.ip_network, cfg["cluster"][key].split(","))) for key in ("pod_cidr", "service_cidr"))
+    own = [(minion, ipaddress.ip_address(address)) for minion, address in cfg["controllers"].items()]
+    found = [
+        f"{PILLAR}:cluster:{key}: {one} contains {address}, the address of {minion}. If a {what} gets it, too, the cluster "
+        "cannot reach that machine. Name a range outside of your network."
+        for key, ranges, what in (("service_cidr", services, "Service"), ("pod_cidr", pods, "pod"))
+        for one in ranges
+        for minion, address in [pair for pair in own if pair[1] in one][:1]
+    ]
+    found += [
+        f"{PILLAR}:cluster:service_cidr: {one} and the range of pods {other} ({PILLAR}:cluster:pod_cidr) share addresses: "
+        "a pod and a Service may get the same one, and one of them cannot be reached then."
+        for one in services
+        for other in pods
+        if one.version == other.version and one.overlaps(other)
+    ]
+    found += [
+        f"{PILLAR}:cluster:pod_cidr: has no range of IPv{version}, as {PILLAR}:cluster:service_cidr has: Services with such an "
+        "address would reach no pod. Add one."
+        for version in sorted({one.version for one in services} - {one.version for one in pods})
+    ]
+    found += [
+        f"{PILLAR}:controllers:{minion}: has no address, so this controller is taken out of the cluster. If it belongs to it, "
+        "write its address."
+        for minion, address in pillar["controllers"].items()
+        if address is None
+    ]
+    if cfg["pki"]["days_valid"] == 1:
+        found.append(
+            f"{PILLAR}:pki:days_valid: 1 day: all certificates expire before a daily renewal makes new ones. Write 2 or more, or "
+            "renew every 6 hours."
+        )
+    return found + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
+
+
+def _for_one_run(cfg: Config) -> list[str]:
+    """Return a sentence, as a list, if there are overrides: each switches a check off for as long as it is there."""
+    given = [key for key in ONE_RUN if cfg["rollout"][key] not in (False, [], LASTING)]
+    return [
+        f"{PILLAR}:rollout: {', '.join(given)}: for one run only. If you wrote this into the pillar, remove it again."
+    ] * bool(given)
+
+
+def _even(cfg: Config) -> list[str]:
+    members = len(cfg["controllers"])
+    if not cfg["etcd"]["managed"] or members % 2:
+        return []
+    harm = (
+        "have no quorum while one restarts, so each change of etcd stops all writes for seconds, and the loss of one for good"
+        if members == 2
+        else f"tolerate the loss of {members // 2 - 1}, as {members - 1} do"
+    )
+    return [f"{PILLAR}:controllers: {members} members of etcd {harm}. Use {members + 1}."]
+
+
+def _killed(cfg: Config) -> list[str]:
+    """Return a sentence, as a list, if nobody waits until an API server has stopped that still serves load balancers."""
+    api, key = cfg["apiserver"], "shutdown-delay-duration"
+    delay = DURATION.fullmatch(str(api["settings"].get(key, "")))
+    if not delay or not api["enabled"]:
+        return []
+    hours, minutes, seconds = (int(part or 0) for part in delay.groups())
+    stops_s = hours * 3600 + minutes * 60 + seconds + AFTER_DELAY_S
+    known = {"apiserver:unit:Service:TimeoutStopSec": stops_s, "rollout:gate:timeout_s": stops_s + START_S}
+    present = [api["unit"]["Service"].get("TimeoutStopSec"), cfg["rollout"]["gate"]["timeout_s"]]
+    short = [
+        f"{PILLAR}:{place} to {least}"
+        for (place, least), value in zip(known.items(), present, strict=True)
+        if isinstance(value, (int, float)) and value < least
+    ]
+    return [
+        f"{PILLAR}:apiserver:settings:{key}: {delay[0]}, so an API server takes {stops_s} seconds to stop, and would be killed "
+        f"while it answers requests, or be given up by a rollout. Raise {' and '.join(short)}."
+    ] * bool(short)
+
+
+def _replaced(cfg: Config) -> list[str]:
+    """Return a sentence for each list of the operator's that replaces the formula's and leaves out what most clusters need."""
+    found = []
+    plugins = (flags.as_text(cfg["apiserver"]["settings"].get("enable-admission-plugins")) or "").split(",")
+    if cfg["apiserver"]["enabled"] and "NodeRestriction" not in plugins:
+        found.append(
+            f"{PILLAR}:apiserver:settings:enable-admission-plugins: NodeRestriction is not in this list, so each kubelet may "
+            "change other nodes and their pods. Add it."
+        )
+    config = cfg["scheduler"]["config"]
+    profiles = [one for one in listed(config.get("profiles") or []) if isinstance(one, Mapping)]
+    names = [one.get("schedulerName", DEFAULT_PROFILE) for one in profiles]
+    if cfg["scheduler"]["enabled"] and names and DEFAULT_PROFILE not in names:
+        found.append(
+            f"{PILLAR}:scheduler:config:profiles: {DEFAULT_PROFILE} is not among them ({', '.join(map(str, names))}), so pods "
+            f"that name no scheduler are never scheduled. Add {{schedulerName: {DEFAULT_PROFILE}}}."
+        )
+    return found
+
+
+def _unused(cfg: Config, pillar: Mapping[str, Any]) -> list[str]:
+    """Return a sentence for each thing that the operator declared, and that nothing uses since something else is switched off."""
+    api, scheduler, etcd = cfg["apiserver"], cfg["scheduler"], pillar.get("etcd") or {}
+    encrypts = api["settings"].get("encryption-provider-config") and any("encryption" in row for row in api["files"].values())
+    configures = any("config" in row for row in scheduler["files"].values())
+    external = f"as {PILLAR}:etcd:managed is false"
+    unused = {
+        "encryption": api["enabled"] and "encryption" in pillar and not encrypts,
+        "scheduler:config": scheduler["enabled"] and (pillar.get("scheduler") or {}).get("config") and not configures,
+        "backups:schedule": cfg["backups"]["schedule"] and not cfg["etcd"]["managed"],
+        **{f"etcd:{key}": etcd.get(key) and not cfg["etcd"]["managed"] for key in ("files", "settings", "unit")},
+    }
+    why = {
+        "encryption": "as the API server gets no file with it. By default it does: take encryption-provider-config out of "
+        f"{PILLAR}:apiserver:settings, and encryption.yaml out of {PILLAR}:apiserver:files",
+        "scheduler:config": f"as no file has it. By default one does: take scheduler.yaml out of {PILLAR}:scheduler:files",
+        "backups:schedule": f"{external}: nobody makes these backups. Back up that etcd where it runs",
+    }
+    return [f"{PILLAR}:{key}: has no effect, {why.get(key, external)}." for key, is_unused in unused.items() if is_unused]

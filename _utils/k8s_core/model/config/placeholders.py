@@ -1,0 +1,85 @@
+"""Placeholders in the pillar: ``{id}``, ``{address}`` and the others, and their values on a node."""
+
+import ipaddress
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Config
+from k8s_core.system import net
+
+WORD = re.compile(r"\{([a-z_]+)\}")
+LITERAL = re.compile(r"\{(\{[a-z_]+\})\}|" + WORD.pattern)  # {{id}}, which stands for {id} itself
+
+
+def values(cfg: Config, minion: str | None) -> dict[str, Any]:
+    """
+    Return what the placeholders mean on a controller, by name. Those of a component come to them (``components``).
+
+    minion
+        Id of the controller; None: the master.
+    """
+    address = cfg["controllers"].get(minion, "")
+    services = ipaddress.ip_network(cfg["cluster"]["service_cidr"].split(",")[0])
+    words = {
+        "id": minion or "",
+        "address": address,
+        "release": cfg["release"],
+        "domain": cfg["cluster"]["domain"],
+        "cluster_name": cfg["cluster"]["name"],
+        "pod_cidr": cfg["cluster"]["pod_cidr"],
+        "service_cidr": cfg["cluster"]["service_cidr"],
+        "service_ip": str(services[1]),
+        "dns_ip": cfg["cluster"]["dns_ip"] or str(services[min(10, services.num_addresses - 2)]),
+        "endpoint_host": cfg["endpoint"]["host"],
+        "endpoint_address": cfg["endpoint"]["address"],
+        "api_server": net.url(address, cfg["apiserver"]["port"]),
+        "log_dir": cfg["log_dir"],
+        "data_dir": cfg["etcd"]["data_dir"],
+        "etcd_servers": ",".join(cfg["etcd"]["servers"]),
+        "etcd_client_url": net.url(address, cfg["etcd"]["client_port"]),
+        "etcd_peer_url": net.url(address, cfg["etcd"]["peer_port"]),
+    }
+    # etcd looks for its own name in this list; those of the others each of them tells when it starts.
+    names = {minion: fill(cfg["etcd"]["settings"].get("name", minion), words)}
+    peers = {one: net.url(where, cfg["etcd"]["peer_port"]) for one, where in cfg["controllers"].items()}
+    return words | {"etcd_initial_cluster": ",".join(f"{names.get(one, one)}={url}" for one, url in peers.items())}
+
+
+def fill(value: Any, words: Mapping[str, Any]) -> Any:
+    """
+    Return a value with its placeholders filled in; a list loses entries that become empty.
+
+    value
+        Anything that a pillar can have.
+    words
+        The values by name. A placeholder that is not among them stays as it is.
+    """
+    if isinstance(value, str):
+        return LITERAL.sub(lambda match: _filled(match, words), value) if "{" in value else value
+    if isinstance(value, dict):
+        return {fill(k, words): fill(v, words) for k, v in value.items()}
+    if isinstance(value, list):
+        return [filled for filled, raw in ((fill(v, words), v) for v in value) if filled != "" or raw == ""]
+    return value
+
+
+def _filled(match: re.Match[str], words: Mapping[str, Any]) -> str:
+    if match[1]:
+        return match[1] if match[1].strip("{}") in words else match[0]
+    return str(words.get(match[2], match[0]))
+
+
+def unknown(value: Any, words: Mapping[str, Any], here: str) -> list[str]:
+    """
+    Return a sentence, as a list, if there is a placeholder in a value that does not exist.
+
+    value, words
+        As for ``fill``.
+    here
+        The place of the value in the pillar.
+    """
+    strange = [word for word in WORD.findall(json.dumps(value, default=str)) if word not in words]
+    return [f"{here}: {{{word}}} is not a placeholder{messages.nearest(word, words)}." for word in strange[:1]]

@@ -1,0 +1,90 @@
+"""The releases that this formula supports, and the one that counts if the pillar names none: the one that runs."""
+
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.system import files
+
+SUPPORTED = {"release": ("1.35", "1.37"), "etcd:release": ("3.6", "3.7")}  # from and to, both included
+HOMES = {"release": ("apiserver", "controller_manager", "scheduler"), "etcd:release": ("etcd",)}
+
+
+def unsupported(key: str, release: str) -> str:
+    """
+    Return why a release is not for this formula (a sentence), or "".
+
+    key
+        Its pillar key: ``release`` or ``etcd:release``.
+    """
+    least, most = SUPPORTED[key]
+    if minor(least) <= minor(release) <= minor(most):
+        return ""
+    way = "Declare one of them" if minor(release) < minor(least) else "Use a formula that supports it, or declare one of them"
+    return f"{PILLAR}:{key}: {release} is not supported, this formula supports {least} to {most}. {way}."
+
+
+def of_start(start: str) -> str | None:
+    """Return the release that the text of a generation's ``start`` names, or None."""
+    found = re.search(r"^# \S+ (\S+) sha256:", start, re.M)
+    return found[1] if found else None
+
+
+def unsaid(pillar: Mapping[str, Any]) -> list[str]:
+    """Return the keys of releases that the pillar leaves to the formula."""
+    etcd = pillar.get("etcd")
+    return [key for key, section in (("release", pillar), ("etcd:release", etcd)) if not (section or {}).get("release")]
+
+
+def kept(defaults: dict[str, Any], pillar: Any) -> dict[str, Any]:
+    """
+    Return the defaults with the releases that are live on this node, so that a newer formula upgrades nothing by itself.
+
+    defaults
+        The content of ``defaults.yaml``.
+    pillar
+        The pillar key ``kubernetes_controller``. What it names itself counts, whatever is live.
+    """
+    if not isinstance(pillar, dict) or not isinstance(pillar.get("etcd", {}), dict):
+        return defaults
+    for key in unsaid(pillar):
+        homes = [_home(defaults, pillar, section) for section in HOMES[key]]
+        live = next(filter(None, (of_start(files.text(f"{home}/live/start")) for home in homes)), None)
+        if live:
+            defaults = {
+                **defaults,
+                **({"release": live} if key == "release" else {"etcd": {**defaults["etcd"], "release": live}}),
+            }
+    return defaults
+
+
+def notes(defaults: Mapping[str, Any], cfg: Mapping[str, Any]) -> list[str]:
+    """
+    Return a sentence for each release that is kept although the formula has a new default.
+
+    cfg
+        The configuration that came out.
+    """
+    pairs = {
+        "release": (cfg["release"], defaults["release"]),
+        "etcd:release": (cfg["etcd"]["release"], defaults["etcd"]["release"]),
+    }
+    return [
+        f"{PILLAR}:{key} is not declared: this node keeps {live}, although this formula's default is {default}. Declare the "
+        "release that you want."
+        for key, (live, default) in pairs.items()
+        if key in cfg["unsaid"] and live != default
+    ]
+
+
+def _home(defaults: Mapping[str, Any], pillar: Mapping[str, Any], section: str) -> str:
+    """Return the directory of a component's generations."""
+    layers = [pillar.get(section), defaults[section], pillar, defaults] if section != "apiserver" else [pillar, defaults]
+    return next(str(layer["conf_dir"]) for layer in layers if isinstance(layer, dict) and layer.get("conf_dir"))
+
+
+def minor(release: object) -> int:
+    """Return a number that grows by one from one minor release to the next; 0 if it is not a release."""
+    found = re.match(r"(\d+)\.(\d+)", str(release))
+    return int(found[1]) * 1000 + int(found[2]) if found else 0

@@ -1,0 +1,106 @@
+"""
+The configuration: what the pillar over ``defaults.yaml`` means for one node, or for the cluster.
+
+Plain functions without I/O. Everything else in the formula reads only what ``resolve`` returns.
+"""
+
+from typing import Any
+
+from k8s_core.errors import ConfigError
+from k8s_core.model.config import certificates, components, consistency, downloads, merge, releases, schedule
+from k8s_core.model.config.rows import Components, Config
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.system import net
+from k8s_core.system.loader import __opts__
+
+# The order of a roll over nodes that serve: API servers first (Kubernetes' version-skew policy).
+PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller_manager", "scheduler"]]
+# What has to serve on a node before the next component is started there.
+AFTER = {"kube-apiserver": "etcd", "kube-controller-manager": "kube-apiserver", "kube-scheduler": "kube-apiserver"}
+
+
+def resolve(defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None = None) -> dict[str, Any]:
+    """
+    Return the configuration that ``pillar`` over ``defaults`` means for ``node``.
+
+    defaults
+        The content of ``defaults.yaml`` (dict).
+    pillar
+        The pillar key ``kubernetes_controller`` (dict).
+    node
+        Facts of a minion: ``id`` (str), ``arch`` (str, as in dl.k8s.io's paths), ``interfaces`` (dict of name to
+        list of addresses). Without it the answer is the cluster's: no components, but the certificates to make.
+
+    Returns the merged dictionary with ``components`` and ``downloads`` beside it, or for the cluster
+    with the rows that the master makes (``pki:certificates``) and hands to each minion (``pki:deliveries``).
+    Raises ConfigError with every fault found.
+    """
+    if not isinstance(pillar, dict) or not pillar:
+        whose = f"minion {node['id']}" if node else f"the master's own minion id, {__opts__['id']}"
+        fault = (
+            f"Pillar has no key `{PILLAR}` for {whose}. Add it, with `controllers` at least (see pillar.example), to a pillar SLS"
+        )
+        raise ConfigError([f"{fault} that top.sls gives to {whose}."])
+    cfg, faults = merge.over(defaults, pillar)
+    _refuse(faults or certificates.misnamed(cfg) + (consistency.of_node(cfg, node) if node else []))
+    if cfg["etcd"]["managed"]:
+        addresses = cfg["controllers"].values()
+        cfg["etcd"]["servers"] = cfg["etcd"]["servers"] or [net.url(one, cfg["etcd"]["client_port"]) for one in addresses]
+    else:
+        cfg["pki"]["authorities"]["etcd"]["managed"] = False
+    cfg["endpoint"]["host"] = cfg["endpoint"]["host"] or cfg["endpoint"]["address"]
+    cfg["unsaid"] = releases.unsaid(pillar)
+    rows, faults = components.rows(cfg, node["id"] if node else next(iter(cfg["controllers"])), defaults)
+    _refuse(faults)
+    return _of_node(cfg, node, rows) if node else _of_cluster(cfg)
+
+
+def _refuse(faults: list[str]) -> None:
+    """Raise ConfigError if there is a fault."""
+    if faults:
+        raise ConfigError(faults)
+
+
+def _of_node(cfg: dict[str, Any], node: dict[str, Any], rows: Components) -> dict[str, Any]:
+    """Add to the configuration what a node does with it."""
+    cfg["node"] = {**node, "address": cfg["controllers"][node["id"]]}
+    cfg["components"] = rows
+    cfg["after"] = {name: AFTER[name] for name in rows if AFTER.get(name) in rows}
+    cfg["downloads"] = downloads.rows(cfg)
+    cfg["releases"] = downloads.releases(cfg)
+    cfg["scheduled"] = schedule.files(cfg, node["id"])
+    return cfg
+
+
+def _of_cluster(cfg: dict[str, Any]) -> dict[str, Any]:
+    """Add to the configuration what the master does with it; it runs no component."""
+    cfg["node"], cfg["components"] = None, {}
+    cfg["phases"] = [["etcd"]] * cfg["etcd"]["managed"] + PHASES
+    cfg["admin"] = _admin(cfg)
+    cfg["pki"] |= {
+        "encryption_keys": sorted(set(certificates.encryption_keys(cfg["encryption"]))),
+        "by_hand": certificates.by_hand(cfg),
+        "deliveries": certificates.deliveries(cfg),
+        "certificates": certificates.rows(cfg),
+    }
+    _refuse(certificates.faults(cfg["pki"]))
+    return cfg
+
+
+def _admin(cfg: Config) -> dict[str, Any]:
+    """Return where the operator's kubeconfig goes and what it is made of, on the master."""
+    pki, admin, endpoint = cfg["pki"], cfg["admin"], cfg["endpoint"]
+    made = pki["authorities"]["kubernetes"]["managed"]
+    authority = "admin/kubernetes-ca.crt" if made else f"brought/{certificates.file_name(cfg, 'kubernetes-ca.crt')}"
+    pair = f"{pki['directory']}/{'admin' if made else 'brought'}"
+    first = next(iter(cfg["controllers"].values()))
+    server = net.url(endpoint["host"], endpoint["port"]) if endpoint["host"] else net.url(first, cfg["apiserver"]["port"])
+    return {
+        "kubeconfig": admin["kubeconfig"].replace("{directory}", pki["directory"]),
+        "server": admin["server"] or server,
+        "user": pki["certificates"].get("admin", {}).get("common_name", "kubernetes-admin"),
+        "authority": f"{pki['directory']}/{authority}",
+        "certificate": f"{pair}/{certificates.file_name(cfg, 'admin.crt')}",
+        "key": f"{pair}/{certificates.file_name(cfg, 'admin.key')}",
+        "made": "admin" in certificates.made(cfg),
+    }

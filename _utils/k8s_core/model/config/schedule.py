@@ -1,0 +1,56 @@
+"""The files of scheduled backups: a timer of systemd, its service, and to whom backups are encrypted."""
+
+import os
+
+from k8s_core.model.config.flags import as_text
+from k8s_core.model.config.rows import Config
+from k8s_core.system import net
+
+UNIT = "/etc/systemd/system/kubernetes-backup"
+DELAY_S = 900  # each controller looks so much later than the one before it whether there is a new backup
+
+
+def files(cfg: Config, minion: str) -> dict[str, str]:
+    """
+    Return the text of each file, by its path.
+
+    minion
+        Id of the controller.
+    """
+    backups, etcd, place = cfg["backups"], cfg["etcd"], list(cfg["controllers"]).index(minion)
+    recipients = f"{cfg['conf_dir']}/backup-recipients"
+    environment = {
+        "NODE": minion,
+        "ADDRESS": net.bracketed(cfg["controllers"][minion]),  # as in a URL
+        "DELAY_S": place * DELAY_S,
+        "API": cfg["conf_dir"],
+        "TOOLS": f"{etcd['release_dir']}/{etcd['release']}/bin",
+        "KEY": key(cfg["rollout"]["turn"]["key"]),
+        "DIRECTORY": backups["directory"],
+        "KEEP": backups["keep"],
+        "RECIPIENTS": recipients,
+        "COMMAND": backups["command"],
+    }
+    service = [f"Environment={_quoted(f'{name}={as_text(value)}')}" for name, value in environment.items()]
+    service += ["CPUWeight=20", "IOWeight=20", "OOMScoreAdjust=900", f"ExecStart=/bin/sh {cfg['conf_dir']}/backup.sh"]
+    head = "# Written by the formula kubernetes_controller.\n[Unit]\nDescription=Backup of etcd\n\n"
+    calendar = (
+        f"[Timer]\nOnCalendar={backups['schedule']}\nPersistent=true\nAccuracySec=1s\n\n[Install]\nWantedBy=timers.target\n"
+    )
+    return {
+        recipients: "".join(f"{one}\n" for one in backups["recipients"]),
+        f"{UNIT}.service": f"{head}[Service]\nType=oneshot\n" + "\n".join(service) + "\n",
+        f"{UNIT}.timer": head + calendar,
+    }
+
+
+def key(turn: str) -> str:
+    """Return the key in etcd that tells of the last backup, beside that of the turn."""
+    return f"{os.path.dirname(turn)}/backup"
+
+
+def _quoted(text: str) -> str:
+    """Return a word for a unit file: nothing in it means something to systemd."""
+    for plain, meant in (("\\", "\\\\"), ('"', '\\"'), ("\n", "\\n"), ("%", "%%")):
+        text = text.replace(plain, meant)
+    return f'"{text}"'

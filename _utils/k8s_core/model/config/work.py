@@ -1,0 +1,95 @@
+"""
+Settings that Kubernetes takes, and with which a component is healthy but does not do its work: kubelets are refused, pods wait.
+
+Plain comparisons of the flags and files of one component.
+"""
+
+import ipaddress
+from collections.abc import Iterator, Mapping
+
+from k8s_core.model.config.rows import Row
+from k8s_core.model.config.schema import API, MANAGER, PILLAR, SCHEDULER
+
+SETTINGS = f"{PILLAR}:{{}}:settings"
+NODE_MASKS = {4: 24, 6: 64}  # what a node gets of the pod range without a flag
+MOST_BITS = 16  # that an IPv6 range may have more than its nodes' (k8s.io/kubernetes, pkg/controller/nodeipam/ipam/cidrset)
+
+
+def faults(row: Row, controllers: int) -> list[str]:
+    """
+    Return a sentence for each setting with which a component would serve and not do its work.
+
+    row
+        The component's row, with its flags and files.
+    controllers
+        How many controllers run it.
+    """
+    found = {API: _authorizers, MANAGER: _controllers}.get(row["name"], lambda row: iter(()))
+    return [*found(row), *(_leaderless(row) if controllers > 1 else [])]
+
+
+def _authorizers(row: Row) -> Iterator[str]:
+    """Check that the API server lets kubelets do their work."""
+    file = str(row["settings"].get("authorization-config", "")).rpartition("/")[2]
+    if not file:
+        here, modes = f"{SETTINGS.format('apiserver')}:authorization-mode", row["settings"].get("authorization-mode")
+        if modes is None:
+            yield f"{here}: without it, Kubernetes lets everybody do everything. Write [Node, RBAC]."
+            return
+        found = str(modes).split(",")
+    else:
+        here = f"{PILLAR}:apiserver:files:{file}:yaml:authorizers"
+        document = row["files"].get(file, {}).get("yaml")
+        authorizers = document.get("authorizers") if isinstance(document, Mapping) else None
+        if not isinstance(authorizers, list):
+            return  # a file of the operator's own, or none that Kubernetes takes
+        found = [str(one.get("type")) for one in authorizers if isinstance(one, Mapping)]
+    if "RBAC" in found and not {"Node", "AlwaysAllow"} & set(found):  # another authorizer alone may know kubelets
+        yield f"{here}: has no Node ({', '.join(found)}), so every kubelet would be refused, and no node stay Ready. Add it."
+
+
+def _controllers(row: Row) -> Iterator[str]:
+    """Check that the controller manager runs its controllers, and that nodes can get a part of the pod range."""
+    here = SETTINGS.format("controller_manager")
+    value = str(row["settings"].get("controllers", "*"))
+    if not {"*", "deployment", "deployment-controller"} & set(value.split(",")):  # a list of all that are needed has it
+        yield (
+            f"{here}:controllers: has no '*' ({value}), so no other controller would run, and a Deployment would get no pods. "
+            "Add '*'. To switch a controller off, write -NAME."
+        )
+    if row["settings"].get("allocate-node-cidrs") == "true":
+        yield from _node_masks(row, here)
+
+
+def _node_masks(row: Row, here: str) -> Iterator[str]:
+    """Check that a node's part fits into each pod range: otherwise the controller manager exits whenever it leads."""
+    settings, common = row["settings"], "node-cidr-mask-size"
+    try:
+        ranges = [ipaddress.ip_network(one) for one in str(settings.get("cluster-cidr", "")).split(",") if one]
+        own = {flag: int(str(value)) for flag, value in settings.items() if flag.startswith(common)}
+    except ValueError:
+        return  # the binary reports it
+    if len(ranges) > 1 and own.get(common):
+        yield f"{here}:{common}: is not for two pod ranges. Write {common}-ipv4 and {common}-ipv6 instead."
+        return
+    for one in ranges:
+        flag = f"{common}-ipv{one.version}"
+        mask = own.get(flag) or own.get(common) or NODE_MASKS[one.version]
+        bits = mask - one.prefixlen
+        if bits < 0 or one.version == 6 and bits > MOST_BITS:
+            said = f"{one} is smaller than a node's part of it (/{mask})" if bits < 0 else f"{one} has too many parts of /{mask}"
+            yield (
+                f"{PILLAR}:cluster:pod_cidr: {said}, so the controller manager would exit whenever it leads. Declare a "
+                f"{'larger' if bits < 0 else 'smaller'} range, or another {here}:{flag}."
+            )
+
+
+def _leaderless(row: Row) -> Iterator[str]:
+    """Check that only one of several controller managers or schedulers works at a time."""
+    if row["name"] not in (MANAGER, SCHEDULER) or row["probe"].get("lease") or not row["probe"].get("by_flags"):
+        return
+    key = "settings:leader-elect" if "leader-elect" in row["settings"] else "config:leaderElection:leaderElect"
+    yield (
+        f"{PILLAR}:{row['key']}:{key}: is off, so {row['name']} would work on all controllers at the same time, and make pods "
+        "twice. Remove it."
+    )

@@ -1,0 +1,280 @@
+"""
+Configurations of encryption at rest: who can read what another one wrote, and the steps from one to another. Plain functions.
+"""
+
+import json
+import re
+from collections.abc import Collection, Iterable
+from typing import Any
+
+import yaml
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.kinds import PROVIDERS
+
+PLAIN = ["identity", ""]
+RESOURCE = re.compile(r"[a-z0-9*.-]{1,253}")
+Pair = list[str]  # a kind of provider, and the name of a key (of a provider without keys: its options)
+Pairs = dict[str, list[Pair]]  # by resource; the first one writes
+Identity = tuple[str, str, str]  # kind, name and version of what encrypts
+Entry = dict[str, Any]  # of the ``resources`` of an EncryptionConfiguration
+
+
+def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str] = ()) -> dict[str, Any]:
+    """
+    Return ``steps`` from the live configurations to the declared one, a list of ``step`` and ``encryption``, and ``fault``.
+
+    declared
+        The pillar's ``encryption`` (list): resources and providers with names of keys.
+    lives
+        {minion: ``providers`` of ``live``} of every controller.
+    elsewhere
+        ``elsewhere`` of ``live``, of all controllers.
+
+    ``add``: the new keys are readable everywhere. ``promote``: they write. ``rewrite``: what is stored is written again (it
+    has no configuration of its own). ``drop``: the declared configuration, without the former keys. A rotation that was
+    cut off goes on where it was; [] when nothing is to do. ``fault`` is the sentence for the operator when keys cannot be
+    exchanged, "" otherwise: if a wildcard is live or declared, or a resource lies in
+    an etcd of its own, nothing can prove that the former keys are out of use.
+    """
+    wanted = flat(declared)
+    steps: list[dict[str, Any]] = []
+    resources = list(dict.fromkeys([*wanted, *(resource for one in lives.values() for resource in one)]))
+    target = {resource: read_with(wanted, resource) for resource in resources}
+    present = [{resource: read_with(one, resource) for resource in resources} for one in lives.values()]
+    forms: dict[Identity, Pair] = {}  # a KMS that is reached otherwise is the same, as it is declared
+    for one in (target, *present):
+        one |= {resource: [forms.setdefault(provider_identity(pair), pair) for pair in pairs] for resource, pairs in one.items()}
+    if all(one == target for one in present):
+        return {"steps": [], "fault": ""}
+    wildcards = [resource for resource in resources if "*" in resource]
+    if wildcards:
+        changed = [resource for resource in resources if any(one[resource] != target[resource] for one in present)]
+        return {"steps": [], "fault": _unprovable(wildcards, changed)}
+    apart = [resource for resource in resources if is_among(elsewhere, resource)]
+    if apart:
+        return {"steps": [], "fault": not_asked(apart)}
+    known = {resource: _union(_plain_last([one[resource] for one in present])) for resource in resources}
+    promoted = {resource: _union([target[resource], known[resource]]) for resource in resources}
+    if any(pair not in one[resource] for one in present for resource in resources for pair in target[resource]):
+        added = {resource: _union([known[resource], target[resource]]) for resource in resources}
+        steps.append({"step": "add", "encryption": _nested(added)})
+    if steps or any(one[resource][: len(target[resource])] != target[resource] for one in present for resource in resources):
+        steps.append({"step": "promote", "encryption": _nested(promoted)})
+    steps.append({"step": "rewrite", "encryption": None})
+    steps.append({"step": "drop", "encryption": declared})
+    return {"steps": steps, "fault": ""}
+
+
+def newly_writing(declared: list[Entry], lives: dict[str, Pairs]) -> tuple[set[str], set[str]]:
+    """Return the names of keys that are to encrypt and that no controller has yet, and of those that are live; see ``plan``."""
+    live = {name for one in lives.values() for pairs in one.values() for kind, name in pairs if PROVIDERS.get(kind)}
+    return {pairs[0][1] for pairs in flat(declared).values() if PROVIDERS.get(pairs[0][0])} - live, live
+
+
+def judged(answers: dict[str, Any], names: Collection[str]) -> list[str]:
+    """
+    Return a sentence for each controller whose answer cannot be what it encrypts with: it may be an attacker's.
+
+    answers
+        {minion: what ``k8s_encryption.live`` answered}.
+    names
+        Of the keys that the master has, or had.
+    """
+
+    def is_pair(pair: Any) -> bool:
+        if not isinstance(pair, (list, tuple)) or len(pair) != 2 or not all(isinstance(word, str) for word in pair):
+            return False
+        kind, word = pair
+        return word in names if PROVIDERS.get(kind) else kind in PROVIDERS and _is_options(word)
+
+    def is_answer(said: Any) -> bool:
+        providers, elsewhere = (said.get(key) for key in ("providers", "elsewhere")) if isinstance(said, dict) else (None, None)
+        if not isinstance(providers, dict) or not isinstance(elsewhere or [], list):
+            return False
+        if not all(isinstance(pairs, list) and pairs and all(map(is_pair, pairs)) for pairs in providers.values()):
+            return False
+        return all(isinstance(name, str) and RESOURCE.fullmatch(name) for name in (*providers, *(elsewhere or [])))
+
+    return [
+        f"{node}: it reports an encryption key that this master never had. Compare `salt {node} k8s_encryption.live` "
+        "with kubernetes_controller:encryption. If it is yours, put it back on this master (docs/runbook.md, The master is "
+        "older than the cluster) and name it there, behind the others; if not, somebody may have taken over a controller "
+        "(docs/eviction.md)."
+        for node, said in answers.items()
+        if not is_answer(said)
+    ]
+
+
+def named(entries: list[Entry]) -> dict[str, list[str]]:
+    """Return {resource: what it is encrypted with} of a configuration's resources: kind and name, the first one writes."""
+    return {
+        resource: [" ".join(provider_identity(pair)[:2]).strip() for pair in pairs] for resource, pairs in flat(entries).items()
+    }
+
+
+def differing(declared: list[Entry], answers: dict[str, Any]) -> list[str]:
+    """
+    Return a sentence, as a list, if controllers have another ``encryption`` in their pillar than the master, which would exchange
+    keys by its own.
+
+    declared, answers
+        See ``plan`` and ``judged``.
+    """
+    wanted = named(declared)
+    nodes = [node for node, said in answers.items() if said.get("declared", wanted) != wanted]
+    return [
+        f"{', '.join(nodes)}: kubernetes_controller:encryption differs from that in the pillar of the master's own id. Give both "
+        "the same pillar."
+    ] * bool(nodes)
+
+
+def _is_options(word: str) -> bool:
+    try:
+        return not word or isinstance(json.loads(word), dict)
+    except ValueError:
+        return False
+
+
+def parse(text: str, where: str) -> list[Entry]:
+    """
+    Return the ``resources`` (list) of an EncryptionConfiguration.
+
+    This function is for other modules: what it returns holds keys.
+
+    text
+        The configuration, as YAML.
+    where
+        The file or pillar key that it is from, for the operator.
+
+    Raises FormulaError that names the place and the line if it is something else, and quotes nothing.
+    """
+    try:
+        entries = yaml.safe_load(text)["resources"]
+        for entry in entries:
+            options = [one for provider in entry["providers"] for one in provider.values() if one]
+            keys = [key for one in options for key in one.get("keys") or []]
+            names = [*entry["resources"], *(key[part] for key in keys for part in ("name", "secret"))]
+            if isinstance(entry["resources"], str) or not all(isinstance(name, str) for name in names):
+                raise TypeError
+        return entries
+    except (yaml.YAMLError, AttributeError, KeyError, RecursionError, TypeError, ValueError) as exc:
+        mark = getattr(exc, "problem_mark", None)
+        raise FormulaError(
+            f"{where} is not an EncryptionConfiguration{f' (line {mark.line + 1})' if mark else ''}. Correct it where it is "
+            "declared; its text is not shown, as it holds keys."
+        ) from None  # a parser's own words quote the text
+
+
+def flat(entries: list[Entry]) -> Pairs:
+    """Return {resource: list of pairs (kind, key or options)} of a configuration's resources."""
+    found: Pairs = {}
+    for entry in entries:
+        pairs: list[Pair] = []
+        for provider in entry["providers"]:
+            for kind, options in provider.items():
+                if options and "keys" in options:
+                    pairs += [[kind, key] for key in options["keys"]]
+                else:
+                    pairs.append([kind, json.dumps(options, sort_keys=True) if options else ""])
+        for resource in entry["resources"]:
+            found.setdefault(resource, pairs)
+    return found
+
+
+def not_asked(apart: list[str]) -> str:
+    return (
+        f"kubernetes_controller:encryption: {', '.join(apart)} is kept in an etcd of its own "
+        "(kubernetes_controller:apiserver:settings:etcd-servers-overrides), and the formula cannot check what is there under "
+        "a former key. Take it out of the flag, or exchange the keys by hand (docs/encryption.md)."
+    )
+
+
+def joins(declared: Pairs, live: Pairs) -> bool:
+    """Tell whether a configuration only adds keys to the live one, behind what writes: so it reads more."""
+    both = [
+        [list(map(provider_identity, read_with(one, resource))) for one in (declared, live)] for resource in {*declared, *live}
+    ]
+    return all(new[0] == old[0] and {*old} <= {*new} for new, old in both) and any({*old} < {*new} for new, old in both)
+
+
+def unread(written: Collection[Identity], pairs: list[Pair]) -> list[str]:
+    """
+    Return with what objects were written that nobody could read who has ``pairs``: kind and name of each key (list of str).
+
+    written
+        What ``provider_identity`` returns of each.
+    """
+    return sorted({f"{kind} {name}".strip() for kind, name, _ in {*written} - {*map(provider_identity, pairs)}})
+
+
+def provider_identity(pair: Pair) -> Identity:
+    """Return what of a pair decides who can read what it wrote: kind, name and version; of a KMS not where it is reached."""
+    kind, word = pair
+    options = json.loads(word) if word.startswith("{") else {"name": word}
+    return kind, options.get("name", ""), options.get("apiVersion", "v1")
+
+
+def is_among(patterns: Iterable[str], resource: str) -> bool:
+    return any(covers(pattern, resource) for pattern in patterns)
+
+
+def covers(pattern: str, resource: str) -> bool:
+    """
+    Tell whether a row of an EncryptionConfiguration that has ``pattern`` counts for a resource, if no row before it does.
+
+    pattern, resource
+        Such as ``secrets``, ``deployments.apps``, ``*.apps`` (all of that group), ``*.`` (all of the core group), ``*.*``.
+        A resource that is a wildcard is covered by what covers all of it.
+
+    See https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/.
+    """
+    group = resource.partition(".")[2]
+    return pattern in (resource, "*.*") or pattern.startswith("*.") and pattern[2:] == group and not resource.startswith("*")
+
+
+def _nested(flat: Pairs) -> list[Entry]:
+    """Return a configuration's resources for {resource: pairs}; resources that have the same share an entry."""
+    entries: list[Entry] = []
+    for resource, pairs in flat.items():
+        providers: list[dict[str, Any]] = []
+        for kind, word in pairs:
+            keyed = kind != "identity" and not word.startswith("{")
+            last = providers[-1].get(kind) if providers and keyed else None
+            if last:
+                last["keys"].append(word)
+            else:
+                providers.append({kind: {"keys": [word]} if keyed else json.loads(word or "{}")})
+        same = next((entry for entry in entries if entry["providers"] == providers), None)
+        if same:
+            same["resources"].append(resource)
+        else:
+            entries.append({"resources": [resource], "providers": providers})
+    return entries
+
+
+def read_with(flat: Pairs, resource: str) -> list[Pair]:
+    """Return the pairs of the first row that counts for a resource; what no row counts for is plain."""
+    return next((pairs for pattern, pairs in flat.items() if covers(pattern, resource)), [PLAIN])
+
+
+def _unprovable(wildcards: list[str], changed: list[str]) -> str:
+    return (
+        f"kubernetes_controller:encryption: the keys of {', '.join(changed)} would change, and {', '.join(wildcards)} is live or "
+        "declared. For a wildcard nobody can check whether etcd still holds something under a former key. Name each resource, or "
+        "exchange the keys by hand (docs/encryption.md)."
+    )
+
+
+def _plain_last(lists: list[list[Pair]]) -> list[list[Pair]]:
+    """Put those behind the others that write plain text: a controller that says it of itself does not decide for all."""
+    return sorted(lists, key=lambda pairs: pairs[:1] == [PLAIN])
+
+
+def _union(lists: list[list[Pair]]) -> list[Pair]:
+    """Return the elements of all lists, each once, in the order of their first occurrence."""
+    found = []
+    for pair in (pair for one in lists for pair in one):
+        if pair not in found:
+            found.append(pair)
+    return found

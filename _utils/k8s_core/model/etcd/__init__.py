@@ -1,0 +1,1 @@
+"""Members of etcd, and the changes that lead to the declared ones."""

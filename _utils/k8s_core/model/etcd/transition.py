@@ -1,0 +1,166 @@
+"""
+The way from the members that etcd has to those that the pillar declares, one change after another. Plain functions without I/O.
+
+A member that neither the pillar nor the mark of the cluster knows is a stranger, and nothing is done to it.
+"""
+
+from collections.abc import Collection, Mapping
+from typing import Any, Literal, NamedTuple
+
+from k8s_core.model.etcd.types import Answers, Member, State, Survey
+from k8s_core.system import net
+
+GONE = (State.REFUSES, State.SILENT)  # nobody listens there; whoever listens may be a member that is slow
+Known = Mapping[str, Collection[str]]  # the controllers that the cluster had: addresses, and ids of members, by minion
+COPY = (
+    "this may be a copy of a cluster that runs on. To make it a cluster of its own: `salt-run k8s_rollout.restore FILE`. To "
+    "replace all controllers of one cluster, leave one of them declared until the others have joined."
+)
+
+
+class Change(NamedTuple):
+    """
+    A change of membership. ``str`` gives the words for an operator, for instance ``controller-4 has to join (declared)``.
+
+    ``remove`` is done to a member that does not answer, and ``release`` to one that does and that nobody needs any more.
+    ``move`` tells the others its new address.
+    """
+
+    how: Literal["remove", "move", "vote", "add", "release"]
+    minion: str
+    member: str  # its id; "" for one that is not there yet
+    why: str
+
+    def __str__(self) -> str:
+        what = {
+            "add": f"{self.minion} has to join",
+            "move": f"member {self.member} of {self.minion} has to move",
+            "vote": f"learner {self.member} of {self.minion} has to get a vote",
+        }
+        return f"{what.get(self.how, f'member {self.member} of {self.minion} has to leave')} ({self.why})"
+
+
+def changes(controllers: Mapping[str, str], found: Survey, known: Known, lost: Collection[str] = ()) -> list[Change]:
+    """
+    Return the changes (list of ``Change``) that lead from the members to the declared controllers, in their order.
+
+    controllers
+        {minion: address} of all that the pillar declares.
+    found
+        What ``survey`` returned.
+    known
+        What the mark of the cluster knows (``founding.traces``).
+    lost
+        Minions whose members have lost their data for good: another member takes the place of each.
+
+    Members that are gone leave first, as etcd takes no other one beside them. Those that answer leave last, the leader after the
+    others: until then they are needed.
+    """
+    gone: list[Change] = []
+    present: list[Change] = []
+    waiting: list[Change] = []
+    leaving: list[tuple[bool, Change]] = []
+    there = set()
+    for one in found["members"] or []:
+        minion, silent = whose(one, controllers, known), is_gone(one, found["asked"])
+        if minion is None:
+            continue
+        if minion not in controllers:
+            if silent:
+                gone.append(Change("remove", minion, one["id"], "not declared any more, and does not answer"))
+                continue
+            leads = (heard_of(one, found["asked"]) or {}).get("leads", False)
+            leaving.append((leads, Change("release", minion, one["id"], "not declared any more")))
+        elif silent and one["started"] and minion in lost:
+            gone.append(Change("remove", minion, one["id"], "its data are lost"))
+        else:
+            there.add(minion)
+            if not one["started"]:
+                waiting.append(Change("add", minion, one["id"], "it was added, and has not started yet"))
+            elif controllers[minion] not in addresses(one) and addresses(one) & {*known.get(minion, ())}:
+                present.append(Change("move", minion, one["id"], f"to {controllers[minion]}"))
+            elif one["learner"]:
+                present.append(Change("vote", minion, one["id"], "it is declared"))
+    replaced = {change.minion for change in gone}
+    added = [
+        Change("add", minion, "", "in the place of the member that it had" if minion in replaced else "it is declared")
+        for minion in controllers
+        if minion not in there
+    ]
+    leaving.sort(key=lambda one: one[0])
+    return [*gone, *present, *waiting, *added, *(change for _, change in leaving)]
+
+
+def hindrance(change: Change, found: Survey) -> str | None:
+    """
+    Return why a change must not be made now (words that go on after a colon), or None.
+
+    change
+        One of those that ``changes`` returned for ``found``.
+
+    Nothing changes without a quorum. While a member with a vote does not answer, only such a member is removed or moved: one
+    more, or one less of those that answer, would cost the quorum as soon as another one fails.
+    """
+    voters = [one for one in found["members"] or [] if not one["learner"]]
+    unwell = {one["id"]: _unwell(one, found["asked"]) for one in voters}
+    silent = {member: said for member, said in unwell.items() if said}
+    listed, quorum = "; ".join(silent.values()), len(voters) // 2 + 1
+    if len(voters) - len(silent) < quorum:
+        return f"{len(voters) - len(silent)} of {len(voters)} voting members are healthy, {quorum} are needed ({listed})"
+    if silent and not (change.how in ("remove", "move") and change.member in silent):
+        return f"not all other voting members are healthy ({listed})"
+    return None
+
+
+def whose(member: Member, controllers: Mapping[str, str], known: Known) -> str | None:
+    """
+    Return the controller (minion id) that a member belongs to: a declared one, or one that the cluster had; None for a stranger.
+
+    member
+        One of the key ``members`` of ``survey``.
+    controllers, known
+        See ``changes``.
+    """
+    hosts = addresses(member)
+    declared = (minion for minion, address in controllers.items() if address in hosts)
+    return next(declared, None) or next((minion for minion, of in known.items() if {*of} & {*hosts, member["id"]}), None)
+
+
+def are_others(members: Collection[Member], controllers: Mapping[str, str], known: Known) -> bool:
+    """
+    Tell whether no member belongs to a declared controller, so that another cluster may answer, or all controllers are replaced.
+
+    members
+        The key ``members`` of ``survey``.
+    controllers, known
+        See ``changes``.
+    """
+    return not any(whose(one, controllers, known) in controllers for one in members)
+
+
+def is_gone(member: Member, asked: Answers) -> bool:
+    """Tell whether a member does not answer, and nobody listens at its address."""
+    heard = heard_of(member, asked)
+    return heard is None or heard["state"] in GONE
+
+
+def addresses(member: Member) -> set[str | None]:
+    """
+    Return the hosts (set) of a member's peer URLs.
+
+    member
+        One of the key ``members`` of ``survey``.
+    """
+    return {net.host(url) for url in member["peer_urls"]}
+
+
+def heard_of(member: Member, asked: Answers) -> dict[str, Any] | None:
+    """Return what was heard from a member, by its own id or at one of its URLs; None for nothing."""
+    by_id = next((heard for heard in asked.values() if heard.get("member") == member["id"]), None)
+    places = {net.place(url) for url in member["client_urls"]}
+    return by_id or next((heard for url, heard in asked.items() if net.place(url) in places), None)
+
+
+def _unwell(member: Member, asked: Answers) -> str:
+    heard = heard_of(member, asked) or {"said": "no answer"}
+    return "" if heard.get("healthy") else f"{member['name'] or member['id']}: {heard['said'] or heard.get('state')}"

@@ -1,0 +1,380 @@
+"""Read and check certificates and keys (PEM text) with the ``cryptography`` that Salt brings."""
+
+import datetime
+import hashlib
+import ipaddress
+import re
+from typing import Any
+
+from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
+
+from k8s_core.errors import FormulaError
+
+BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----.*?-----END [A-Z ]+-----", re.S)
+# At the beginning of a line: inside a YAML or JSON document a PEM block is a value, quoted or indented.
+FIRST = re.compile(r"^-----BEGIN (?:X509 )?CERTIFICATE-----", re.M)
+UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm)  # of a curve that cryptography does not know, too
+STAND_IN = "# stands for one that is yet to be made; names: "  # the first line of such a text
+USAGES = {"serverAuth": x509.ExtendedKeyUsageOID.SERVER_AUTH, "clientAuth": x509.ExtendedKeyUsageOID.CLIENT_AUTH}
+
+
+def describe(text: str) -> str:
+    """
+    Return what an operator needs to know of the first certificate in ``text`` (PEM): a line without secrets.
+
+    Raises FormulaError when there is none.
+    """
+    return _described(certificates(text)[0])
+
+
+def is_file(text: str) -> bool:
+    """
+    Tell whether ``text`` is that of a certificate file (PEM), with a key or words of explanation perhaps (RFC 7468).
+
+    A YAML or JSON file that has a certificate as one of its values is not one.
+    """
+    return bool(FIRST.search(text))
+
+
+def stand_in(text: str, sans: list[str]) -> str:
+    """
+    Return the text that stands for a certificate, a key, or a kubeconfig, which a test run cannot make.
+
+    text
+        The present one.
+    sans
+        Names and addresses (list of ``DNS:NAME`` and ``IP:ADDRESS``) that the certificate will be valid for; [] for the same.
+    """
+    return f"{STAND_IN}{' '.join(sans)}\n{text}"
+
+
+def is_stand_in(text: str) -> bool:
+    """Tell whether ``stand_in`` made this text."""
+    return text.startswith(STAND_IN)
+
+
+def without_stand_in(text: str) -> str:
+    """Return the text of a certificate, a key, or a kubeconfig without the line that ``stand_in`` puts before it."""
+    return text.partition("\n")[2] if is_stand_in(text) else text
+
+
+def valid_for(text: str) -> list[str]:
+    """Return what the first certificate of a PEM text is valid for, as ``DNS:NAME`` and ``IP:ADDRESS``; see ``stand_in``."""
+    if promised := _promised(text):
+        return promised
+    leaf = next(iter(_if_any(text)), None)
+    found = extension(leaf, x509.SubjectAlternativeName) if leaf else None
+    if not found:
+        return []
+    named, addresses = found.get_values_for_type(x509.DNSName), found.get_values_for_type(x509.IPAddress)
+    return [*(f"DNS:{name}" for name in named), *(f"IP:{address}" for address in addresses)]
+
+
+def purpose(text: str) -> str:
+    """
+    Return for whom and for what the first certificate in ``text`` (PEM) is: all that it has in common with its next renewal. ""
+    without one, and for a CA.
+    """
+    leaf = next(iter(_if_any(text)), None)
+    if not leaf or getattr(extension(leaf, x509.BasicConstraints), "ca", False):
+        return ""
+    names = _promised(text) or extension(leaf, x509.SubjectAlternativeName)
+    return "\n".join([leaf.subject.rfc4514_string(), *sorted(map(repr, [*names, *extension(leaf, x509.ExtendedKeyUsage)]))])
+
+
+def problems(
+    certificate: str,
+    key: str | None = None,
+    authority: str | None = None,
+    usage: str | None = None,
+    sans: list[str] | None = None,
+    now: datetime.datetime | None = None,
+) -> list[str]:
+    """
+    Return what is wrong with a certificate, one sentence each; an empty list when it fits.
+
+    certificate
+        PEM text: the certificate, perhaps followed by intermediates.
+    key
+        PEM text of the private key that must belong to it.
+    authority
+        PEM text of one or more CA certificates, one of which must have signed it.
+    usage
+        ``serverAuth`` or ``clientAuth``: the extended key usage it must allow (RFC 5280, 4.2.1.12).
+    sans
+        Names and addresses (list of str) that it must be valid for; empty ones are ignored.
+    now
+        Moment to judge the dates at (aware datetime, default the present).
+    """
+    try:
+        chain = certificates(certificate)
+    except FormulaError as exc:
+        return [str(exc)]
+    leaf, found = chain[0], []
+    now = now or datetime.datetime.now(datetime.timezone.utc)
+    if now > leaf.not_valid_after_utc:
+        found.append(f"it expired on {leaf.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
+    if now < leaf.not_valid_before_utc:
+        found.append(f"it is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC (is the clock right?)")
+    if key is not None:
+        found += _key_problems(leaf, key)
+    if authority is not None:
+        found += _authority_problems(chain, authority, now)
+    if usage:
+        found += _usage_problems(leaf, usage)
+    names = valid_for(certificate)
+    for san in sans or []:
+        if san and not _covers(names, san):
+            found.append(f"it is not valid for {san} (it has {_listed(names) or 'no names'})")
+    return found
+
+
+def lost_names(old: list[str], new: list[str]) -> list[str]:
+    """
+    Return the names and addresses (list of str) that certificates are valid for in ``old`` and in ``new`` are not.
+
+    old, new
+        PEM texts (lists) of what a server serves, for all clients the first one, for clients that ask for a name the others,
+        too. A text that is not a certificate is valid for nothing. If ``new`` has no certificate, nothing is compared.
+    """
+    before, after = ([valid_for(text) if _if_any(text) else None for text in texts] for texts in (old, new))
+    if all(names is None for names in after):
+        return []
+    found = []
+    for position, names in enumerate(before):
+        for kind, _, name in (one.partition(":") for one in names or []):
+            others = after if kind == "DNS" else after[:1]
+            if (kind == "DNS" or position == 0) and not any(_covers(other or [], name) for other in others):
+                found.append(name)
+    return list(dict.fromkeys(found))
+
+
+def lacks(certificate: str, names: list[str]) -> list[str]:
+    """
+    Return those of ``names`` (names and addresses) that the first certificate in a PEM text is not valid for; [] without one.
+    """
+    held = valid_for(certificate)
+    return [name for name in names if not _covers(held, name)] if _if_any(certificate) else []
+
+
+def vouches(authority: str, certificate: str) -> bool:
+    """
+    Tell whether one of the CAs in ``authority`` signed a certificate or an intermediate behind it, whatever their dates; True if
+    one of the two PEM texts has no certificate.
+    """
+    trusted, chain = _if_any(authority), _if_any(certificate)
+    return not trusted or not chain or any(signed(link, one) for link in chain for one in trusted)
+
+
+def lost_authorities(old: str, new: str) -> list[str]:
+    """
+    Return the CAs, in words (list of str), that ``old`` trusts and ``new`` does not.
+
+    old, new
+        PEM texts of CA certificates; "" for none. If one of them is something else, nothing is compared.
+
+    A CA that has expired does not count, and one that was renewed with its key is the same. Nor does the one that a rotation
+    drops at its end: another CA of its name stays, which ``old`` has, too.
+    """
+    now = datetime.datetime.now(datetime.timezone.utc)
+    try:
+        texts = [certificates(text) if text else [] for text in (old, new)]
+    except FormulaError:
+        return []
+    before, after = ({_authority(one): one for one in found if one.not_valid_after_utc >= now} for found in texts)
+    stays = {one.subject for known, one in after.items() if known in before}
+    return [_described(one) for known, one in before.items() if known not in after and one.subject not in stays]
+
+
+def unrooted(text: str) -> list[str]:
+    """
+    Return the CAs, in words (list of str), that another one signed which is not among them.
+
+    text
+        PEM text of CA certificates.
+    """
+    known = _if_any(text)
+    return [one.subject.rfc4514_string() for one in known if not any(signed(one, other) for other in known)]
+
+
+def key_problem(text: str) -> str | None:
+    """Return why ``text`` is not an unencrypted PEM private key, or None. The text itself is never in the answer."""
+    try:
+        serialization.load_pem_private_key(text.encode(), password=None)
+    except UNREADABLE as exc:
+        return f"not a usable private key ({type(exc).__name__})"
+    return None
+
+
+def public_keys(text: str) -> list[str]:
+    """Return the SHA-256 (hex) of each public key in ``text`` (PEM): of public keys, private keys and certificates, in order."""
+    found = []
+    for block in BLOCK.findall(text):
+        key: PublicKeyTypes
+        try:
+            if "CERTIFICATE" in block:
+                key = x509.load_pem_x509_certificate(block.encode()).public_key()
+            elif "PRIVATE KEY" in block:
+                key = serialization.load_pem_private_key(block.encode(), password=None).public_key()
+            else:
+                key = serialization.load_pem_public_key(block.encode())
+        except UNREADABLE:
+            continue
+        found.append(hashlib.sha256(public_bytes(key)).hexdigest())
+    return found
+
+
+def authorities(text: str) -> list[str]:
+    """
+    Return a SHA-256 (hex) of subject and public key of each certificate in ``text`` (PEM): a CA that was renewed with the
+    key that it had is the same.
+    """
+    return [_authority(certificate) for certificate in _if_any(text)]
+
+
+def fitting(text: str, key: str) -> str:
+    """
+    Return of the certificates in ``text`` (PEM) the one that belongs to ``key``; all of them when none does.
+
+    text
+        PEM text of one or more certificates.
+    key
+        PEM text of a private key.
+    """
+    known, wanted = BLOCK.findall(text), public_keys(key)[:1]
+    return next((f"{block}\n" for block in known if wanted and public_keys(block) == wanted), text)
+
+
+def signed_by(certificate: str, texts: list[str]) -> str | None:
+    """
+    Return which CA among ``texts`` signed a certificate, in the form of ``authorities``; None when none did.
+
+    certificate
+        PEM text: the certificate, perhaps followed by intermediates.
+    texts
+        PEM texts (list); whatever is not a certificate in them is passed over.
+    """
+    known, chain = [one for text in texts for one in _if_any(text)], _if_any(certificate)
+    for link in chain:
+        signer = next((one for one in known if one not in chain and signed(link, one)), None)
+        if signer:
+            return _authority(signer)
+    return None
+
+
+def has_ended(certificate: bytes | None) -> bool:
+    """Tell whether a certificate (DER) has expired; False without one."""
+    now = datetime.datetime.now(datetime.timezone.utc)
+    return certificate is not None and x509.load_der_x509_certificate(certificate).not_valid_after_utc < now
+
+
+def certificates(text: str) -> list[x509.Certificate]:
+    try:
+        found = x509.load_pem_x509_certificates(text.encode())
+        for certificate in found:
+            certificate.public_key()
+    except UnsupportedAlgorithm as exc:
+        raise FormulaError(f"its key is of a kind that nothing here can read ({exc}); expected RSA, or EC P-256") from exc
+    except ValueError as exc:
+        raise FormulaError("it is not a PEM certificate") from exc
+    return found
+
+
+def extension(certificate: x509.Certificate, kind: type[Any]) -> Any:
+    """Return the value of an extension by its class, such as ``x509.ExtendedKeyUsage``; [] without one."""
+    try:
+        return certificate.extensions.get_extension_for_class(kind).value
+    except x509.ExtensionNotFound:
+        return []
+
+
+def _described(certificate: x509.Certificate) -> str:
+    until = certificate.not_valid_after_utc.strftime("%Y-%m-%d")
+    return f"{certificate.subject.rfc4514_string()}, serial {certificate.serial_number:x}, until {until}"
+
+
+def _authority(certificate: x509.Certificate) -> str:
+    return hashlib.sha256(certificate.subject.public_bytes() + public_bytes(certificate.public_key())).hexdigest()
+
+
+def _if_any(text: str) -> list[x509.Certificate]:
+    """Return the certificates of a text; [] if it is something else."""
+    try:
+        return certificates(text)
+    except FormulaError:
+        return []
+
+
+def public_bytes(key: PublicKeyTypes) -> bytes:
+    return key.public_bytes(serialization.Encoding.DER, serialization.PublicFormat.SubjectPublicKeyInfo)
+
+
+def _key_problems(leaf: x509.Certificate, key: str) -> list[str]:
+    problem = key_problem(key)
+    if problem:
+        return [f"its key is {problem}"]
+    private = serialization.load_pem_private_key(key.encode(), password=None)
+    if public_bytes(private.public_key()) != public_bytes(leaf.public_key()):
+        return ["the key belongs to another certificate"]
+    return []
+
+
+def _authority_problems(chain: list[x509.Certificate], authority: str, now: datetime.datetime) -> list[str]:
+    try:
+        trusted = certificates(authority)
+    except FormulaError:
+        return ["its CA file is not a PEM certificate"]
+    current, others = chain[0], chain[1:]
+    for _ in range(len(chain)):
+        signers = [candidate for candidate in trusted if signed(current, candidate)]
+        signer = max(signers, key=lambda one: one.not_valid_after_utc, default=None)  # of a renewed CA both may be there
+        if signer and now > signer.not_valid_after_utc:
+            return [f"the CA that signed it expired on {signer.not_valid_after_utc:%Y-%m-%d}"]
+        if signer:
+            return []
+        following = next((candidate for candidate in others if signed(current, candidate)), None)
+        if following is None:
+            break
+        current = following
+    issuer = chain[0].issuer.rfc4514_string()
+    return [f"no CA that it is used with has signed it (issuer {issuer}; CA {trusted[0].subject.rfc4514_string()})"]
+
+
+def signed(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
+    try:
+        certificate.verify_directly_issued_by(issuer)
+    except (InvalidSignature, *UNREADABLE):
+        return False
+    return True
+
+
+def _usage_problems(leaf: x509.Certificate, usage: str) -> list[str]:
+    try:
+        allowed = leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
+    except x509.ExtensionNotFound:
+        return []
+    if USAGES[usage] in allowed or x509.ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in allowed:
+        return []
+    return [f"its extended key usage does not include {usage}"]
+
+
+def _promised(text: str) -> list[str]:
+    """Return the names that ``stand_in`` gave a text; [] for none."""
+    return text.partition("\n")[0].removeprefix(STAND_IN).split() if is_stand_in(text) else []
+
+
+def _covers(names: list[str], san: str) -> bool:
+    """Tell whether ``names``, as of ``valid_for``, have a name or address."""
+    try:
+        return f"IP:{ipaddress.ip_address(san)}" in names
+    except ValueError:
+        pass
+    wildcard = "*." + san.partition(".")[2]
+    return any(name.lower() in (f"dns:{san}".lower(), f"dns:{wildcard}".lower()) for name in names)
+
+
+def _listed(names: list[str]) -> str:
+    return ", ".join(name.partition(":")[2] for name in names)

@@ -1,0 +1,1 @@
+"""A controller's part in a backup or a restore."""

@@ -1,0 +1,160 @@
+"""
+The data of this node's member of etcd, moved aside for others, and never deleted.
+
+What is moved lies beside the data directory, so that a move is a rename; if that directory is a mount, it lies within. A
+note says how far this is, so it goes on where it was cut off.
+"""
+
+import json
+import os
+import shutil
+import stat
+import time
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.rows import Row
+from k8s_core.node.etcd import snapshot
+from k8s_core.node.generation import owners
+from k8s_core.system import files, run
+
+NOTE = "restore.json"
+BEFORE, READY, EMPTY = "before", "restored", "empty"
+MADE = "made"  # etcdutl wants to make the directories itself, and has one of its own for that
+LEFT = "lost+found"
+
+
+def noted(row: Row, name: str) -> dict[str, Any]:
+    """
+    Return the progress of a restore on this node (dict): ``step`` (ready, aside, in; missing before), and what else was
+    recorded.
+
+    row
+        etcd's row of the configuration's ``components``.
+    name
+        Of the restore.
+    """
+    found = files.load(os.path.join(row["home"], NOTE))
+    return found if found.get("name") == name else {"name": name}
+
+
+def note(row: Row, name: str, **facts: Any) -> dict[str, Any]:
+    """Record the progress of a restore (see ``noted``), and return all that is recorded."""
+    found = {**noted(row, name), **facts}
+    owners.make(row["home"], f"{owners.PASSABLE:04o}")
+    files.write(os.path.join(row["home"], NOTE), json.dumps(found, sort_keys=True) + "\n")
+    return found
+
+
+def former(row: Row, name: str) -> str | None:
+    """Return the directory ``member`` that a restore moved aside, or None."""
+    found = os.path.join(kept(row, name), "member")
+    return found if os.path.exists(f"{found}/snap/db") else None
+
+
+def kept(row: Row, name: str) -> str:
+    """Return the directory to which a restore moves the present data."""
+    return files.aside(row["settings"]["data-dir"], f"{BEFORE}-{name}")
+
+
+def prepare(row: Row, path: str, name: str, bump: int, token: str) -> None:
+    """
+    Make the member's new data from a snapshot, beside the present ones.
+
+    path
+        Of the snapshot.
+    name
+        Of the restore.
+    bump
+        How many revisions are added, so that watches notice.
+    token
+        The same for all members. A new one makes another cluster of them: no member with former data can join it.
+    """
+    places = _places(row)
+    for place in places.values():
+        owners.make(place, "0700")
+    account = _account(row, places["data-dir"])
+    for place in places.values():
+        ready = files.aside(place, f"{READY}-{name}")
+        shutil.rmtree(ready, ignore_errors=True)
+        os.mkdir(ready, 0o700)
+        os.chown(ready, *account)
+    flags = {flag: row["first_start"][flag] for flag in ("initial-cluster", "initial-advertise-peer-urls")}
+    flags |= {flag: os.path.join(files.aside(place, f"{READY}-{name}"), MADE) for flag, place in places.items()}
+    flags |= {"name": row["settings"]["name"], "initial-cluster-token": token, "bump-revision": str(bump), "mark-compacted": ""}
+    try:
+        snapshot.restore(row, path, flags, account)
+        for place in places.values() if account == run.NOBODY else ():
+            _take_over(files.aside(place, f"{READY}-{name}"))
+    except (CommandExecutionError, OSError):  # no room, for instance
+        for place in places.values():
+            shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
+        raise
+    note(row, name, step="ready")
+
+
+def exchange(row: Row, name: str) -> bool:
+    """
+    Move the present data aside, and those that ``prepare`` made in their place, while etcd does not run. Returns whether
+    anything was left to do.
+    """
+    step, places = noted(row, name).get("step"), _places(row).values()
+    if step == "in":
+        return False
+    if step not in ("ready", "aside"):
+        raise FormulaError(f"there are no data of the restore {name} on this node")
+    if step == "ready":
+        for place in places:
+            _move(place, files.aside(place, f"{BEFORE}-{name}"), place)
+        note(row, name, step="aside")
+    for place in places:
+        _move(os.path.join(files.aside(place, f"{READY}-{name}"), MADE), place, place)
+        shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
+    note(row, name, step="in")
+    return True
+
+
+def _places(row: Row) -> dict[str, str]:
+    """Return {flag: directory} of the directories that have the member's data."""
+    found = {flag: row["settings"].get(flag) for flag in ("data-dir", "wal-dir")}
+    return {flag: os.path.realpath(place) for flag, place in found.items() if place}
+
+
+def _move(source: str, target: str, place: str) -> None:
+    """
+    Move what lies in one directory to another in the same file system; what lies aside stays.
+
+    If the node was powered off in the middle of an exchange, systemd has started etcd where no data were. It ended, but it left a
+    directory in the data's place, which goes out of the way.
+    """
+    owners.make(target, "0700")
+    for entry in sorted(os.listdir(source)) if os.path.isdir(source) else ():  # it is gone when all was moved
+        if entry != LEFT and not (source == place and entry.startswith((f"{BEFORE}-", f"{READY}-", f"{EMPTY}-"))):
+            if os.path.lexists(os.path.join(target, entry)):
+                os.rename(os.path.join(place, entry), files.aside(place, f"{EMPTY}-{entry}-{time.time_ns()}"))
+            if os.path.lexists(os.path.join(source, entry)):
+                os.rename(os.path.join(source, entry), os.path.join(target, entry))
+    for directory in filter(os.path.isdir, (source, target)):
+        files.sync(directory)
+
+
+def _account(row: Row, place: str) -> run.Account:
+    """Return the owner of a data directory. On a bare node this is etcd's account, or nobody if it does not exist yet."""
+    there = os.stat(place)
+    if there.st_uid:
+        return run.Account(there.st_uid, there.st_gid)
+    try:
+        return run.Account(*owners.ids(owners.Account(row["user"], row["group"])))
+    except CommandExecutionError:
+        return run.NOBODY
+
+
+def _take_over(made: str) -> None:
+    """Give root the files of nobody; the first rollout gives them to etcd's account. Links stay as they are."""
+    for _, directories, names, handle in os.fwalk(made):
+        os.chown(handle, 0, 0)
+        for name in (*directories, *names):
+            if not stat.S_ISLNK(os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode):
+                os.chown(name, 0, 0, dir_fd=handle, follow_symlinks=False)

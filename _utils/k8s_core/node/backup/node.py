@@ -1,0 +1,328 @@
+"""
+What a controller does for the master in a backup and in a restore: steps, each of which can be repeated.
+
+Each takes the configuration's ``components`` and an order of the master, a dictionary with the ``name`` of the backup or
+restore, and returns a dictionary.
+"""
+
+import fcntl
+import os
+import re
+import time
+from collections.abc import Callable
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.backup import transfer
+from k8s_core.model.config import schedule, schema
+from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.config.schema import API, ORDER
+from k8s_core.node.backup import data, objects
+from k8s_core.node.component import endpoint, gate, identity, process
+from k8s_core.node.encryption import stored
+from k8s_core.node.etcd import etcdctl, room, snapshot
+from k8s_core.node.generation import disk
+from k8s_core.node.preflight import published
+from k8s_core.node.rehearsal import sandbox, stamps, steps
+from k8s_core.node.rollout import keys
+from k8s_core.system import files, pillar, processes, run
+
+NAME = re.compile(r"\d{8}T\d{6}Z")
+LOCK = "/run/kubernetes-backup.lock"
+RESULT = "restored"
+DISARM_S = 30  # members that have just started may be slow
+UNREADABLE = (
+    "the data are encrypted with {keys}, which the API servers would not have. Name that in kubernetes_controller:encryption, "
+    "behind the keys that are live now (`salt 'controller-*' k8s_encryption.live`), and run this again."
+)
+Order = dict[str, Any]
+
+
+def step(what: str, order: Order) -> dict[str, Any]:
+    """
+    Do one step of a backup or restore. Returns what it found, or ``fault``: why it was not done (a sentence).
+
+    what
+        One of ``STEPS`` or ``PIECES``.
+    order
+        See there.
+    """
+    try:
+        if what in PIECES:  # of which there are many: the pillar is not asked for each
+            return PIECES[what](order["path"], order)
+        cfg = pillar.valid(fresh=True)
+        if not NAME.fullmatch(order["name"]):
+            return {"fault": f"{order['name']} is no name of a backup"}
+        with open(LOCK, "w", encoding="ascii") as lock:  # one that the master no longer waits for goes to its end first
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            return STEPS[what](cfg["components"], order)
+    except OSError as exc:
+        return {"fault": f"{exc.filename or what}: {exc.strerror or exc}"}
+    except (CommandExecutionError, ValueError, KeyError) as exc:
+        return {"fault": str(exc) or type(exc).__name__}
+
+
+def save(components: Components, order: Order) -> dict[str, Any]:
+    """
+    Make a snapshot ready to be fetched: of the cluster, or of the data that only this node's member has (``own``), or had
+    before a restore (``former``: its name).
+    """
+    path = _path(components, order)
+    transfer.sweep(path)
+    if order.get("former"):
+        directory = data.former(_etcd(components), order["former"])
+        if not directory:
+            raise FormulaError(f"there are no data from before the restore {order['former']}")
+        snapshot.of_files(directory, path)
+    elif order.get("own"):
+        _save_own(_etcd(components), path)
+    else:
+        rows = stamps.sources(components)
+        if not rows:
+            raise FormulaError("no component of the formula is live here, so etcd cannot be asked")
+        snapshot.save(rows[0], path)
+    facts = snapshot.facts(next(iter(components.values())), path)
+    if not facts.get("totalKey"):
+        raise FormulaError("the snapshot has nothing in it")
+    binaries = {name: disk.binary(one["home"]) for name, one in components.items()}
+    with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
+        facts["encryption"] = stored.configured(components[API])
+    return {**facts, **transfer.offer(path), "binaries": {name: found._asdict() for name, found in binaries.items() if found}}
+
+
+def check(components: Components, order: Order) -> dict[str, Any]:
+    """Verify the snapshot that was received, and tell its ``revision``, ``totalKey`` and ``hash``."""
+    found = snapshot.facts(_etcd(components), transfer.received(_path(components, order)))
+    if not found.get("totalKey"):  # as a member leaves it that found no data at its start
+        raise FormulaError("there is nothing in these data")
+    return found
+
+
+def known(components: Components, order: Order) -> dict[str, Any]:
+    """
+    Return the progress of this node, its live generations, the revision of its data (0 for none), ``whole``: whether all is
+    live that can serve restored data, and ``joins``: whether the declared API server has more keys to read them with;
+    and the ``keys`` in use.
+
+    Those that are live name the declared addresses of all members, so one that is live at a former address would not be found. A
+    rollout then starts what is declared.
+    """
+    row = _etcd(components)
+    live = [name for name in ORDER if name in components and disk.links(components[name]["home"])["live"]]
+    listens, found = (_peer_urls(flags) for flags in (disk.flags(row["home"]), row["settings"]))
+    whole = len(live) == len(components) and bool(listens & found)
+    joins = whole and API in components and stored.joins(components[API])
+    facts = {"revision": _revision(row), "keys": keys.in_use(components)}
+    return {**data.noted(row, order["name"]), "live": live, "whole": whole, "joins": joins, **facts}
+
+
+def rehearse(components: Components, order: Order) -> dict[str, Any]:
+    """
+    Rehearse on the snapshot what would serve it, and return what a restore would change. Those are the live generations, and the
+    declared one of the API server if that has more keys to read with.
+    """
+    api, etcd = components["kube-apiserver"], _etcd(components)
+    copied: objects.Stored = {}
+    path, joins = transfer.received(_path(components, order)), stored.joins(api)
+    if joins:
+        pillar.refresh()  # it has the keys
+
+    def look(access: etcdctl.Access) -> None:
+        copied.update(sandbox.inside(objects.listed, etcd, access))
+        lacking: list[str] = []
+        with suppress(CommandExecutionError, ValueError):  # then the rehearsal alone judges
+            lacking = sandbox.inside(stored.unread, api, access, joins)
+        if lacking:
+            raise FormulaError(UNREADABLE.format(keys=", ".join(lacking)))
+
+    try:
+        held = steps.on_snapshot(components, path, look, [API] * joins)
+    except steps.NoSandbox as exc:
+        held = {"untried": str(exc)}
+    try:
+        present = objects.listed(etcd, etcdctl.environment(etcd))
+    except CommandExecutionError:
+        present = None  # it does not run
+    prefix = schema.prefix(disk.flags(api["home"]))
+    known = bool(copied) and present is not None
+    return {**held, "differing": objects.compared(present or {}, copied, prefix) if known else None}
+
+
+def prepare(components: Components, order: Order) -> dict[str, Any]:
+    """Make the member's new data from the snapshot, beside the present ones. Stops nothing yet."""
+    row = _etcd(components)
+    if not data.noted(row, order["name"]).get("step"):
+        _tell("prepare", "writes the data of the snapshot beside the present data")
+        data.prepare(row, transfer.received(_path(components, order)), order["name"], order["bump"], order["token"])
+        data.note(row, order["name"], backup=_last_backup(row))
+    return data.noted(row, order["name"])
+
+
+def stop(components: Components, order: Order) -> dict[str, Any]:
+    """Stop everything that writes, etcd last."""
+    row = _etcd(components)
+    if data.noted(row, order["name"]).get("step") in ("ready", "aside"):
+        _tell("stop", "all components stop")
+        api = components.get(API)
+        if serving := bool(api and endpoint.serves(api)):
+            data.note(row, order["name"], stopped=time.time())
+        _stop(components, kill=not serving)
+    return data.noted(row, order["name"])
+
+
+def replace(components: Components, order: Order) -> dict[str, Any]:
+    """Move the present data aside, and the restored ones into their place."""
+    row = _etcd(components)
+    if data.noted(row, order["name"]).get("step") != "in":
+        _stop(components, kill=True)  # somebody may have started them again
+        data.exchange(row, order["name"])
+        _tell("replace", f"has the data of the snapshot; the previous data are in {data.kept(row, order['name'])}", result=RESULT)
+    for one in components.values():
+        identity.renumber(one)
+    transfer.clear(_path(components, order))
+    return data.noted(row, order["name"])
+
+
+def start(components: Components, order: Order) -> dict[str, Any]:
+    """
+    Replace the data, if that is not done, and start what is live here, in its order. Returns when the API server served
+    (``ready``).
+    """
+    if data.noted(_etcd(components), order["name"]).get("step") in ("ready", "aside") and not order.get("back"):
+        replace(components, order)
+    row, ready = _etcd(components), None
+    for name in [name for name in ORDER if name in components and disk.links(components[name]["home"])["live"]]:
+        processes.systemctl("reset-failed", f"{name}.service", check=False)
+        processes.systemctl("start", "--no-block", f"{name}.service")
+        if name in ORDER[:2]:
+            answer = gate.wait(room.with_its_alarms(row) if name == "etcd" else components[name], consecutive=1)
+            if not answer.ok:
+                raise FormulaError(f"{name} does not serve on the restored data: {answer.said}")
+            if name == "etcd":
+                etcdctl.ask(row, ["alarm", "disarm"], etcdctl.environment(row), timeout_s=DISARM_S)
+            identity.remember(components[name])
+        if name == "kube-apiserver":
+            ready, stopped = time.time(), data.noted(row, order["name"]).get("stopped")
+            away_s = ready - stopped if stopped else None
+            _tell("done", "the API server serves again", result=order.get("back") or RESULT, away_s=away_s)
+    with suppress(CommandExecutionError):  # a full etcd takes no writes; then the next run publishes
+        published.publish()  # what the snapshot has of this is as old as it
+        for key, value in data.noted(row, order["name"]).get("backup", {}).items():
+            etcdctl.put(row, key, value)
+    if not order.get("back"):
+        transfer.clear(_path(components, order))
+    return data.note(row, order["name"], ready=ready)
+
+
+def clear(components: Components, order: Order) -> dict[str, Any]:
+    """Remove the snapshot that was made or received for this."""
+    transfer.clear(_path(components, order))
+    return {}
+
+
+def expect(components: Components, order: Order) -> dict[str, Any]:
+    """Make ready to receive a snapshot; see ``transfer.expect``."""
+    path = _path(components, order)
+    transfer.sweep(path)
+    return transfer.expect(path, order["sha256"])
+
+
+def give(path: str, order: Order) -> dict[str, Any]:
+    """Return a piece of the snapshot, sealed for the master; see ``transfer.piece``."""
+    return transfer.piece(path, order["offset"], order["public"])
+
+
+def take(path: str, order: Order) -> dict[str, Any]:
+    """Take a piece of the snapshot; see ``transfer.take``."""
+    return transfer.take(path, order["offset"], order["sent"])
+
+
+STEPS: dict[str, Callable[[Components, Order], dict[str, Any]]] = {
+    one.__name__: one for one in (save, check, known, rehearse, prepare, stop, replace, start, clear, expect)
+}
+PIECES: dict[str, Callable[[str, Order], dict[str, Any]]] = {"give": give, "take": take}
+
+
+def _etcd(components: Components) -> Row:
+    if "etcd" not in components:
+        raise FormulaError("kubernetes_controller:etcd:managed is false: its data are restored where it runs.")
+    return components["etcd"]
+
+
+def _path(components: Components, order: Order) -> str:
+    """Return the path of the snapshot on this node, in a directory of root's alone."""
+    directory = next(iter(components.values()))["snapshots"]["directory"]
+    os.makedirs(directory, mode=0o700, exist_ok=True)
+    return os.path.join(directory, f"restore-{order['name']}.db")
+
+
+def _peer_urls(flags: Settings) -> set[str]:
+    """Return the URLs at which etcd listens for the other members with these flags."""
+    return {*flags.get("listen-peer-urls", "").split(",")}
+
+
+def _last_backup(row: Row) -> dict[str, str]:
+    """Return the key that tells of the last scheduled backup, and its value; {} if there is none, or etcd does not say."""
+    try:
+        return etcdctl.get(row, schedule.key(row["turn"]["key"]))
+    except CommandExecutionError:
+        return {}
+
+
+def _revision(row: Row) -> int:
+    """Return the revision of this node's data, even if the member does not run; 0 for none."""
+    if processes.of_unit("etcd").pid:
+        try:
+            return etcdctl.status(row, etcdctl.environment(row))["header"].get("revision", 0)
+        except (CommandExecutionError, ValueError):
+            return 0
+    path = f"{row['settings']['data-dir']}/member/snap/db"
+    try:
+        return snapshot.facts(row, path).get("revision", 0) if os.path.exists(path) else 0
+    except run.Failed:
+        return 0
+
+
+def _save_own(row: Row, path: str) -> None:
+    """
+    Make a snapshot of the data that this node's member has, with a quorum or without.
+
+    A member that was started without one answers nothing; it is stopped for the copy, and so has written all that it has.
+    """
+    directory, runs = f"{row['settings']['data-dir']}/member", bool(processes.of_unit("etcd").pid)
+    if runs:
+        try:
+            snapshot.save(row, path)
+            return
+        except snapshot.Unanswered:
+            processes.systemctl("stop", "etcd.service")
+    try:
+        if not os.path.exists(f"{directory}/snap/db"):
+            raise FormulaError(f"there are no data of a member in {directory}")
+        snapshot.of_files(directory, path)
+    finally:
+        if runs:
+            processes.systemctl("start", "--no-block", "etcd.service")
+
+
+def _stop(components: Components, kill: bool) -> None:
+    """
+    Stop everything, etcd last.
+
+    kill
+        The API server gets no time to end by itself. One that serves nobody has nothing to complete: without etcd it can write
+        nothing, and would wait until systemd kills it (``TimeoutStopSec``).
+    """
+    if kill and API in components:
+        processes.systemctl("stop", "--no-block", f"{API}.service", check=False)  # so that systemd does not start it again
+        processes.systemctl("kill", "--signal=SIGKILL", f"{API}.service", check=False)
+    for names in (ORDER[:0:-1], ORDER[:1]):
+        there = [f"{name}.service" for name in names if name in components and files.text(f"{process.UNITS}/{name}.service")]
+        if there:
+            processes.systemctl("stop", *there)
+
+
+def _tell(step: str, said: str, **facts: Any) -> None:
+    process.tell("etcd", step, said, **facts)

@@ -1,0 +1,93 @@
+"""Which objects of the cluster a snapshot has, and how they differ from the present ones."""
+
+import base64
+import collections
+import json
+from typing import Any
+
+from k8s_core.model.config.rows import Row
+from k8s_core.node.encryption.stored import PLACES
+from k8s_core.node.etcd import etcdctl
+from k8s_core.system import run
+
+MOST_MIB, TIMEOUT_S = 1024, 300
+NAMED = 8  # objects that would be lost
+# What comes and goes by itself, and what is a record of that.
+PASSING = ("events", "leases", "masterleases", "ranges", "peerserverleases")
+KINDS = {place: resource.partition(".")[0] for resource, place in PLACES.items()}  # names that etcd alone has
+Stored = dict[str, int]  # key in etcd: the revision at which it was last written
+
+
+def listed(row: Row, access: etcdctl.Access) -> Stored:
+    """
+    Return all keys that an etcd has, each with the revision at which it was last written.
+
+    row
+        A row of the configuration's ``components``, which says where etcdctl is.
+    access
+        How etcdctl reaches that etcd; one member is asked, and needs no quorum.
+    """
+    command = [row["etcdctl"], "get", "", "--prefix", "--keys-only", "--consistency=s", "--write-out=json"]
+    account = etcdctl.reader(access)
+    answer = run.program(command, access, timeout_s=TIMEOUT_S, most_mib=MOST_MIB, within="system.slice", account=account)
+    said = json.loads(run.output(answer))
+    return {base64.b64decode(one["key"]).decode(errors="replace"): one["mod_revision"] for one in said.get("kvs") or []}
+
+
+def compared(present: Stored, stored: Stored, prefix: str) -> dict[str, Any]:
+    """
+    Return how many objects a restore would change: {"lost": {kind: number}, "back": …, "former": …}, and ``names`` (list) of some
+    that would be lost: first those of the rarest kinds, since controllers make most others from them. Plain function.
+
+    present, stored
+        What ``listed`` returned, of the cluster and of the snapshot.
+    prefix
+        What precedes the keys of the API server's objects; see ``schema.prefix``.
+
+    ``lost`` are those that the snapshot does not have, ``back`` those that only the snapshot has, and ``former`` those that get
+    a former state. What comes and goes by itself (leases, events) does not count.
+    """
+    ways: dict[str, collections.Counter[str]] = {way: collections.Counter() for way in ("lost", "back", "former")}
+    lost = []
+    for key in {*present, *stored}:
+        kind, name = _object(key, prefix)
+        if kind is None or present.get(key) == stored.get(key):
+            continue
+        ways["lost" if key not in stored else "back" if key not in present else "former"][kind] += 1
+        lost += [(kind, name)] if key not in stored else []
+    names = [f"{kind}/{name}" for kind, name in sorted(lost, key=lambda one: (ways["lost"][one[0]], one))[:NAMED]]
+    return {**{way: dict(sorted(found.items())) for way, found in ways.items()}, "names": names}
+
+
+def told(differing: dict[str, Any]) -> str:
+    """
+    Return in sentences what a restore would do to the objects of the cluster. Plain function.
+
+    differing
+        What ``compared`` returned.
+    """
+    words = {"lost": "would be lost", "back": "would come back", "former": "would be reverted"}
+    parts = [f"{sum(differing[way].values())} {said} ({_some(differing[way])})" for way, said in words.items() if differing[way]]
+    if not parts:
+        return "The cluster's objects are the same in it."
+    more = sum(differing["lost"].values()) - len(differing["names"])
+    lost = f"\nLost would be: {', '.join(differing['names'])}{f' and {more} more' * bool(more)}." * bool(differing["names"])
+    return f"Of the cluster's objects {'; '.join(parts)}.{lost}"
+
+
+def _object(key: str, prefix: str) -> tuple[str | None, str]:
+    """Return kind and name of the object under a key; no kind if it is no object, or one that comes and goes by itself."""
+    above = f"{prefix}/"
+    if not key.startswith(above):
+        return None, ""
+    parts = key[len(above) :].split("/")
+    grouped = "." in parts[0] and len(parts) > 2
+    kind = "/".join(parts[:2]) if parts[0] == "services" else parts[1] if grouped else parts[0]
+    name = "/".join(parts[2 if grouped or parts[0] == "services" else 1 :])
+    return None if kind in PASSING else KINDS.get(kind, kind), name
+
+
+def _some(found: dict[str, int], most: int = 6) -> str:
+    first = sorted(found.items(), key=lambda one: -one[1])
+    more = sum(number for _, number in first[most:])
+    return ", ".join([f"{kind} {number}" for kind, number in first[:most]] + [f"{more} of other kinds"] * bool(more))

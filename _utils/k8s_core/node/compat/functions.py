@@ -1,0 +1,97 @@
+"""Functions of release 0.1.0 whose arguments or results differ from those of the core. All others call the core directly."""
+
+import difflib
+import glob
+import hashlib
+import os
+from collections.abc import Callable, Iterable
+from typing import Any
+
+from cryptography.hazmat.primitives.serialization import Encoding
+from salt.exceptions import SaltInvocationError
+
+from k8s_core.master.pki import archive
+from k8s_core.model import messages
+from k8s_core.model.config import consistency, merge
+from k8s_core.model.config.rows import Row
+from k8s_core.model.pki import pem
+from k8s_core.node.etcd import etcdctl
+from k8s_core.node.generation import build, disk, store
+from k8s_core.node.preflight import accepted
+from k8s_core.system import files, pillar, processes
+from k8s_core.system.pki import expiry
+
+
+def component(row: Row | str) -> Row:
+    """Return a row of ``k8s_config.load()["components"]``, given the row itself or the name of the component."""
+    if not isinstance(row, str):
+        return row
+    components = pillar.valid(fresh=True)["components"]
+    if row not in components:
+        raise SaltInvocationError(f"No component {row} is declared on this node{messages.nearest(row, components)}.")
+    return components[row]
+
+
+def own_keywords(keywords: dict[str, Any]) -> dict[str, Any]:
+    """Return the keyword arguments of a call without the ``__pub_*`` ones that Salt adds."""
+    return {name: value for name, value in keywords.items() if not name.startswith("__")}
+
+
+def unknown_flags(binary: str, flags: Iterable[str]) -> dict[str, str | None]:
+    known = accepted.options(binary)["flags"]
+    unknown = [flag for flag in flags if flag not in known and not accepted.is_hidden(binary, flag)]
+    return {flag: next(iter(difflib.get_close_matches(flag, known, n=1, cutoff=0.5)), None) for flag in unknown}
+
+
+def fingerprint(text: str) -> str:
+    return hashlib.sha256(pem.certificates(text)[0].public_bytes(Encoding.DER)).hexdigest()
+
+
+def certificate_ends(directory: str, within_days: float | None) -> dict[str, str]:
+    # Scripts read the leading number of days, which expiry.said leaves out once a certificate has expired.
+    return {
+        file: expiry.said(end) if end["days"] is None else f"{end['days']} days, until {end['until']} ({end['subject']})"
+        for file, end in expiry.ends(directory, within_days).items()
+    }
+
+
+def process(name: str) -> dict[str, Any]:
+    substate = processes.systemctl("show", f"{name}.service", "--value", "-p", "SubState").strip()
+    return {**processes.of_unit(name)._asdict(), "substate": substate or "unknown"}
+
+
+def merged_pillar(
+    defaults: dict[str, Any], declared: dict[str, Any], node: dict[str, Any] | None
+) -> tuple[dict[str, Any], list[str]]:
+    config, errors = merge.over(defaults, declared)
+    return config, errors or (consistency.of_node(config, node) if node else [])
+
+
+def is_etcd_leader() -> bool:
+    row = pillar.components().get("etcd")
+    return row is not None and etcdctl.leads(row)
+
+
+def is_intact(home: str, name: str) -> bool:
+    contents = disk.read(os.path.join(home, "generations", name))
+    return bool(contents) and disk.digest_of(contents) == disk.digest_in(name)
+
+
+def prune_generations(home: str, keep: int) -> list[str]:
+    paths = _removed(f"{glob.escape(home)}/generations/*", lambda: store.prune(home, keep))
+    return [os.path.basename(path) for path in paths]
+
+
+def sweep_drafts() -> list[str]:
+    return _removed(f"{build.DRAFT}-*", build.sweep_drafts)
+
+
+def sweep_archive(directory: str) -> int:
+    return len(_removed(f"{glob.escape(directory)}/**/{files.SCRATCH}*", lambda: archive.sweep(directory)))
+
+
+def _removed(pattern: str, remove: Callable[[], None]) -> list[str]:
+    """Call ``remove`` and return the paths matching ``pattern`` that are gone afterwards."""
+    paths = sorted(glob.glob(pattern, recursive=True))
+    remove()
+    return [path for path in paths if not os.path.lexists(path)]

@@ -1,0 +1,76 @@
+"""A rehearsal by hand, one call for each step, as ``k8s_stage`` and ``k8s_scene`` of release 0.1.0 offer it."""
+
+import os
+import shutil
+from collections.abc import Callable
+
+from k8s_core.model.config.rows import Components, Row
+from k8s_core.node.component import endpoint
+from k8s_core.node.rehearsal import checks, room, sandbox
+from k8s_core.system import files
+
+TIMEOUT_S = 600  # for the lock, and for how long a unit runs: steps by hand take longer than those of a rollout
+# Each step may be a Salt job of its own, so what leave_out learns for the checks is kept in the sandbox.
+REVISION = f"{sandbox.PLACE}/revision"
+Failure = dict[str, str] | None
+
+
+def build(addresses: list[str]) -> str:
+    sandbox.build(addresses, TIMEOUT_S)
+    return sandbox.PLACE
+
+
+def sweep() -> bool:
+    sandbox.sweep()
+    return not os.path.exists(sandbox.PLACE)
+
+
+def restore(row: Row, snapshot: str | None, member: str, peer_url: str) -> str:
+    # The sandbox consumes the snapshot while it reads it, even if the restore fails. The caller's may be a backup.
+    if snapshot and not os.path.realpath(snapshot).startswith(f"{sandbox.PLACE}/"):
+        snapshot = shutil.copy(snapshot, f"{room.WHERE}/snapshot.db")
+    return sandbox.restore(row, snapshot, member, peer_url)
+
+
+def start(row: Row, data: str | None) -> str:
+    return sandbox.start(_with_timeout(row), data)
+
+
+def start_plain_etcd(row: Row, data: str) -> str:
+    return sandbox.start_plain_etcd(_with_timeout(row), data)
+
+
+def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: list[str]) -> None:
+    files.write(REVISION, str(sandbox.leave_out(environment, etcdctl, prefix, leases)))
+
+
+def check_apiserver(api: Row, resources: list[str]) -> Failure:
+    return _failure(lambda: checks.apiserver(api, resources, _revision(api)))
+
+
+def check_controllers(api: Row, rows: Components, timeout_s: float) -> Failure:
+    return _failure(lambda: checks.controllers(api, rows, timeout_s))
+
+
+def unreadable(api: Row, resources: list[str]) -> str | None:
+    return checks.unreadable(api, resources, _revision(api))
+
+
+def _with_timeout(row: Row) -> Row:
+    return {**row, "rehearsal": {**row["rehearsal"], "timeout_s": TIMEOUT_S}}
+
+
+def _revision(api: Row) -> int:
+    """Return a revision at which the copy has all objects. If the API server does not answer, the check reports that."""
+    if saved := files.text(REVISION):
+        return int(saved)
+    namespaces = sandbox.inside(endpoint.told, api, "/api/v1/namespaces?limit=1")
+    return int(namespaces["metadata"]["resourceVersion"]) if namespaces else 1
+
+
+def _failure(check: Callable[[], None]) -> Failure:
+    try:
+        check()
+    except checks.Failed as exc:
+        return {"component": exc.component, "said": str(exc)}
+    return None

@@ -1,0 +1,64 @@
+"""A component that runs but was not started by this formula."""
+
+import os
+
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.config.schema import API, MANAGER
+from k8s_core.node.etcd import datadir
+from k8s_core.node.generation import disk
+from k8s_core.system import files, processes
+
+
+def adopted(row: Row) -> Settings:
+    """Return the flags (dict) of the process that is to be adopted, of a unit or a static pod; {} for none."""
+    if not row["adopt"] or row["name"] not in (API, MANAGER):
+        return {}
+    unit = processes.of_unit(row["name"])
+    running = unit if unit.pid else processes.listener(row["port"])  # of a static pod
+    if not running or os.path.basename(running.binary or "") != row["name"]:
+        return {}
+    return _parsed(files.text(f"/proc/{running.pid}/cmdline").split("\0")[1:])
+
+
+def foreign(row: Row) -> str | None:
+    """
+    Return a sentence if a process that this formula did not start runs in a component's place; it says how to adopt it.
+    Otherwise, or if the operator adopts it, return None.
+    """
+    if row["adopt"] or disk.links(row["home"])["live"]:
+        return None
+    address = row["address"] if row["name"] == "etcd" else row["settings"].get("bind-address") or None
+    unit, holder = processes.of_unit(row["name"]), processes.listener(row["port"], address)
+    if unit.pid:
+        pid, found = unit.pid, f"unit {row['name']} runs with process {unit.pid} ({unit.binary}, from {unit.unit or 'no file'})"
+    elif holder:
+        pid, found = holder.pid, f"port {row['port']} is held by process {holder.pid} ({holder.binary})"
+    else:
+        return None
+    place = datadir.other_place(row, pid) if row["name"] == "etcd" else None
+    if place:
+        return (
+            f"etcd: {found}, but not from this formula; it was not touched. Its data directory is {place}, and "
+            f"kubernetes_controller:etcd:data_dir is {row['settings'].get('data-dir', 'none')}, so another cluster would be "
+            f"founded in its place. Declare kubernetes_controller:etcd:data_dir: {place} first, and run this again."
+        )
+    return (
+        f"{row['name']}: {found}, but not from this formula; it was not touched. To hand it over, stop it yourself, or, if it "
+        f"is the unit {row['name']}, let the formula replace it once with {messages.once({'adopt': True})}."
+    )
+
+
+def _parsed(words: list[str]) -> Settings:
+    """Return the flags in the words of a command line, as ``disk.flags`` does; --NAME VALUE is known, too."""
+    found: dict[str, list[str]] = {}
+    words = [word for word in words if word]
+    for position, word in enumerate(words):
+        if not word.startswith("-"):
+            continue
+        name, given, value = word.lstrip("-").partition("=")
+        following = words[position + 1] if position + 1 < len(words) else "-"
+        if not given:
+            value = "true" if following.startswith("-") else following
+        found.setdefault(name, []).append(value)
+    return {name: values if len(values) > 1 else values[0] for name, values in found.items()}

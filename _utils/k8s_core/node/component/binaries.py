@@ -1,0 +1,322 @@
+"""Fetch released binaries by checksum, link them, and delete releases that nothing uses."""
+
+import contextlib
+import glob
+import json
+import os
+import shutil
+import tarfile
+import tempfile
+from collections.abc import Iterator
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config.rows import Download, Releases
+from k8s_core.node.generation import disk, owners
+from k8s_core.system import checksums, files, mirror
+from k8s_core.system.checksums import Installed
+from k8s_core.system.loader import __opts__
+
+FETCH = ".fetch-"
+MODE = 0o755
+
+
+def missing(row: Download) -> dict[str, str]:
+    """Return which files of a row of ``downloads`` must be fetched: {file name: reason}; {} if all are in place."""
+    reasons: dict[str, str] = {}
+    learned: dict[str, Installed] = {}
+    record = checksums.record(row["directory"])
+    with _told(row["directory"]):
+        for name in row["members"] or [row["name"]]:
+            reason, known = _judge(row, os.path.join(row["directory"], name), record.get(name))
+            if reason:
+                reasons[name] = reason
+            if known and known != record.get(name):
+                learned[name] = known
+        if learned and not __opts__["test"]:
+            _remember(row["directory"], learned)
+    return reasons
+
+
+def closed(row: Download) -> dict[str, str]:
+    """
+    Return the directories and files of a row of ``downloads`` that some accounts cannot enter or execute: {path: mode}.
+
+    row
+        See ``install``. A release is nobody's secret, and components that are not root start from it.
+    """
+    found, places = {}, [row["directory"]]
+    while places[0] not in (row["release_dir"], "/"):
+        places.insert(0, os.path.dirname(places[0]))
+    for path in (*places, *(os.path.join(row["directory"], name) for name in row["members"] or [row["name"]])):
+        if os.path.exists(path) and (mode := os.stat(path).st_mode & 0o7777) & MODE != MODE:
+            found[path] = f"{mode:04o}"
+    return found
+
+
+def open_up(row: Download) -> None:
+    """Let everybody enter and execute what ``closed`` names."""
+    with _told(row["directory"]):
+        for path, mode in closed(row).items():
+            os.chmod(path, int(mode, 8) | MODE)
+
+
+def links(row: Download) -> dict[str, str | None]:
+    """
+    Return the row's ``links`` that are wrong: {link: its present target, or None}.
+
+    row
+        See ``install``; ``links`` (dict of link to target) are for people, nothing that runs goes through them.
+    """
+    present = {path: _leads_to(path) for path in row["links"]}
+    return {path: found for path, found in present.items() if found != row["links"][path]}
+
+
+def in_the_way(row: Download) -> str | None:
+    """
+    Return a sentence if a file that is not a link is in the place of one of the row's ``links``, or None.
+
+    row
+        See ``links``; if its ``adopt`` is true, nothing is in the way.
+    """
+    for path, present in links(row).items():
+        if present and not os.path.islink(path) and not row["adopt"]:
+            return f"{path}: {present}; move it away, or choose another kubernetes_controller:bin_dir."
+    return None
+
+
+def awaited(row: Download) -> str | None:
+    """
+    Return a sentence if the row's ``links`` must wait because their release does not run here yet, or None.
+
+    row
+        A row of ``downloads``; ``runs`` is the component (``name``, ``home``, ``release``) whose live generation must be of
+        that release, or None if none has to.
+    """
+    runs = row["runs"]
+    if not runs or disk.release(runs["home"]) == runs["release"]:
+        return None
+    return f"{', '.join(row['links'])}: moved once {runs['name']} of this node is promoted to {runs['release']}."
+
+
+def link(row: Download) -> list[str]:
+    """
+    Let the row's ``links`` lead to the installed files, each by one rename. Returns the links that were moved.
+
+    A file that is not a link is an error, or if ``adopt`` is true it is kept as ``NAME.before-adoption``.
+    """
+    moved, hindrance = links(row), in_the_way(row)
+    if hindrance:
+        raise FormulaError(hindrance)
+    for path, present in moved.items():
+        if present and not os.path.islink(path):
+            os.rename(path, f"{path}.before-adoption")
+        owners.make(os.path.dirname(path))
+        scratch = f"{path}.new"
+        if os.path.lexists(scratch):
+            os.unlink(scratch)
+        os.symlink(row["links"][path], scratch)
+        os.rename(scratch, path)
+    return sorted(moved)
+
+
+def stale(row: Releases) -> list[str]:
+    """
+    Return the directories of releases beyond the number to keep, the oldest first, and the remains of killed downloads.
+
+    row
+        A row of ``releases``: ``directory`` that has one directory for each release, ``declared`` (release), ``homes`` of
+        the components' generations, ``keep`` (how many). What is declared or what a generation runs from always stays.
+    """
+    try:
+        found = [
+            entry for entry in os.scandir(row["directory"]) if os.path.exists(os.path.join(entry.path, "bin", checksums.RECORD))
+        ]
+    except FileNotFoundError:
+        return []
+    used: set[str | None] = {row["declared"]}
+    for home in row["homes"]:
+        for path in glob.glob(os.path.join(home, "generations", "*")):
+            used.add(disk.release(home, link=f"generations/{os.path.basename(path)}"))
+    idle = sorted((entry for entry in found if entry.name not in used), key=lambda entry: entry.stat().st_mtime)
+    surplus = len(found) - row["keep"]
+    return [entry.path for entry in idle][: max(surplus, 0)] + files.orphans(f"{glob.escape(row['directory'])}/*/bin/{FETCH}*")
+
+
+def remove(paths: list[str]) -> None:
+    """Remove releases, and links to them."""
+    for path in paths:
+        if os.path.islink(path):
+            os.unlink(path)
+        else:
+            shutil.rmtree(path)
+
+
+def traces(rows: list[Download]) -> list[str]:
+    """
+    Return what the formula fetched on this node, whatever the release, and the links that lead to it (list of paths).
+
+    rows
+        The configuration's ``downloads``.
+    """
+    found = []
+    for directory in sorted({row["release_dir"] for row in rows}):
+        installed = glob.glob(os.path.join(glob.escape(directory), "*", "bin", checksums.RECORD))
+        found += sorted(os.path.dirname(os.path.dirname(path)) for path in installed)
+    links = sorted(path for row in rows for path in row["links"])
+    return [
+        path for path in links if os.path.islink(path) and os.readlink(path).startswith(tuple(f"{one}/" for one in found))
+    ] + found
+
+
+def uninstall(rows: list[Download]) -> None:
+    """Remove what ``traces`` names, and directories of releases that are empty then."""
+    remove(traces(rows))
+    for directory in {row["release_dir"] for row in rows}:
+        with suppress(OSError):  # somebody else has something in it
+            os.rmdir(directory)
+
+
+def install(row: Download) -> list[str]:
+    """
+    Fetch what a row of ``downloads`` names, check it, and put it in place by renames.
+
+    row
+        ``source`` (URL), ``directory`` (absolute path), ``name``; ``checksum`` (``sha256:HEX``, ``sha512:HEX`` or
+        bare hex) or, if that is empty, ``sums``: the URL of the published sum; ``members``: for an archive, file
+        name to path inside it; ``timeout_s``; ``checksum_key``, ``mirror_key`` and ``directory_key``: the pillar keys for
+        messages; ``release_dir``, in or below which ``directory`` is; ``homes``: of the components' generations, whose
+        binaries are not replaced by others.
+
+    Returns the names installed (list). Raises FormulaError that names the pillar key, or the path that cannot be
+    written; nothing that was in place is changed then.
+    """
+    with _told(row["directory"]):
+        owners.make(row["directory"])
+        algorithm, wanted = mirror.pin(row) if row["checksum"] else published(row)
+        with tempfile.TemporaryDirectory(prefix=f"{FETCH}{os.getpid()}-", dir=row["directory"]) as scratch:
+            fetched = os.path.join(scratch, os.path.basename(row["source"]))
+            mirror.fetch(row, fetched)
+            sums = checksums.digests(fetched, algorithm)
+            if sums[algorithm] != wanted:
+                raise FormulaError(
+                    f"{row['source']}: {algorithm} is {sums[algorithm]}, but {_authority(row)} says {wanted}. "
+                    "Nothing was installed."
+                )
+            if not row["members"]:
+                return _place(row, {row["name"]: fetched}, sums)
+            return _place(row, _extract(row, fetched, scratch), sums)
+
+
+def published(row: Download) -> tuple[str, str]:
+    """
+    Return algorithm and digest that the mirror publishes for the file of a row: a bare digest, or lines ``DIGEST  NAME``.
+
+    row
+        See ``install``.
+
+    Raises FormulaError if it publishes none.
+    """
+    text = mirror.text(row, row["sums"])
+    wanted = os.path.basename(row["source"])
+    for line in text.splitlines():
+        digest, _, name = line.strip().partition(" ")
+        if mirror.LENGTHS.get(len(digest)) and name.strip().lstrip("*") in ("", wanted):
+            return mirror.LENGTHS[len(digest)], digest.lower()
+    raise FormulaError(f"{row['sums']}: has no checksum for {wanted}. Pin one in {row['checksum_key']}.")
+
+
+@contextlib.contextmanager
+def _told(directory: str) -> Iterator[None]:
+    """Turn an OSError within this context into one sentence: path and reason."""
+    try:
+        yield
+    except OSError as exc:
+        path = exc.filename2 or exc.filename or directory
+        raise FormulaError(f"{path}: {exc.strerror or exc}") from exc
+
+
+def _judge(row: Download, path: str, known: Installed | None) -> tuple[str | None, Installed | None]:
+    """Return why a file must be fetched (or None), and its checksums. The file is read only if they are not recorded."""
+    if not os.path.isfile(path):
+        return "missing", known
+    if known is None:
+        return "not installed by the formula", None
+    stat = checksums.file_stat(path)
+    if known["stat"] != stat:
+        found = checksums.digests(path)["sha256"]
+        if found != known["sha256"]:
+            return f"replaced: sha256 {found} instead of {known['sha256']}", known
+        known = {**known, "stat": stat}
+    if row["checksum"]:
+        algorithm, wanted = mirror.pin(row)
+        source = known["source"]
+        if algorithm not in source and not row["members"]:  # an archive is not kept
+            source = {**source, algorithm: checksums.digests(path, algorithm)[algorithm]}
+        if source.get(algorithm) != wanted:
+            return f"pinned: {algorithm} {wanted} instead of {source.get(algorithm, 'another')}", known
+        known = {**known, "source": source}
+    return None, known
+
+
+def _leads_to(path: str) -> str | None:
+    if os.path.islink(path):
+        return os.readlink(path)
+    return "a file that is not a link" if os.path.lexists(path) else None
+
+
+def _authority(row: Download) -> str:
+    return row["checksum_key"] if row["checksum"] else row["sums"]
+
+
+def _extract(row: Download, archive: str, scratch: str) -> dict[str, str]:
+    paths, wanted = {}, {member: name for name, member in row["members"].items()}
+    try:
+        with tarfile.open(archive, "r|*") as tar:  # one pass: looking members up would inflate it twice
+            for entry in tar:
+                name = wanted.get(entry.name)
+                content = tar.extractfile(entry) if name and entry.isfile() else None
+                if name is None or content is None:
+                    continue
+                paths[name] = os.path.join(scratch, name)
+                with open(paths[name], "wb") as handle:
+                    shutil.copyfileobj(content, handle, checksums.CHUNK)
+    except (tarfile.TarError, OSError, EOFError) as exc:
+        if getattr(exc, "errno", None):  # the disk's fault, not the archive's
+            raise
+        raise FormulaError(f"{row['source']}: not the expected archive: {exc}") from exc
+    missing_members = sorted(set(row["members"]) - set(paths))
+    if missing_members:
+        raise FormulaError(f"{row['source']}: not the expected archive: it has no {', '.join(missing_members)}")
+    return paths
+
+
+def _place(row: Download, paths: dict[str, str], source: dict[str, str]) -> list[str]:
+    entries: dict[str, Installed] = {}
+    found = {name: source if not row["members"] else checksums.digests(path) for name, path in paths.items()}
+    _refuse_to_replace(row, {os.path.join(row["directory"], name): sums["sha256"] for name, sums in found.items()})
+    for name, path in paths.items():
+        sums = found[name]
+        os.chmod(path, MODE)
+        target = os.path.join(row["directory"], name)
+        files.move(path, target)
+        entries[name] = {"sha256": sums["sha256"], "source": source, "stat": checksums.file_stat(target)}
+    _remember(row["directory"], entries)
+    return sorted(entries)
+
+
+def _refuse_to_replace(row: Download, fetched: dict[str, str]) -> None:
+    """Raise if a binary that is live or good would be replaced by another file of the same name."""
+    for home in row["homes"]:
+        for link in ("live", "good"):
+            used = disk.binary(home, link)
+            if used and fetched.get(used.path, used.sha256) != used.sha256:
+                raise FormulaError(
+                    f"{used.path}: {home}/{link} runs from it with sha256 {used.sha256}, and {_authority(row)} has "
+                    f"{fetched[used.path]} for the same release. Nothing was installed. To have both side by side, give "
+                    f"another release, or another {row['directory_key']}."
+                )
+
+
+def _remember(directory: str, entries: dict[str, Installed]) -> None:
+    text = json.dumps({**checksums.record(directory), **entries}, indent=1, sort_keys=True)
+    files.write(os.path.join(directory, checksums.RECORD), text, mode="0644")

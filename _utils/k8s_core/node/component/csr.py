@@ -1,0 +1,67 @@
+"""CertificateSigningRequests that are approved and wait for a signature, and the answer to one."""
+
+import base64
+import json
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.pki.csr import USAGE, Request
+from k8s_core.model.config.rows import ApiRow
+from k8s_core.node.component import endpoint, objects
+
+REQUESTS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+
+
+def waiting(row: ApiRow) -> list[Request]:
+    """
+    Return the approved requests that nobody has signed or refused yet, to the signers of Kubernetes for clients and kubelets.
+
+    Raises FormulaError if the API server does not answer.
+    """
+    return [_request(item) for item in objects.listed(row, REQUESTS) if _waits(item)]
+
+
+def answer(row: ApiRow, name: str, certificate: str, refusal: str) -> None:
+    """
+    Store the certificate of a request, or why it gets none, as the controller manager does.
+
+    name
+        Of the request.
+    certificate
+        PEM; "" if it gets none.
+    refusal
+        The reason then.
+
+    Raises FormulaError if the API server does not take it.
+    """
+    path = f"{REQUESTS}/{name}"
+    item = endpoint.told(row, path)
+    if not item or not _waits(item):
+        return  # it was deleted, or somebody else was faster
+    status = item["status"]
+    if certificate:
+        status["certificate"] = base64.b64encode(certificate.encode()).decode()
+    else:
+        failed = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": refusal}
+        status["conditions"] = [*status["conditions"], failed]
+    said = endpoint.api(row, f"{path}/status", method="PUT", body=json.dumps(item))
+    if said["status"] != 200:
+        raise FormulaError(f"{name}: the API server said {said['status']}: {said['body'][:300]}")
+
+
+def _waits(item: dict[str, Any]) -> bool:
+    status = item.get("status") or {}
+    conditions = {one["type"] for one in status.get("conditions") or []}
+    return item["spec"]["signerName"] in USAGE and not status.get("certificate") and conditions == {"Approved"}
+
+
+def _request(item: dict[str, Any]) -> Request:
+    spec = item["spec"]
+    return {
+        "name": item["metadata"]["name"],
+        "signer": spec["signerName"],
+        "user": spec.get("username", ""),
+        "usages": spec.get("usages") or [],
+        "expires_s": spec.get("expirationSeconds"),
+        "request": base64.b64decode(spec["request"]).decode(errors="replace"),
+    }

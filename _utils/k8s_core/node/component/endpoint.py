@@ -1,0 +1,253 @@
+"""Ask a component of this node, at the address and port that its live flags bind."""
+
+import json
+import os
+import time
+import urllib.parse
+from collections.abc import Callable
+from typing import Any, NamedTuple, cast
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config import election, schema
+from k8s_core.model.config.rows import ApiRow, ProbedRow, Row, Settings
+from k8s_core.model.pki import pem
+from k8s_core.node.etcd import etcdctl
+from k8s_core.node.generation import disk
+from k8s_core.system import https, net, processes
+
+# The API server believes the names that its own front proxy certificate presents (requestheader flags), so the
+# formula needs no credentials beyond those that the API server has.
+FORMULA_USER = {"X-Remote-User": schema.FORMULA, "X-Remote-Group": "system:masters"}
+REQUEST_S = 65  # an API server may wait for webhooks until its own request timeout, 60 s by default, and then says why
+LARGE: dict[str, Any] = {"whole_s": REQUEST_S, "most_mib": 1024}  # a page of a list may have 500 objects of more than 1 MiB
+HEADS = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"  # of a list: the API server reads all, and tells names
+STRANGER = (401, 403)  # the answers without a certificate if anonymous requests are off, or have no rights
+
+
+class Answer(NamedTuple):
+    """Whether somebody serves, and what was found."""
+
+    ok: bool
+    said: str  # for the operator
+    seconds: float = 0  # that it took to know
+    away_s: float = 0  # of them without an answer, as far as this was seen
+    blameless: bool = False  # what went wrong is not the fault of the generation
+
+
+def api(
+    row: ApiRow,
+    path: str,
+    method: str = "GET",
+    body: str | None = None,
+    content_type: str = "application/json",
+    session: https.Session | None = None,
+    accept: str = "application/json",
+    probe: bool = False,
+) -> https.Answer:
+    """
+    Ask this node's API server with the formula's rights, by its front proxy certificate. Returns status and body.
+
+    path, method, body, content_type
+        The request; ``body`` is a str.
+    session
+        An ``https.Session``, for many requests (default: a connection for this one).
+    accept
+        The form of the answer, for instance ``HEADS`` (default: JSON).
+    probe
+        True: give up after a short silence, for reads that no webhook delays and that tell whether the server is well.
+
+    Raises FormulaError when the API server has no front proxy certificate, and OSError when it does not answer.
+    """
+    flags = live_flags(row)
+    if not flags:
+        raise ConnectionError("no generation of the API server is live")
+    certificate, key = flags.get("proxy-client-cert-file"), flags.get("proxy-client-key-file")
+    if not certificate or not key or "requestheader-client-ca-file" not in flags:
+        raise FormulaError(
+            "the API server has no front proxy certificate (flags proxy-client-cert-file, proxy-client-key-file and "
+            "requestheader-client-ca-file), so the formula cannot ask it"
+        )
+    if not _authority(row, flags):
+        raise FormulaError("the API server has no certificate by which it can be told from others (flag tls-cert-file)")
+    headers = {**FORMULA_USER, "Content-Type": content_type, "Accept": accept}
+    where, ask = (*place(row, flags), path, _authority(row, flags)), session.request if session else https.request
+    return ask(
+        *where, (certificate, key), method=method, body=body, headers=headers, silence_s=None if probe else REQUEST_S, **LARGE
+    )
+
+
+def told(row: ApiRow, path: str) -> dict[str, Any] | None:
+    """Return what this node's API server says at a path (dict), or None if it does not answer with 200; see ``api``."""
+    try:
+        answer = api(row, path, probe=True)
+        return json.loads(answer["body"]) if answer["status"] == 200 else None
+    except (OSError, ValueError, CommandExecutionError):
+        return None
+
+
+def collection(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> str | None:
+    """
+    Return the API path of all objects of a resource; None if the API server has no such resource.
+
+    resource
+        As an EncryptionConfiguration names it, for instance ``secrets`` or ``deployments.apps``.
+    ask
+        Returns what the API server says at a path (dict), or None.
+    """
+    name, _, group = resource.partition(".")
+    if not group:
+        return f"/api/v1/{name}"
+    for version in (ask(f"/apis/{group}") or {"versions": []})["versions"]:
+        root = f"/apis/{version['groupVersion']}"
+        if name in [one["name"] for one in (ask(root) or {"resources": []})["resources"]]:
+            return f"{root}/{name}"
+    return None
+
+
+def lease(row: Row, link: str = "live") -> str:
+    """
+    Return the lease by which a component elects its leader, as NAMESPACE/NAME; "" if it elects none.
+
+    link
+        The generation, as seen from the row's home: another one than the declared may name another lease, unless the
+        operator named it (``probe:lease``).
+    """
+    taken = row["probe"].get("lease", "")
+    if row["probe"].get("by_flags"):
+        flags, config = disk.flags(row["home"], link=link), None
+        file = flags.get("config", "")
+        if file.startswith(f"{row.get('stands_for', row['home'])}/live/"):
+            file = os.path.join(row["home"], link, os.path.basename(file))
+        with suppress(OSError, ValueError), open(file, encoding="utf-8") as handle:
+            config = handle.read()
+        taken = election.lease(row["name"], flags, config)
+    return taken if "/" in taken or not taken else f"kube-system/{taken}"
+
+
+def etcd_servers(row: Row) -> dict[str, Answer]:
+    """Ask each etcd server of the live API server, with the API server's own identity."""
+    flags = live_flags(row)
+    answers = {}
+    for server in filter(None, flags.get("etcd-servers", "").split(",")):
+        try:
+            where = urllib.parse.urlsplit(server)
+            pair = (flags["etcd-certfile"], flags["etcd-keyfile"])
+            answer = https.request(where.hostname, where.port or 2379, "/health", flags["etcd-cafile"], pair)
+            ok = answer["status"] == 200 and '"health":"true"' in answer["body"]
+            answers[server] = Answer(ok, "" if ok else answer["body"].strip()[:200])
+        except (OSError, KeyError, ValueError) as exc:
+            answers[server] = Answer(False, str(exc))
+    return answers
+
+
+def unit_name(row: ApiRow) -> str:
+    return row.get("unit_name", row["name"])
+
+
+def live_flags(row: ApiRow) -> Settings:
+    """Return the live flags. For a row of another home (in a rehearsal), paths are those of the copies."""
+    flags = disk.flags(row["home"])
+    if "stands_for" in row:
+        flags = disk.staged_flags({"home": row["stands_for"], "settings": flags}, os.path.join(row["home"], "live"))
+    return flags
+
+
+def place(row: ApiRow, flags: Settings) -> tuple[str, int]:
+    """Return the address and port that the live flags bind."""
+    if flags.get("listen-client-urls"):
+        where = urllib.parse.urlsplit(etcdctl.own_urls(row, flags)[0])
+        return where.hostname or row["address"], where.port or row["port"]
+    address = flags.get("bind-address", "")
+    return row["address"] if address in net.WILDCARDS else address, int(flags.get("secure-port", row["port"]))
+
+
+def probe(row: ProbedRow, flags: Settings, verify: bool = True) -> https.Answer:
+    """
+    Ask a component for its ``probe``, at the address that its live flags bind.
+
+    flags
+        What ``live_flags`` returned.
+    verify
+        Whether its certificate counts (default True).
+
+    Raises https.NoAnswer.
+    """
+    authority = _authority(row, flags) if verify else None
+    if row["name"] == "etcd":
+        pair = (flags["peer-cert-file"], flags["peer-key-file"])
+        return https.request(*place(row, flags), row["probe"]["path"], authority, pair)
+    api = row if row["name"] == schema.API else cast(Row, row)["api"]
+    return readiness(*place(row, flags), row["probe"]["path"], authority, client(live_flags(api)) if api else None)
+
+
+def readiness(address: str, port: int, path: str, authority: str | None, pair: tuple[str, str] | None) -> https.Answer:
+    """
+    Ask a server whether it is ready: without a certificate, and if it refuses that (``STRANGER``), with one.
+
+    address, port, path, authority, pair
+        See ``https.Session.request``. A server to which the certificate is unknown would refuse whoever shows it, so it is not
+        shown to one that needs none.
+    """
+    answer = https.request(address, port, path, authority)
+    return https.request(address, port, path, authority, pair) if pair and answer["status"] in STRANGER else answer
+
+
+def client(flags: Settings) -> tuple[str, str] | None:
+    """Return the files of the client certificate and key that an API server with these ``flags`` has, or None."""
+    certificate, key = flags.get("kubelet-client-certificate"), flags.get("kubelet-client-key")
+    return (certificate, key) if certificate and key else None
+
+
+def serves(row: ProbedRow, patience_s: float = 0) -> bool:
+    """
+    Tell whether a component answers its probe now, whatever generation it runs. With an expired certificate it serves nobody.
+
+    patience_s
+        For how many seconds it is asked again while its process runs (default 0: once).
+    """
+    flags = live_flags(row)
+    if not flags:
+        return False
+    deadline = time.monotonic() + patience_s
+    while True:
+        with suppress(https.NoAnswer):
+            answer = probe(row, flags, verify=False)
+            if answer["status"] == 200 and not pem.has_ended(answer["certificate"]):
+                return True
+        if time.monotonic() >= deadline or not processes.of_unit(unit_name(row)).pid:
+            return False
+        time.sleep(0.5)
+
+
+def foreign_serves(row: Row, directory: str) -> bool:
+    """
+    Tell whether a process that this formula did not start serves in a component's place.
+
+    directory
+        Its generation that is prepared, with the identity by which etcd is asked.
+
+    It is asked at the declared port, on the node's address and on the loopback. Any answer but an error of its own (5xx) counts,
+    as it may want other clients.
+    """
+    flags = disk.staged_flags(row, directory)
+    pair = (flags["peer-cert-file"], flags["peer-key-file"]) if row["name"] == "etcd" else None
+    for address in (row["address"], "127.0.0.1"):
+        try:
+            if https.request(address, row["port"], row["probe"]["path"], None, pair)["status"] < 500:
+                return True
+        except https.NoAnswer as exc:
+            if exc.hung_up:  # it wants another client than this one
+                return True
+    return False
+
+
+def _authority(row: ApiRow, flags: Settings) -> str | None:
+    """
+    Return the CA file to verify the component against; None if it makes its own certificate, and for controller manager and
+    scheduler: theirs is valid for no name of the node, so the gate compares it with the live one.
+    """
+    if row["name"] == "etcd":
+        return flags["trusted-ca-file"]
+    return os.path.join(row["home"], "live", "ca.crt") if row["name"] == schema.API and "tls-cert-file" in flags else None

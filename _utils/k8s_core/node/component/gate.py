@@ -1,0 +1,268 @@
+"""
+The gate: does a component really run, and is it really the generation that is live?
+
+Only the status 200 counts, and only with the certificate of the live generation.
+"""
+
+import datetime
+import json
+import os
+import ssl
+import time
+from collections.abc import Callable
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import suppress
+from k8s_core.model.config.rows import ApiRow, Row, Settings
+from k8s_core.model.config.schema import API
+from k8s_core.node.component import endpoint, identity, process, space
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.generation import disk
+from k8s_core.system import https, net, processes
+
+FULL_LOOK_S = 2
+TELL_S = 15
+# A leader that ended is followed only after its lease has run out. The others look every 2 to 4.4 s (--leader-elect-retry-period
+# with the jitter of client-go), and count the duration from the moment at which they saw the last renewal. So a lease of 15 s may
+# be 24 s old before anything is wrong.
+LEASE_DURATIONS = 2
+RELEASED_S = 5  # kube-scheduler gives its lease back when it stops; then it has no holder until another one looks
+
+
+def probe(row: Row, since: float | None = None, thorough: bool = False) -> Answer:
+    """
+    Ask one component once. Returns ``ok`` (bool) and ``said`` (str: what was found, fit for an operator).
+
+    row
+        A row of the configuration's ``components``; flags are read from the generation that is live.
+    since
+        The main process must have started after this moment (in seconds of ``time.monotonic``, which no clock that is
+        set can move).
+    thorough
+        Ask also what costs the component something: which encryption configuration is in use (default False).
+    """
+    flags = endpoint.live_flags(row)
+    if not flags:
+        return Answer(False, "not installed: no generation is live")
+    found = processes.of_unit(endpoint.unit_name(row))
+    if not found.pid:
+        complaint = processes.complaint(endpoint.unit_name(row))
+        return Answer(False, f"no process (unit is {found.state})" + (f": {complaint}" if complaint else ""))
+    if since is not None and (found.started or 0) < since:
+        return Answer(False, "the former process still runs")
+    released = disk.release(row["home"])
+    if found.binary and os.path.basename(found.binary).split(" ")[0] != row["name"]:
+        if found.state == "activating":  # on a busy node this takes seconds
+            ended = processes.complaint(endpoint.unit_name(row), since=since) if found.restarts else ""
+            said = f"process {found.pid} has not started {row['name']} yet, it is still {found.binary}"
+            return Answer(False, said + (f". The one before it ended: {ended}" if ended else ""))
+        return Answer(False, f"process {found.pid} is not {row['name']}, but {found.binary}")
+    if found.binary and f"/{released}/" not in found.binary and row["binary_managed"]:
+        return Answer(False, f"process {found.pid} runs {found.binary}, not release {released}")
+    if process.replaced(row, found.pid):
+        return Answer(False, f"process {found.pid} was not started from release {released}'s binary; the next run restarts it")
+    where = net.url(*endpoint.place(row, flags))
+    try:
+        said = CHECKS[row["name"]](row, flags, thorough)
+    except (OSError, ValueError, KeyError, CommandExecutionError) as exc:
+        return Answer(False, f"{where}: {exc or type(exc).__name__}")
+    return Answer(True, f"{where}  {released}  {said}".rstrip())
+
+
+def wait(
+    row: Row,
+    since: float | None = None,
+    timeout_s: float | None = None,
+    consecutive: int | None = None,
+    thorough: bool | None = None,
+    tell: Callable[[str], object] | None = None,
+) -> Answer:
+    """
+    Ask a component until it gave ``consecutive`` good answers in a row, or until ``timeout_s`` seconds have passed.
+
+    row
+        A row of the configuration's ``components``; its ``gate`` has the defaults.
+    since
+        See ``probe``.
+    timeout_s, consecutive
+        Other than the gate's; with ``consecutive`` the probes are not thorough and no window has to pass.
+    thorough
+        See ``probe``; by default the opposite of whether ``consecutive`` is given.
+    tell
+        Called with the last answer now and then while it is a bad one, so that nobody has to wait for the end to know why.
+
+    Returns ``ok``, ``said`` (the last answer; on failure with the telling line of the journal), ``seconds``, and
+    ``away_s``, the seconds in which it did not answer its probe, as far as this was seen.
+    """
+    gate = row["gate"] if consecutive is None else {**row["gate"], "consecutive": consecutive, "window_s": 0}
+    thorough = consecutive is None if thorough is None else thorough
+    started = time.monotonic()
+    deadline = started + (gate["timeout_s"] if timeout_s is None else timeout_s)
+    answer, streak, units = Answer(False, ""), Streak(), []
+    away, seen, looked, told = 0.0, 0.0, 0.0, started
+    while True:
+        # A component that starts needs the processors itself: it is asked in full only now and then, or if it answers at all.
+        due = time.monotonic() - looked > FULL_LOOK_S
+        answers = not due and not streak.answers and endpoint.serves(row)
+        if due or streak.answers or answers:
+            answer = probe(row, since=since, thorough=thorough)
+            streak.add(answer.ok)
+            if streak.is_enough(gate):
+                break
+            answers = answers or answer.ok or endpoint.serves(row)
+        away += time.monotonic() - seen if seen and not answers else 0
+        seen = time.monotonic()
+        if due:
+            looked = time.monotonic()
+            units.append(processes.of_unit(endpoint.unit_name(row)))
+        if tell and answer.said and not answer.ok and time.monotonic() - told > TELL_S:
+            tell(answer.said)
+            told = time.monotonic()
+        if time.monotonic() > deadline or units[-1].restarts > units[0].restarts + 3 or units[-1].state == "failed":
+            answer = _failed(row, answer, since)
+            break
+        time.sleep(gate["interval_s"])
+    return answer._replace(seconds=round(time.monotonic() - started, 1), away_s=round(away, 1))
+
+
+class Streak:
+    """Good answers without a bad one between them."""
+
+    def __init__(self) -> None:
+        self.answers, self.since = 0, 0.0
+
+    def add(self, ok: bool) -> None:
+        """Take one more answer."""
+        if not self.answers:
+            self.since = time.monotonic()
+        self.answers = self.answers + 1 if ok else 0
+
+    def is_enough(self, gate: dict[str, Any]) -> bool:
+        """Tell whether there are enough good answers over a long enough time."""
+        return self.answers >= gate["consecutive"] and time.monotonic() - self.since >= gate["window_s"]
+
+
+def _failed(row: Row, answer: Answer, since: float | None) -> Answer:
+    """Return the answer of a failed gate: the last answer of the component, with the line of the journal that says why."""
+    complaint = processes.complaint(endpoint.unit_name(row), since=since)
+    said = answer.said + (f" (journal: {complaint})" if complaint and complaint not in answer.said else "")
+    outside = _port_holder(row) or ("" if "stands_for" in row else space.full(row))
+    blameless = bool(outside) or "address already in use" in complaint
+    return Answer(False, (f"not steady: {said}" if answer.ok else said) + outside, blameless=blameless)
+
+
+def _port_holder(row: Row) -> str:
+    """Return a phrase on the process that has the port of a component of this node; "" if there is none."""
+    flags = endpoint.live_flags(row)
+    if not flags or "stands_for" in row:
+        return ""
+    address, port = endpoint.place(row, flags)
+    found, own = processes.listener(port, address), processes.of_unit(endpoint.unit_name(row)).pid
+    if not found or found.pid == own:
+        return ""
+    return f". Port {port} is held by process {found.pid} ({found.binary}): stop it, then run this again"
+
+
+def _check_apiserver(row: Row, flags: Settings, thorough: bool) -> str:
+    _expect_ok(row, flags)
+    version = json.loads(_formula_gets(row, "/version"))["gitVersion"]
+    released = disk.release(row["home"])
+    if version.removeprefix("v") != released:
+        raise ValueError(f"says it is {version}, not {released}")
+    other = None if "stands_for" in row else identity.differs(row)
+    if other:
+        raise ValueError(other)
+    if thorough and flags.get("encryption-provider-config-automatic-reload") == "true":
+        file = os.path.basename(flags["encryption-provider-config"])
+        wanted = "sha256:" + disk.sha256(row["home"], file)
+        if wanted not in _metric_hashes(_formula_gets(row, "/metrics")):
+            raise ValueError("the encryption configuration in use is not the live one")
+    return ""
+
+
+def _check_controller(row: Row, flags: Settings, thorough: bool) -> str:
+    _expect_ok(row, flags)
+    return _leader(row)
+
+
+def _check_etcd(row: Row, flags: Settings, thorough: bool) -> str:
+    answer = _expect_ok(row, flags)
+    if '"health":"true"' not in answer["body"]:
+        raise ValueError(f"{row['probe']['path']} said {answer['body'].strip()[:200]}")
+    return ""
+
+
+def _expect_ok(row: Row, flags: Settings) -> https.Answer:
+    """Ask for the probe; raise unless it answers 200 with the certificate of the live generation."""
+    answer = endpoint.probe(row, flags)
+    if answer["status"] != 200:
+        failed = [_with_reason(row, line) for line in answer["body"].splitlines() if line.startswith("[-]")]
+        raise ValueError(f"{row['probe']['path']} said {answer['status']} {'; '.join(failed) or answer['body'].strip()[:200]}")
+    certificate = flags.get("tls-cert-file") or flags.get("cert-file")
+    if certificate and answer["certificate"] != _first_certificate(certificate):
+        raise ValueError("it serves a certificate other than the live one")
+    return answer
+
+
+def _with_reason(row: Row, line: str) -> str:
+    """Return what is said of a failed check; of the API server's with the reason, which it withholds from strangers."""
+    name = line.removeprefix("[-]").partition(" ")[0]
+    if row["name"] == API and not name.startswith("poststarthook/"):  # of these it says only that they have not finished
+        with suppress(OSError, CommandExecutionError):
+            answer = endpoint.api(row, f"{row['probe']['path'].partition('?')[0]}/{name}", probe=True)
+            if answer["status"] == 500:
+                return line.replace("reason withheld", answer["body"].strip().removeprefix("internal server error: ")[:500])
+    return line
+
+
+def _first_certificate(path: str) -> bytes:
+    end = "-----END CERTIFICATE-----"
+    with open(path, encoding="utf-8") as handle:
+        return ssl.PEM_cert_to_DER_cert(handle.read().partition(end)[0] + end)
+
+
+def _formula_gets(row: ApiRow, path: str) -> str:
+    answer = endpoint.api(row, path, probe=True)
+    if answer["status"] != 200:
+        raise ValueError(f"{path} said {answer['status']} {answer['body'].strip()[:200]}")
+    return answer["body"]
+
+
+def _metric_hashes(text: str) -> set[str]:
+    name = "apiserver_encryption_config_controller_last_config_info"
+    return {
+        label.split('"')[1]
+        for line in text.splitlines()
+        if line.startswith(name + "{")
+        for label in line[line.index("{") + 1 : line.index("}")].split(",")
+        if label.startswith("hash=")
+    }
+
+
+def _leader(row: Row) -> str:
+    """
+    Return who holds the component's leader lease, read through this node's API server.
+
+    Raise if nobody has renewed it for so long that another one should have taken it.
+    """
+    namespace, _, name = endpoint.lease(row).partition("/")
+    if not row["api"] or not name:
+        return ""
+    path = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}"
+    found = json.loads(_formula_gets(row["api"], path))["spec"]
+    renewed = datetime.datetime.fromisoformat(found["renewTime"].replace("Z", "+00:00"))
+    age = (datetime.datetime.now(datetime.timezone.utc) - renewed).total_seconds()
+    holder = found.get("holderIdentity", "")
+    if age > LEASE_DURATIONS * (found["leaseDurationSeconds"] if holder else RELEASED_S):
+        raise ValueError(f"leader lease {name} was last renewed {age:.0f} s ago by {holder or 'nobody'}")
+    return f"leader {holder.partition('_')[0]}" if holder else "no leader for the moment"
+
+
+CHECKS = {
+    "kube-apiserver": _check_apiserver,
+    "kube-controller-manager": _check_controller,
+    "kube-scheduler": _check_controller,
+    "etcd": _check_etcd,
+}

@@ -1,0 +1,328 @@
+"""
+The identity of the data that a component serves: the UID of the namespace ``kube-system``, and etcd's cluster id.
+
+Each good generation is remembered with it. The preflight asks what is declared, the gate asks what runs; a generation that
+serves other data, or none, is refused. The ids of etcd prove less than the UID: an empty cluster has the ids of the former one if
+names, URLs and token are the same, and a restored cluster may have others.
+"""
+
+import base64
+import json
+import os
+import re
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model import messages
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.node.component import adoption, endpoint
+from k8s_core.node.etcd import etcdctl
+from k8s_core.node.generation import disk
+from k8s_core.system import files
+from k8s_core.system.pki import founding
+
+FILE = "identity.json"
+NAMESPACE = "/namespaces/kube-system"
+UID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
+LOST = "Clients would find none of this cluster's objects, and kubelets would end every pod that is missing there."
+Identity = dict[str, Any]  # what is known of the data: see ``remembered`` and ``judged``
+
+
+def remembered(row: Row) -> Identity:
+    """
+    Return whose data the good generation of a component serves (dict): ``kube_system``, ``etcd_cluster``, of etcd also
+    ``member`` and ``data_dir``; what is not known is missing.
+
+    row
+        A row of the configuration's ``components``. What the node does not remember itself the mark of the cluster tells.
+    """
+    told = _known(founding.mark(row), "kube_system", "etcd_cluster")
+    return {**told, **files.load(os.path.join(row["home"], FILE))}
+
+
+def remember(row: Row) -> Identity:
+    """
+    Remember whose data the live generation of a component serves. Returns it (dict); {} if that is not known.
+
+    row
+        A row of the configuration's ``components``. Components without data of their own have nothing to remember.
+    """
+    found = served(row)
+    if row["name"] == "kube-apiserver":
+        found = {**_known(_ask_etcd(row), "etcd_cluster", "kube_system"), **found}
+    if not found.get("kube_system") and not found.get("etcd_cluster"):
+        return {}
+    path = os.path.join(row["home"], FILE)
+    if files.load(path) != found:
+        files.write(path, json.dumps(found, sort_keys=True) + "\n")
+    founding.keep(row, **_known(found, "kube_system", "etcd_cluster"))
+    return found
+
+
+def learn(row: Row) -> bool:
+    """Remember whose data an unchanged component serves, if nobody has yet. Returns whether this was new."""
+    return not is_known(row) and bool(remember(row))
+
+
+def is_known(row: Row) -> bool:
+    """Tell whether it is remembered whose data a component serves. One without data of its own has nothing to remember."""
+    if row["name"] not in ("etcd", "kube-apiserver"):
+        return True
+    return bool(files.load(os.path.join(row["home"], FILE)).get("kube_system"))
+
+
+def renumber(row: Row) -> None:
+    """
+    Forget etcd's ids of the cluster and of this node's member, because a restore changes them.
+
+    row
+        A row of the configuration's ``components``.
+    """
+    path = os.path.join(row["home"], FILE)
+    known = files.load(path)
+    left = {name: value for name, value in known.items() if name not in ("etcd_cluster", "member")}
+    if left != known:
+        files.write(path, json.dumps(left, sort_keys=True) + "\n")
+    founding.renumber(row)
+
+
+def served(row: Row) -> Identity:
+    """
+    Return whose data a component serves now (dict, see ``remembered``); unknown keys are missing.
+
+    row
+        A row of the configuration's ``components``. One without data of its own returns {}.
+    """
+    if row["name"] == "kube-apiserver":
+        return _known({"kube_system": _uid_by_api(row), "prefix": _prefix(row)}, "kube_system", "prefix")
+    if row["name"] != "etcd":
+        return {}
+    flags = disk.flags(row["home"])
+    found = {**_ask_etcd(row), "data_dir": flags.get("data-dir"), "wal_dir": flags.get("wal-dir")}
+    return _known(found, "kube_system", "etcd_cluster", "member", "data_dir", "wal_dir")
+
+
+def refusals(changing: Components, drafts: dict[str, str]) -> list[str]:
+    """
+    Return why declared generations must not take the place of the live ones: they would serve other data (list of sentences).
+
+    changing
+        Rows (dict) of those components that are to change.
+    drafts
+        {component: directory} where their declared generations are drafted.
+    """
+    row = changing.get("kube-apiserver")
+    if not row or "identity" in row["ignore"]:
+        return []
+    live, declared = disk.flags(row["home"]), _ask_etcd(row, drafts[row["name"]])
+    adopted = {} if live else adoption.adopted(row)
+    if adopted:
+        asked = _ask(row, _access(adopted), schema.prefix(adopted))
+        said = judged({**asked, **remembered(row)}, declared, adopted, row["settings"])
+        said = said or unlike(asked, declared, adopted, row["settings"])
+    else:
+        known = remembered(row) or ({**_ask_etcd(row), **served(row)} if live else {})
+        said = judged(known, declared, live, row["settings"])
+        asked = _ask_etcd(row) if declared and not said and live and endpoint.serves(row) else {}
+    said = said or copied(asked, declared)
+    return [f"{one} {messages.override('identity')}" for one in said]
+
+
+def judged(known: Identity, declared: Identity, live: Settings, settings: Settings) -> list[str]:
+    """
+    Compare the data of the cluster with those that a declared API server would serve (list of sentences). Plain function.
+
+    known
+        Whose data the cluster has (see ``remembered``); {} if there is nothing to compare with.
+    declared
+        What etcd says at the declared servers: ``clusters`` (ids, list), ``empty`` (no namespace ``kube-system`` there), and
+        ``kube_system``; {} without an answer.
+    live, settings
+        Flags (dict) of the live generation ({} for none) and of the declared one.
+    """
+    found = []
+    old, new = (schema.prefix(flags) for flags in (live, settings))
+    key = "kubernetes_controller:apiserver:settings:etcd-prefix" if live and old != new else "kubernetes_controller:etcd:servers"
+    what = f"{new} (live: {old})" if live and old != new else "the declared servers"
+    if len(declared.get("clusters", [])) > 1:
+        found.append(
+            f"kubernetes_controller:etcd:servers: the declared servers are of {len(declared['clusters'])} etcd clusters (ids "
+            f"{', '.join(declared['clusters'])}), so each request would be answered by one or the other. {LOST}"
+        )
+    elif declared.get("empty") and (known.get("kube_system") or known.get("empty") is False):
+        found.append(
+            f"{key}: {what}: there is no namespace kube-system, so this is not the data of the cluster, whose kube-system has "
+            f"the UID {known.get('kube_system') or 'that is encrypted'}. {LOST} Let the API server use the data of this cluster."
+        )
+    elif not same(known, declared):
+        found.append(
+            f"{key}: {what}: these are not this cluster's data (found: {_said(declared)}; expected: {_said(known)}). "
+            f"{LOST} Point the API server to the data of this cluster."
+        )
+    flag = "etcd-servers-overrides"
+    if live and live.get(flag) != settings.get(flag):
+        found.append(
+            f"kubernetes_controller:apiserver:settings:{flag}: {settings.get(flag, 'none')} (live: {live.get(flag, 'none')}): "
+            "the stored objects of these resources do not move, so clients would not find them any more. Copy them first."
+        )
+    return found
+
+
+def unlike(known: Identity, declared: Identity, process: Settings, settings: Settings) -> list[str]:
+    """
+    Compare the flags of an API server that is to be adopted with the declared ones, if its data or the declared ones could
+    not be asked (list of sentences). Plain function.
+
+    known, declared, settings
+        See ``judged``.
+    process
+        Flags (dict) of the process to be adopted.
+    """
+    if known and declared:
+        return []
+    found, keys = [], {"etcd-prefix": "apiserver:settings:etcd-prefix", "etcd-servers": "etcd:servers"}
+    for flag, key in keys.items():
+        old, new = (_places(flags, flag) for flags in (process, settings))
+        if old != new:
+            found.append(
+                f"kubernetes_controller:{key}: {', '.join(sorted(new)) or 'none'} (the process to be adopted has "
+                f"{', '.join(sorted(old)) or 'none'}), and etcd could not be asked whether these are the same data. {LOST} "
+                "Declare what it has."
+            )
+    return found
+
+
+def copied(serving: Identity, declared: Identity) -> list[str]:
+    """
+    Return a sentence, as a list, if the declared servers have a copy of the data that the API server serves: the UID is the same,
+    and what was written since is missing. Plain function.
+
+    serving, declared
+        What etcd says at the servers of the API server that serves, and at the declared ones; {} without an answer, or if none
+        serves: then the data may have moved.
+    """
+    old, new = serving.get("etcd_cluster"), declared.get("etcd_cluster")
+    if not old or not new or old == new:
+        return []
+    return [
+        f"kubernetes_controller:etcd:servers: the declared servers are of etcd cluster {new}, but the API server serves from "
+        f"{old}. So they have a copy, such as a restored snapshot. It lacks what was written since, and the controllers would "
+        "serve different data. To move to the copy, stop the API servers on all controllers, copy the data again, and roll out."
+    ]
+
+
+def differs(row: Row) -> str | None:
+    """
+    Return how the data behind a component's new process differ from those that the good generation served (a sentence), or
+    None.
+    """
+    if "identity" in row["ignore"] or row["name"] not in ("etcd", "kube-apiserver"):
+        return None
+    known = remembered(row)
+    found = served(row) if known else {}
+    if found and same(known, found):
+        found = {} if not known.get("kube_system") or not _is_empty(row) else {"empty": True}
+    if not found:
+        return None
+    return f"it does not serve this cluster's data (found: {_said(found)}; expected: {_said(known)})"
+
+
+def same(one: Identity, other: Identity) -> bool:
+    """
+    Tell whether two identities can be those of the same data. Plain function.
+
+    one, other
+        See ``remembered``. Facts that only one side knows are ignored; the UID counts more than etcd's id.
+    """
+    for key in ("kube_system", "etcd_cluster"):
+        if one.get(key) and other.get(key):
+            return one[key] == other[key]
+    return True
+
+
+def _said(found: Identity) -> str:
+    if found.get("empty"):
+        return "no namespace kube-system"
+    parts = [f"kube-system has the UID {found['kube_system']}"] if found.get("kube_system") else []
+    parts += [f"etcd cluster {found['etcd_cluster']}"] if found.get("etcd_cluster") else []
+    return ", ".join(parts) or "not known"
+
+
+def _prefix(row: Row, directory: str | None = None) -> str:
+    """Return the prefix of the API server's data; for etcd's own row that of the API server beside it."""
+    if row["name"] == "kube-apiserver":
+        flags = row["settings"] if directory else disk.flags(row["home"])
+    else:
+        flags = disk.flags(row["api"]["home"]) if row["api"] else {}
+    return schema.prefix(flags)
+
+
+def _is_empty(row: Row) -> bool:
+    """
+    Tell whether this node's etcd lacks the namespace kube-system under the prefix of the live API server.
+
+    All that was written before counts, so one that has not caught up yet is waited for; a learner cannot be asked so, and gives
+    no answer.
+    """
+    if row["name"] != "etcd" or not row["api"] or not disk.flags(row["api"]["home"]):
+        return False
+    try:
+        return _ask(row, etcdctl.environment(row), _prefix(row), "l").get("empty", False)
+    except CommandExecutionError:
+        return False
+
+
+def _places(flags: Settings, flag: str) -> set[str]:
+    """Return the servers (set) that flags name, or the prefix."""
+    if flag == "etcd-prefix":
+        return {schema.prefix(flags)}
+    return {one.strip().rstrip("/") for text in schema.listed(flags.get(flag, "")) for one in text.split(",") if one.strip()}
+
+
+def _access(flags: Settings) -> etcdctl.Access:
+    """Return the environment in which etcdctl asks what an API server with ``flags`` asks."""
+    files = (flags.get(name) for name in ("etcd-cafile", "etcd-certfile", "etcd-keyfile"))
+    return etcdctl.access_to(",".join(sorted(_places(flags, "etcd-servers"))), *files)
+
+
+def _ask_etcd(row: Row, directory: str | None = None) -> Identity:
+    """Ask etcd, as a generation of this node does, for its cluster ids and the namespace kube-system (see ``_ask``)."""
+    try:
+        access = etcdctl.environment(row, directory)
+    except CommandExecutionError:
+        return {}
+    return _ask(row, access, _prefix(row, directory))
+
+
+def _ask(row: Row, access: etcdctl.Access, prefix: str, consistency: str = "s") -> Identity:
+    """Ask etcd for its cluster ids, and for the namespace kube-system as it is stored; {} without an answer."""
+    arguments, told = ["get", f"{prefix}{NAMESPACE}", f"--consistency={consistency}", "--write-out=json"], []
+    for server in etcdctl.servers(access):
+        try:
+            if not etcdctl.closed(server):
+                told.append(json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, server))))
+        except (CommandExecutionError, ValueError):
+            continue  # other checks report what etcd lacks
+    if not told:
+        return {}
+    stored = next((one["kvs"][0] for one in told if one.get("kvs")), None)
+    uid = UID.search(base64.b64decode(stored.get("value", ""))) if stored else None
+    clusters = list(dict.fromkeys(format(one["header"]["cluster_id"], "x") for one in told))
+    return {
+        "clusters": clusters,
+        "etcd_cluster": clusters[0],
+        "member": format(told[0]["header"]["member_id"], "x"),
+        "kube_system": uid[0].decode() if uid else None,  # if namespaces are encrypted it cannot be read
+        "empty": stored is None,
+    }
+
+
+def _known(found: Identity, *names: str) -> Identity:
+    return {name: found[name] for name in names if found.get(name)}
+
+
+def _uid_by_api(row: Row) -> str | None:
+    """Return the UID of kube-system as this node's API server tells it, or None."""
+    return (endpoint.told(row, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")

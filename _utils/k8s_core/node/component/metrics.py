@@ -1,0 +1,103 @@
+"""The health of a node as metrics, in the text format that Prometheus and the node exporter's textfile collector read."""
+
+import time
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import suppress
+from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.config.schema import API
+from k8s_core.node.component import health, shared, space
+from k8s_core.node.generation import difference, disk, store
+from k8s_core.system import pillar
+from k8s_core.system.loader import __context__
+from k8s_core.system.pki import expiry
+
+PREFIX = "kubernetes_controller"
+DAY_S = 24 * 3600
+HELP = {
+    "healthy": "Whether a check of k8s_health.status passed; that command says why it did not.",
+    "certificate_remaining_seconds": "Seconds until a certificate of a component expires, rounded to whole days.",
+    "free_bytes": "Free space of the disk that a directory is on to which a component writes.",
+    "release_info": "The release that a component runs from.",
+    "pending": "Whether a component does not run as declared, so that a rollout would change it.",
+    "failed": "Whether that change failed its gate before, and is not tried again by itself.",
+    "cut_off": "Whether the last change of a component was interrupted; the next run continues it.",
+    "endpoint_holders": "How many machines hold the shared address, as this node sees it; 1 is healthy.",
+    "asked_timestamp_seconds": "When these metrics were collected.",
+}
+
+
+class Metric(NamedTuple):
+    """One value, with the labels that say of what."""
+
+    name: str  # a key of HELP
+    labels: Mapping[str, str]
+    value: float
+
+
+def text() -> str:
+    """Ask this node's components and return the answers as metrics; see ``k8s_health.metrics``."""
+    metrics = [*_collected(), Metric("asked_timestamp_seconds", {}, round(time.time()))]
+    __context__["retcode"] = 0  # the questions were answered, even if something is not healthy
+    return formatted(metrics)
+
+
+def formatted(metrics: Iterable[Metric]) -> str:
+    """Return metrics in the text format, those of a name together."""
+    metrics, lines = list(metrics), []
+    for name, said in HELP.items():
+        found = [metric for metric in metrics if metric.name == name]
+        lines += [f"# HELP {PREFIX}_{name} {said}", f"# TYPE {PREFIX}_{name} gauge"] if found else []
+        for metric in found:
+            labels = ",".join(f'{label}="{_escaped(value)}"' for label, value in metric.labels.items())
+            lines.append(f"{PREFIX}_{name}{{{labels}}} {metric.value:.16g}" if labels else f"{PREFIX}_{name} {metric.value:.16g}")
+    return "\n".join([*lines, ""])
+
+
+def _collected() -> Iterable[Metric]:
+    pillar.refresh()  # generations are compared with what it has
+    cfg = pillar.load()
+    yield Metric("healthy", {"check": "pillar"}, "errors" not in cfg)
+    if "errors" in cfg:
+        return
+    for check, answer in health.answers(cfg).items():
+        yield Metric("healthy", {"check": check}, answer.ok)
+    if cfg["endpoint"]["managed"]:
+        address = cfg["endpoint"]["address"]
+        with suppress(OSError):  # the check "endpoint" reports it
+            yield Metric("endpoint_holders", {"address": address}, len(shared.holders(address, cfg["components"][API])))
+    yield from _of_generations(cfg["components"])
+    for component, files in expiry.expiry(cfg["components"]).items():
+        for file, facts in files.items():
+            days = expiry.days_left(facts)
+            if days is not None:
+                yield Metric("certificate_remaining_seconds", {"component": component, "file": file}, days * DAY_S)
+
+
+def _of_generations(components: Components) -> Iterable[Metric]:
+    """Yield what the disk shows of each component: its release, and whether it differs from the declaration."""
+    for name, row in components.items():
+        links, labels = disk.links(row["home"]), {"component": name}
+        yield Metric("release_info", {**labels, "release": disk.release(row["home"]) or ""}, 1)
+        changes = _changes(row)
+        wanted = disk.digest_in(str(changes.get("generation", {}).get("new")))
+        yield Metric("pending", labels, bool(changes))
+        yield Metric("failed", labels, wanted in store.failures(row["home"]))
+        yield Metric("cut_off", labels, links["live"] != links["good"])
+        for directory, free in space.free_mib(row).items():
+            yield Metric("free_bytes", {**labels, "directory": directory}, free * space.MIB)
+
+
+def _changes(row: Row) -> dict[str, Any]:
+    """Return how the declaration differs from what is live. If it cannot be built yet, for want of its release, it differs."""
+    try:
+        return difference.differences(row)
+    except (CommandExecutionError, OSError):
+        return {"declared": "cannot be built yet"}
+
+
+def _escaped(value: str) -> str:
+    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

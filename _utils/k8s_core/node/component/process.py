@@ -1,0 +1,106 @@
+"""The unit and the process of a component beside its live generation, and what it tells the master of a change."""
+
+import os
+from typing import Any
+
+import salt.payload
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config.rows import ApiRow
+from k8s_core.node.component import shared
+from k8s_core.node.generation import disk, store
+from k8s_core.system import checksums, files, pillar, processes
+from k8s_core.system.loader import __opts__, __salt__
+
+UNITS = "/etc/systemd/system"
+UNIT_MODE = 0o600  # nothing in it is secret, but the CIS benchmark wants it so (1.1.1 to 1.1.8)
+PROGRESS = "kubernetes_controller/progress"
+
+
+def unit_differs(row: ApiRow) -> bool:
+    """Tell whether systemd's unit file differs from the live generation's."""
+    return files.text(f"{UNITS}/{row['name']}.service") != files.text(f"{row['home']}/live/unit")
+
+
+def unit_exposed(row: ApiRow) -> bool:
+    """Tell whether others than root may read the unit file that systemd has."""
+    try:
+        return bool(os.stat(f"{UNITS}/{row['name']}.service").st_mode & 0o177)
+    except OSError:
+        return False
+
+
+def replaced(row: ApiRow, pid: int) -> bool:
+    """
+    Tell whether process ``pid`` was started from another binary than the live generation's: the file was replaced, the
+    process started from that, and the right one was put back since. Read only if the file of the process is gone.
+
+    pid
+        Its process (0 for none).
+    """
+    if not pid or not (processes.executable(pid) or "").endswith(" (deleted)"):
+        return False
+    try:
+        started_from = checksums.checksum(f"/proc/{pid}/exe")
+    except (CommandExecutionError, OSError):  # it ended meanwhile
+        return False
+    binary = disk.binary(row["home"])
+    return binary is not None and started_from != binary.sha256
+
+
+def install_unit(row: ApiRow) -> None:
+    """Copy the live generation's unit to systemd's directory, for root's eyes only, reload systemd, and enable the unit."""
+    path = f"{UNITS}/{row['name']}.service"
+    if unit_differs(row):
+        files.write(path, files.text(f"{row['home']}/live/unit"), mode=f"{UNIT_MODE:o}", user="root", group="root")
+        if processes.of_unit(row["name"]).enabled:
+            processes.systemctl("daemon-reload")
+            return
+    os.chmod(path, UNIT_MODE)
+    processes.systemctl("enable", "--quiet", f"{row['name']}.service")  # which reloads systemd, too
+
+
+def retry(name: str) -> list[str]:
+    """Let the next run try a generation again that failed its gate; see ``k8s_component.retry``."""
+    cfg = pillar.valid(fresh=True)
+    homes = {one: row["home"] for one, row in cfg["components"].items()}
+    if cfg["endpoint"]["managed"]:
+        homes["endpoint"] = shared.home(cfg["components"]["kube-apiserver"])
+    if name not in homes:
+        raise FormulaError(f"{name}: expected one of {', '.join(homes)}")
+    return store.forget_failures(homes[name])
+
+
+def tell(name: str, step: str, said: str, **facts: Any) -> bool:
+    """
+    Tell the master at once how far a component's change is; the return of a run comes only at its end.
+
+    name
+        The component.
+    step
+        The step of ``k8s_component.running`` or ``k8s_rehearsal.passed`` that ended: prepare, rehearse, turn, promote,
+        go_back, done ...
+    said
+        A line for the operator, without secrets.
+    facts
+        Other facts for listeners: ``result``, ``process``, ``seconds`` ...
+
+    Sends the event ``kubernetes_controller/progress``, with the ``job`` that this is. It does not fail if no master listens.
+    """
+    return __salt__["event.send"](PROGRESS, {"component": name, "step": step, "said": said, "job": _job(), **facts})
+
+
+def _job() -> str:
+    """
+    Return the id of the job that this process does; "" if that is not clear, as on a minion whose jobs are threads.
+
+    Salt hands it to no state, but keeps a file of this name for each job, with its process. A state with ``parallel`` runs in a
+    child of that.
+    """
+    place, found = os.path.join(__opts__["cachedir"], "proc"), []
+    for name in os.listdir(place) if os.path.isdir(place) else ():
+        with suppress(Exception), open(os.path.join(place, name), "rb") as handle:  # jobs end and begin meanwhile
+            noted = handle.read()
+            found += [name] if noted and salt.payload.loads(noted)["pid"] in (os.getpid(), os.getppid()) else []
+    return found[0] if len(found) == 1 else ""

@@ -1,0 +1,118 @@
+"""What an attacker may have left in a cluster, for the operator to review."""
+
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from k8s_core.model.config.rows import ApiRow
+from k8s_core.node.component import objects
+
+Object = Mapping[str, Any]
+RBAC, ADMISSION = "/apis/rbac.authorization.k8s.io/v1", "/apis/admissionregistration.k8s.io/v1"
+RULES = "accounts with full access, or that can extend their rights (Secrets, tokens, pods and certificates count)"
+# Verbs by which somebody gets more than he was given, and those by which he does with some resources
+# (https://kubernetes.io/docs/concepts/security/rbac-good-practices/). Of a subresource only the end counts: "*/exec" is one, too.
+ABOVE = {"escalate", "bind", "impersonate"}
+WRITE = {"*", "create", "update", "patch"}
+USE = {*WRITE, "get", "list", "watch"}
+POWERS = {
+    **dict.fromkeys(("secrets", "/exec", "/attach", "/proxy"), USE),
+    **dict.fromkeys(("*", "/token", "/ephemeralcontainers", "/approval"), WRITE),
+    **dict.fromkeys(("pods", "replicationcontrollers", "replicasets", "deployments"), WRITE),
+    **dict.fromkeys(("statefulsets", "daemonsets", "jobs", "cronjobs"), WRITE),
+    **dict.fromkeys(("roles", "clusterroles", "users", "groups", "serviceaccounts"), {"*"}),  # which has those above
+}
+PLACES = {
+    "webhooks that see and change requests": (
+        f"{ADMISSION}/validatingwebhookconfigurations",
+        f"{ADMISSION}/mutatingwebhookconfigurations",
+    ),
+    "API services outside of the API server": ("/apis/apiregistration.k8s.io/v1/apiservices",),
+    "approved certificate requests": ("/apis/certificates.k8s.io/v1/certificatesigningrequests",),
+    "tokens that never expire": ("/api/v1/secrets?fieldSelector=type%3Dkubernetes.io/service-account-token",),
+}
+
+
+class Found(NamedTuple):
+    """An object to look at."""
+
+    made: str  # or changed: when, in UTC
+    name: str  # with its namespace
+    said: str
+
+
+def listed(row: ApiRow, since: str = "") -> dict[str, list[str]]:
+    """
+    Return what gives somebody power over the cluster: {what: list of lines, the latest first}.
+
+    row
+        The API server's row of the configuration's ``components``.
+    since
+        Only what was made or changed at this moment (UTC, such as ``2026-12-17`` or ``2026-12-17T20:00:00Z``) or later (default:
+        all).
+
+    Raises FormulaError if the API server does not answer.
+    """
+    roles = [*objects.listed(row, f"{RBAC}/clusterroles"), *objects.listed(row, f"{RBAC}/roles")]
+    bindings = [*objects.listed(row, f"{RBAC}/clusterrolebindings"), *objects.listed(row, f"{RBAC}/rolebindings")]
+    found = {RULES: powerful(roles, bindings)}
+    for what, paths in PLACES.items():
+        found[what] = [one for path in paths for item in objects.listed(row, path) for one in judged(item)]
+    return {
+        what: [f"{one.made}  {one.name}  {one.said}".rstrip() for one in sorted(all_of_it, reverse=True) if one.made >= since]
+        for what, all_of_it in found.items()
+    }
+
+
+def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Found]:
+    """Return the bindings to roles that may do everything somewhere, or give themselves more. Plain function."""
+    strong = {_name(role): _changed(role) for role in roles if any(map(_counts, role.get("rules") or []))}
+    found = []
+    for one in bindings:
+        reference, place = one["roleRef"], one["metadata"].get("namespace", "")
+        name = reference["name"] if reference["kind"] == "ClusterRole" else f"{place}/{reference['name']}"
+        subjects = [
+            f"{who['kind']} {who.get('namespace', '')}/{who['name']}".replace(" /", " ") for who in one.get("subjects") or []
+        ]
+        if name in strong:
+            line = _found(one, f"{name} for {', '.join(subjects) or 'nobody'}")
+            found.append(line._replace(made=max(line.made, strong[name])))
+    return found
+
+
+def judged(item: Object) -> list[Found]:
+    """Return an object as something to look at, or [] for one that needs no look. Plain function."""
+    spec, status = item.get("spec") or {}, item.get("status") or {}
+    if "signerName" in spec:
+        approved = any(one["type"] == "Approved" for one in status.get("conditions") or [])
+        signed = "" if status.get("certificate") else ", not signed yet"
+        return [_found(item, f"{spec['signerName']} for {spec.get('username', 'nobody')}{signed}")] if approved else []
+    if "groupPriorityMinimum" in spec:
+        service = spec.get("service")
+        return [_found(item, f"by {service['namespace']}/{service['name']}")] if service else []
+    account = (item["metadata"].get("annotations") or {}).get("kubernetes.io/service-account.name", "")
+    return [_found(item, f"of {account}" if account else "")]
+
+
+def _counts(rule: Object) -> bool:
+    """Tell whether a rule gives power: over all resources, over rights, or over what has the rights of others."""
+    names, verbs = set(rule.get("resources") or []), set(rule["verbs"])
+    if "*" in names and {"", "*"} & set(rule.get("apiGroups") or ["*"]):
+        names.add("secrets")
+    kinds = {f"/{name.partition('/')[2]}" if "/" in name else name for name in names}
+    return bool(ABOVE & verbs) or any(POWERS.get(kind, set()) & verbs for kind in kinds)
+
+
+def _changed(item: Object) -> str:
+    """Return when somebody made an object, or changed more than its status."""
+    data = item["metadata"]
+    changes = (one.get("time", "") for one in data.get("managedFields") or [] if one.get("subresource") != "status")
+    return max([data.get("creationTimestamp") or "", *changes])
+
+
+def _found(item: Object, said: str) -> Found:
+    return Found(_changed(item), _name(item), said)
+
+
+def _name(item: Object) -> str:
+    place = item["metadata"].get("namespace")
+    return f"{place}/{item['metadata']['name']}" if place else item["metadata"]["name"]

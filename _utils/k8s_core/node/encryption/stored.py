@@ -1,0 +1,283 @@
+"""What etcd really holds: objects that a former key encrypted, and how to rewrite them."""
+
+import base64
+import json
+import time
+import urllib.parse
+from collections.abc import Iterator
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Row
+from k8s_core.model.encryption import configuration
+from k8s_core.node.component import endpoint
+from k8s_core.node.encryption import kms
+from k8s_core.node.etcd import etcdctl
+from k8s_core.node.generation import disk
+from k8s_core.system import https, pillar, run
+
+FLAG = "encryption-provider-config"
+MARK = b"k8s:enc:"
+PAGE, MOST_MIB = 200, 512  # an object has at most 1.5 MiB, and etcdctl writes it in base64
+TRIES = 3
+# Where what the API server has compiled in lies in etcd, if not under its plural (k8s.io/kubernetes 1.37.2,
+# pkg/kubeapiserver/default_storage_factory_builder.go, SpecialDefaultResourcePrefixes).
+PLACES = {
+    "replicationcontrollers": "controllers",
+    "endpoints": "services/endpoints",
+    "nodes": "minions",
+    "services": "services/specs",
+    "ingresses.networking.k8s.io": "ingress",
+}
+# The groups with a dot that it has compiled in and stores without the name of the group (pkg/apis/*/register.go there).
+BUILT_IN = frozenset(
+    f"{name}.k8s.io"
+    for name in (
+        "admissionregistration", "authentication", "authorization", "certificates", "coordination", "discovery", "events",
+        "flowcontrol.apiserver", "internal.apiserver", "lifecycle", "networking", "node", "rbac.authorization", "resource",
+        "scheduling", "storage", "storagemigration",
+    )
+)  # fmt: skip
+WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers that are compiled in, stored as custom ones are
+
+
+def live() -> dict[str, Any]:
+    """Return what this node's API server encrypts with; see ``k8s_encryption.live``."""
+    cfg = pillar.valid(fresh=True)
+    row = _api(cfg)
+    providers, declared = configuration.flat(configured(row)), configuration.named(cfg["encryption"])
+    return {"serves": endpoint.serves(row), "providers": providers, "elsewhere": _elsewhere(row), "declared": declared}
+
+
+def resources(row: Row) -> list[str]:
+    """Return the resources that the live configuration names, also those that it stores plain; [] if it cannot be read."""
+    try:
+        return list(configuration.flat(configured(row)))
+    except (OSError, CommandExecutionError):  # what is live may be what is to be repaired
+        return []
+
+
+def joins(row: Row) -> bool:
+    """Tell whether the declared configuration differs from the live one by nothing but further keys to read with."""
+    try:
+        return configuration.joins(_declared(row), configuration.flat(configured(row)))
+    except (OSError, CommandExecutionError):
+        return False
+
+
+def unread(row: Row, access: etcdctl.Access, declared: bool) -> list[str]:
+    """
+    Return the keys (list of str) with which objects in an etcd are encrypted, and which an API server would lack.
+
+    row
+        The row of kube-apiserver in the configuration's ``components``.
+    access
+        How etcdctl reaches that etcd.
+    declared
+        Whether the API server has the declared configuration, not the live one.
+    """
+    pairs, found = _declared(row) if declared else configuration.flat(configured(row)), set()
+    for resource in [one for one in {"secrets", *pairs} if "*" not in one]:
+        written = {_writer(value) for prefix in _prefixes(row, resource) for _, value in _stored(row, prefix, access)}
+        found |= {*configuration.unread(written, configuration.read_with(pairs, resource))}
+    return sorted(found)
+
+
+def left(row: Row | None = None) -> dict[str, int]:
+    """Return how many stored objects are not under the present key; see ``k8s_encryption.left``."""
+    row, begin = row or _api(), time.time()
+    live_pairs = configuration.flat(configured(row))
+    found = {resource: len(_strangers(row, resource, pairs, begin)) for resource, pairs in live_pairs.items()}
+    return {resource: number for resource, number in found.items() if number}
+
+
+def rewrite(row: Row | None = None) -> dict[str, int]:
+    """
+    Rewrite what ``left`` counts, so that it is stored under the first key. Returns {resource: number written}.
+
+    Each object is read and put back as it is, and the API server encrypts it with the first key
+    (https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/#rotating-a-decryption-key). Raises
+    CommandExecutionError when an object cannot be written.
+    """
+    row, begin = row or _api(), time.time()
+    done: dict[str, int] = {}
+    with https.Session() as session:
+        for resource, pairs in configuration.flat(configured(row)).items():
+            if places := _strangers(row, resource, pairs, begin):
+                collection = _collection(row, resource, session)
+                for place in places:
+                    _put_back(row, collection, place, session)
+                done[resource] = len(places)
+    return done
+
+
+def _api(cfg: dict[str, Any] | None = None) -> Row:
+    components = (cfg or pillar.valid(fresh=True))["components"]
+    if "kube-apiserver" not in components:
+        raise FormulaError("this node runs no kube-apiserver")
+    return components["kube-apiserver"]
+
+
+def configured(row: Row) -> list[configuration.Entry]:
+    """Return the resources of the live EncryptionConfiguration (list), with names of keys only."""
+    path = disk.flags(row["home"]).get(FLAG)
+    if not path:
+        return []
+    try:
+        with open(path, encoding="utf-8", errors="replace") as handle:
+            text = handle.read()
+    except OSError as exc:
+        raise FormulaError(
+            f"{path}: {exc.strerror}. The API server was started with it; apply kubernetes_controller here, which puts the live "
+            "generation right."
+        ) from exc
+    entries = configuration.parse(text, path)
+    for entry in entries:
+        for provider in entry["providers"]:
+            for options in provider.values():
+                if options and "keys" in options:
+                    options["keys"] = [key["name"] for key in options["keys"]]
+    return entries
+
+
+def _declared(row: Row) -> configuration.Pairs:
+    return configuration.flat([entry for file in row["files"].values() for entry in file.get("encryption") or []])
+
+
+def _writer(value: bytes) -> configuration.Identity:
+    """Return with what a stored value was written; the reverse of ``_written_as``."""
+    if not value.startswith(MARK):
+        return "identity", "", "v1"
+    kind, version, name = value[len(MARK) :].split(b":", 3)[:3]
+    return kind.decode(), name.decode(), version.decode()
+
+
+def _written_as(pair: configuration.Pair) -> bytes | None:
+    """
+    Return what a value begins with that was written with a pair; None for one that is plain.
+
+    See k8s.io/apiserver, pkg/server/options/encryptionconfig.
+    """
+    kind, name, version = configuration.provider_identity(pair)
+    return None if kind == "identity" else f"k8s:enc:{kind}:{version}:{name}:".encode()
+
+
+def _strangers(row: Row, resource: str, pairs: list[configuration.Pair], since: float) -> list[str]:
+    """
+    Return the places (namespace/name, or name) of stored objects that were not written with the first pair; of a KMS, with the
+    key that it has ``since`` then.
+    """
+    if "*" in resource:
+        raise FormulaError(
+            f"kubernetes_controller:encryption: {resource}: what etcd holds of it is not known; name each resource."
+        )
+    if configuration.is_among(_elsewhere(row), resource):
+        raise FormulaError(configuration.not_asked([resource]))
+    begin, found, present = _written_as(pairs[0]), [], ""
+    kind, name, version = configuration.provider_identity(pairs[0])
+    prefixes, exchanges = _prefixes(row, resource), (kind, version) == ("kms", "v2")
+    if begin and exchanges and any(value.startswith(begin) for prefix in prefixes for _, value in _stored(row, prefix)):
+        present = kms.in_use(row, name, since)  # before any of them counts: until then it may write under a former key
+    for prefix in prefixes:
+        for key, value in _stored(row, prefix):
+            right = value.startswith(begin) if begin else not value.startswith(MARK)
+            if right and begin and exchanges:
+                present = present or kms.in_use(row, name, since)
+                right = kms.of_value(value[len(begin) :]) == present
+            if not right:
+                found.append(key[len(prefix) :].decode())
+    return found
+
+
+def _elsewhere(row: Row) -> list[str]:
+    """Return the resources that the API server keeps in other etcds; the flag lists them as group/resource#servers."""
+    listed = disk.flags(row["home"]).get("etcd-servers-overrides", "")
+    named = [one.partition("#")[0].partition("/") for one in listed.split(",") if one]
+    return [f"{name}.{group}" if group or name == "*" else name for group, _, name in named]
+
+
+def _prefixes(row: Row, resource: str) -> list[bytes]:
+    """
+    Return the prefixes under which etcd may hold a resource.
+
+    What is compiled in lies under its plural, but for ``PLACES``, which are those of the API server's storage factory;
+    a custom resource under its group and its plural (k8s.io/apiserver, pkg/server/options/etcd.go, SimpleStorageFactory). A
+    group below k8s.io that is not known may be one of the community's custom ones, or compiled into a newer API server: both
+    places count.
+    """
+    root = schema.prefix(disk.flags(row["home"]))
+    name, _, group = resource.partition(".")
+    places = []
+    if "." not in group or group.endswith(".k8s.io") and group not in WITH_GROUP:
+        places.append(PLACES.get(resource, name))
+    if "." in group and group not in BUILT_IN:
+        places.append(f"{group}/{name}")
+    return [f"{root}/{place}/".encode() for place in places]
+
+
+def _stored(row: Row, prefix: bytes, access: etcdctl.Access | None = None) -> Iterator[tuple[bytes, bytes]]:
+    """Yield key and value of all that etcd, or one that is reached by ``access``, holds below a prefix, page by page."""
+    end, last = prefix[:-1] + bytes([prefix[-1] + 1]), b""
+    while True:  # each page begins with the last key of the one before: what follows it at once is no argument of a process
+        command: run.Command = [row["etcdctl"], "get", last or prefix, end, f"--limit={PAGE}", "--write-out=json"]
+        try:
+            access = access or etcdctl.environment(row)
+            page = run.output(run.program(command, access, timeout_s=60, most_mib=MOST_MIB, account=etcdctl.reader(access)))
+        except run.Failed as exc:
+            raise FormulaError(f"etcd cannot be asked what it holds: {exc.reason}") from exc
+        pairs = json.loads(page).get("kvs", [])
+        for pair in pairs:
+            key = base64.b64decode(pair["key"])
+            if key != last:
+                yield key, base64.b64decode(pair.get("value", ""))
+        if len(pairs) < PAGE:
+            return
+        last = key
+
+
+def _collection(row: Row, resource: str, session: https.Session) -> str:
+    """Return the API path of all objects of a resource."""
+    found = endpoint.collection(resource, lambda path: _asked(row, resource, path, session))
+    if not found:
+        raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
+    return found
+
+
+def _asked(row: Row, resource: str, path: str, session: https.Session) -> dict[str, Any]:
+    answer = _answer(row, path, session)
+    if answer["status"] != 200:
+        raise FormulaError(f"{resource}: the API server said {answer['status']} to {path}")
+    return json.loads(answer["body"])
+
+
+def _answer(row: Row, path: str, session: https.Session, **words: Any) -> https.Answer:
+    """Return the API server's answer; of thousands of connections one may break, so it is asked again."""
+    tries = 1
+    while True:
+        try:
+            return endpoint.api(row, path, session=session, **words)
+        except OSError as exc:
+            if tries == TRIES:
+                raise FormulaError(f"{path}: the API server does not answer: {exc}. Run this again.") from exc
+        tries += 1
+        time.sleep(1)
+
+
+def _put_back(row: Row, collection: str, place: str, session: https.Session) -> None:
+    root, _, plural = collection.rpartition("/")
+    namespace, _, name = place.rpartition("/")
+    path = f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{urllib.parse.quote(name, safe='')}"
+    for _ in range(5):
+        answer = _answer(row, path, session)
+        if answer["status"] == 404:  # removed meanwhile
+            return
+        if answer["status"] == 200:
+            answer = _answer(row, path, session, method="PUT", body=answer["body"])
+        if answer["status"] in (200, 404):
+            return
+        if answer["status"] != 409:  # somebody else wrote it meanwhile
+            break
+    raise FormulaError(f"{plural} {place} cannot be rewritten: {answer['status']} {answer['body'][:300]}")

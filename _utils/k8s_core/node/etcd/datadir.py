@@ -1,0 +1,159 @@
+"""
+The data directories of etcd on this node: whose data they hold, and which of them this formula did not make.
+
+``row`` is etcd's row of the configuration's ``components`` everywhere.
+"""
+
+import glob
+import os
+import re
+
+from k8s_core.model.config.rows import Row, Settings
+from k8s_core.node.etcd import membership
+from k8s_core.node.generation import disk
+from k8s_core.system import files, processes, protobuf
+from k8s_core.system.pki import founding
+
+WAL = ("member", "wal")
+RECORD_BYTES = 8  # a length stands before each record of a write-ahead log
+LENGTH_MASK = (1 << 56) - 1  # the highest byte counts the padding
+METADATA = 1  # the kind of record that says which member of which cluster wrote the log
+FLAG = re.compile(r"--?data-dir[= ]\s*[\"']?([^\s\"'$\\]+)")
+VARIABLE = re.compile(r"(?:^|[\s\"'=])ETCD_DATA_DIR=[\"']?([^\s\"']+)", re.MULTILINE)
+FILE = re.compile(r"(?:--?config-file[= ]\s*|ETCD_CONFIG_FILE=)[\"']?([^\s\"'$\\]+)")
+KEY = re.compile(r"^data-dir:\s*[\"']?([^\s\"'#]+)", re.MULTILINE)
+COMMENT = re.compile(r"^\s*[#;].*$", re.MULTILINE)
+VARIABLES = re.compile(r"^EnvironmentFile=-?(\S+)", re.MULTILINE)
+
+
+def unclaimed(row: Row) -> str | None:
+    """
+    Return a sentence if data that this formula did not create keep this node from founding a cluster or starting a member, or
+    None.
+
+    If a generation of etcd is live here, or the cluster is known to exist, other checks take its place.
+    """
+    if disk.links(row["home"])["live"] or founding.mark(row).get("state") == founding.FOUNDED:
+        return None
+    there, (place, runs) = has_data(row), _foreign(row)
+    found = {"foreign": place, "runs": runs, "there": there, "beside": [] if there else beside(row)}
+    return membership.unclaimed(row["settings"].get("data-dir", ""), found, row["adopt"])
+
+
+def other_place(row: Row, pid: int, unit: str = "") -> str | None:
+    """
+    Return the data directory of an etcd that this formula did not start (str), or None if it is the declared one.
+
+    pid
+        Its process; 0 for none.
+    unit
+        Path of its unit file; "" for none.
+    """
+    found, declared = _place(pid, unit), row["settings"].get("data-dir", "")
+    return found if found and os.path.realpath(found) != os.path.realpath(declared) else None
+
+
+def beside(row: Row) -> list[str]:
+    """
+    Return the directories (list) with the data of a member that are below the declared data directory, or beside it, and
+    that etcd would not start with.
+    """
+    declared = row["settings"].get("data-dir", "")
+    own, parent = os.path.realpath(declared), os.path.dirname(os.path.realpath(declared))
+    found = [directory for directory, _, files in os.walk(own) if any(name.endswith(".wal") for name in files)]
+    for above in ("", "*", "*/*"):  # docs/runbook.md moves data away to where this does not look
+        found += glob.glob(os.path.join(glob.escape(parent), above, *WAL))
+    found = [directory for directory in found if _has_log(directory)]
+    return sorted({directory.removesuffix("/wal").removesuffix("/member") for directory in found})
+
+
+def member(row: Row) -> str | None:
+    """
+    Return the id (str, hex) of the member whose data the declared directory has, as its write-ahead log says it; None if
+    that is not known.
+    """
+    directory = wal_directory(row["settings"])
+    logs = sorted(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
+    try:
+        with open(logs[-1], "rb") as handle:
+            head = handle.read(4096)  # a checksum and the metadata begin each file
+        found = _metadata(head)
+    except (OSError, IndexError, ValueError):
+        return None
+    return format(found, "x") if found else None
+
+
+def has_data(row: Row) -> bool:
+    """
+    Tell whether the data directory that the pillar declares has the data of a member.
+
+    etcd itself judges by its write-ahead log (https://github.com/etcd-io/etcd, server/embed: ``isMemberInitialized``).
+    """
+    return _has_log(wal_directory(row["settings"]))
+
+
+def wal_directory(settings: Settings) -> str:
+    """
+    Return the directory (str) of the write-ahead log that etcd's flags name.
+
+    settings
+        Flags of etcd (dict).
+    """
+    return settings.get("wal-dir") or f"{settings.get('data-dir', '')}/member/wal"
+
+
+def _foreign(row: Row) -> tuple[str | None, bool]:
+    """Return the other data directory of an etcd in this one's place, if it has data, and whether that etcd runs now."""
+    unit = processes.of_unit(row["name"])
+    holder = processes.listener(row["port"], row["address"]) or processes.Listener()
+    pid = unit.pid or holder.pid
+    place = other_place(row, pid, unit.unit)
+    inside = f"/proc/{pid}/root{place}" if pid else ""  # of a container
+    for directory in (place, inside) if place else ():
+        if directory and (_has_log(os.path.join(directory, *WAL)) or os.path.exists(os.path.join(directory, "member/snap/db"))):
+            return place, bool(pid)
+    return None, False
+
+
+def _place(pid: int, unit: str) -> str | None:
+    """Return the data directory (str) that a process of etcd has, or that a unit would give it; None if it is not known."""
+    if pid:
+        words = " ".join(files.text(f"/proc/{pid}/cmdline").split("\0"))
+        text = f"{words}\n" + "\n".join(files.text(f"/proc/{pid}/environ").split("\0"))
+    else:
+        text = "\n".join(map(files.text, [unit, *sorted(glob.glob(f"{unit}.d/*.conf"))])) if unit else ""
+        text = COMMENT.sub("", "\n".join([text, *map(files.text, VARIABLES.findall(COMMENT.sub("", text)))]))
+    found = FLAG.search(text) or VARIABLE.search(text)
+    if not found and (file := FILE.search(text)):
+        found = KEY.search(files.text(file[1]))
+    if not found or not pid:
+        return found[1] if found and found[1].startswith("/") else None
+    try:
+        return os.path.normpath(os.path.join(os.readlink(f"/proc/{pid}/cwd"), found[1]))
+    except OSError:
+        return None
+
+
+def _has_log(directory: str) -> bool:
+    return bool(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
+
+
+def _metadata(head: bytes) -> int | None:
+    """
+    Return the member's id (int) from the first bytes of a write-ahead log, or None.
+
+    https://github.com/etcd-io/etcd, server/storage/wal: records are protocol buffers, and so is the metadata in one.
+    """
+    at = 0
+    while at + RECORD_BYTES <= len(head):
+        length = int.from_bytes(head[at : at + RECORD_BYTES], "little")
+        size = length & LENGTH_MASK
+        padding = (length >> 56) & 7 if length >> 63 else 0
+        at += RECORD_BYTES
+        record = dict(protobuf.fields(head[at : at + size]))
+        if not size or at + size > len(head):
+            return None
+        if record.get(1) == METADATA:
+            return dict(protobuf.fields(record.get(3, b""))).get(1)
+        at += size + padding
+    return None

@@ -1,0 +1,394 @@
+"""
+The members of a managed etcd, as etcd itself lists them, and how a member without data starts.
+
+``row`` is etcd's row of the configuration's ``components`` everywhere.
+"""
+
+import os
+import time
+from collections.abc import Callable, Collection
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import messages
+from k8s_core.model.config import components
+from k8s_core.model.config.rows import Row
+from k8s_core.model.etcd import transition
+from k8s_core.model.etcd.transition import Change
+from k8s_core.model.etcd.types import FirstStart, Me, State, Survey
+from k8s_core.node.etcd import datadir, etcdctl, membership, room, survey
+from k8s_core.node.generation import disk
+from k8s_core.system import files, pillar
+from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.pki import expiry, founding
+
+# Read by systemd at the first start of a member only, and gone after a reboot.
+FIRST_START = components.FIRST_START_FILE
+MOVE = 'docs/controllers.md, "Move a controller to another address"'
+PATIENCE_S = 60  # etcd takes no change of its members before all of them have been connected for 5 s
+# What etcd says of a change that an earlier try made, whose answer was lost.
+MADE = ("member not found", "can only promote a learner member", "Peer URLs already exists")
+
+
+def problems(row: Row, patience_s: float = 0) -> dict[str, list[str]]:
+    """
+    Return what is not in order with the members of etcd: lists of sentences, ``lasting`` (those that the pillar does not
+    declare, that do not vote or hold other data) and ``passing`` (those that do not answer).
+
+    patience_s
+        How long a member may be silent, in seconds (default 0): another controller may be restarting its own.
+    """
+    if not disk.links(row["home"])["live"]:
+        return {"lasting": [], "passing": []}
+    deadline = time.monotonic() + patience_s
+    while True:
+        try:
+            found = survey.survey(row, hashes=True)
+        except CommandExecutionError as exc:
+            return {"lasting": [], "passing": [f"etcd: the members could not be asked: {exc}."]}
+        lasting, passing = _faults(row, found)
+        if lasting or not passing or time.monotonic() >= deadline:
+            return {"lasting": lasting, "passing": passing}
+        time.sleep(1)
+
+
+def external_problems(row: Row) -> list[str]:
+    """Return a sentence, as a list, if the servers of an external etcd that the live API server asks are of several clusters."""
+    try:
+        access = etcdctl.environment(row)
+    except CommandExecutionError:
+        return []  # no API server is live, which other checks report
+    urls = etcdctl.servers(access)
+    there = [url for url in urls if len(urls) > 1 and etcdctl.reach(url)["state"] == State.ANSWERS]
+    told = survey.statuses(row, access, there) if len(there) > 1 else {}
+    asked = {url: {"cluster": format(one["header"]["cluster_id"], "x")} for url, one in told.items()}
+    return membership.data_faults({"members": None, "asked": asked})
+
+
+def status(name: str = "etcd") -> dict[str, Any]:
+    """Return the members as etcd lists them, and what is not in order; see ``k8s_etcd.members``."""
+    cfg = pillar.valid(fresh=True)
+    if name not in cfg["components"]:
+        raise FormulaError("kubernetes_controller:etcd:managed is false, so the members of etcd are not the formula's.")
+    row = cfg["components"][name]
+    found = survey.survey(row, hashes=True)
+    lasting, passing = _faults(row, found)
+    said = lasting + passing
+    if said:
+        __context__["retcode"] = 1
+    return {"members": found["members"], "faults": said}
+
+
+def refusals(row: Row, directory: str | None = None) -> list[str]:
+    """
+    Return why etcd must not be changed on this node now (list of sentences): this member would lose its data, or the members
+    are not those that the pillar declares.
+
+    directory
+        See ``survey``.
+
+    A member that does not answer is no reason (the turn counts those), nor is a change of ``controllers``, which a rollout makes.
+    If no member can be asked there is nothing to compare.
+    """
+    found, there, once = None, datadir.has_data(row), messages.override
+    good = disk.flags(row["home"], link="good")
+    unclaimed = datadir.unclaimed(row)
+    said = membership.moved_data(row, good, there, once("identity")) + ([unclaimed] if unclaimed else [])
+    with suppress(CommandExecutionError):
+        found = survey.survey(row, directory, hashes=bool(good))
+    refusal = None if there or said else _first_start(row, found).refusal
+    said += [refusal] if refusal else []
+    said += _of_another(row, found) or _parted(row, there)
+    if found is None:
+        return said
+    said += membership.data_faults(found)
+    if found["members"] is not None and "members" not in row["ignore"]:
+        known = founding.traces(founding.mark(row))
+        said += [f"{one} {once('members')}" for one in membership.strangers(_controllers(row), found["members"], known)]
+    return said
+
+
+def standing(known: transition.Known, lost: Collection[str]) -> dict[str, Any]:
+    """
+    Return, for the master, whether this node's member leads (``leads``) or knows no leader (``isolated``), whether etcd is
+    full (``full``), whether a certificate that the member runs with has ended (``ended``), and the changes of membership
+    that lead to the declared controllers (``changes``: list of dicts with ``how``, ``minion``, and ``said`` for the operator).
+
+    known, lost
+        See ``transition.changes``. The pillar that a minion keeps may have an older mark than the master.
+    """
+    row, found = pillar.components().get("etcd"), []
+    ending = expiry.ends(os.path.join(row["home"], "live"), within_days=0) if row else {}
+    ended = any(expiry.days_left(facts) is not None for facts in ending.values())
+    if not row or ended:  # nobody would answer
+        return {"leads": False, "full": False, "ended": ended, "changes": []}
+    with suppress(CommandExecutionError):
+        found = transition.changes(_controllers(row), survey.survey(row), known, lost)
+    return {
+        "leads": (leads := etcdctl.leads(row)),
+        "isolated": not leads and etcdctl.is_isolated(row),
+        "full": any(one.full for one in room.ask(row)),
+        "ended": False,
+        "changes": [{"how": change.how, "minion": change.minion, "said": str(change)} for change in found],
+    }
+
+
+def ids(row: Row) -> dict[str, str]:
+    """Return the ids of the members of declared controllers: {minion: id (hex)}; {} if that cannot be asked."""
+    addresses, listed = transition.addresses, []
+    with suppress(CommandExecutionError):
+        listed = survey.survey(row)["members"] or []
+    found = {minion: [one["id"] for one in listed if where in addresses(one)] for minion, where in _controllers(row).items()}
+    return {minion: members[0] for minion, members in found.items() if members}
+
+
+def own_peers(row: Row) -> list[str]:
+    """Return the peer URLs (list) by which the other members know this node's; [] if that cannot be asked."""
+    with suppress(CommandExecutionError):
+        for one in survey.survey(row)["members"] or []:
+            if row["address"] in transition.addresses(one):
+                return one["peer_urls"]
+    return []
+
+
+def quorum_refusals(row: Row, directory: str | None = None) -> list[str]:
+    """
+    Return why this node's member must not be interrupted now (list of sentences): etcd would lose its quorum, by the members
+    that it really has.
+
+    directory
+        See ``survey``.
+    """
+    found = survey.survey(row, directory)
+    if found["members"] is None:
+        return []  # the neighbours say why
+    controllers, known = _controllers(row), founding.traces(founding.mark(row))
+    mine = [one["id"] for one in found["members"] if transition.whose(one, controllers, known) == __opts__["id"]]
+    return membership.quorum_faults(found, mine)
+
+
+def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str) -> str:
+    """
+    Prepare the first start of a member without data: it joins the existing members, or founds the cluster with all others.
+
+    What has to change before it can join is changed: a member that it had is removed, and it is added as a learner.
+
+    directory
+        Its generation that is about to start.
+    tell
+        Is called with a line for the operator before each change of membership (default: nobody is told).
+
+    Writes what etcd reads at a first start only to a file on /run, and removes that file for a member that has data.
+    Returns ``found``, ``join`` or ``data``. Raises FormulaError if the member must not start.
+    """
+    unclaimed = datadir.unclaimed(row)
+    if unclaimed or datadir.has_data(row):
+        forbid_first_start()
+    if unclaimed:
+        raise FormulaError(unclaimed)
+    plan, deadline = None, time.monotonic() + row["turn"]["neighbours_timeout_s"]
+    while plan is None or plan.before or plan.passing:
+        found = None
+        with suppress(CommandExecutionError):  # without an identity nobody can be asked, and then nothing is founded
+            found = survey.survey(row, directory)
+        if datadir.has_data(row):
+            for said in _of_another(row, found):
+                raise FormulaError(said)
+            return "data"
+        plan = _first_start(row, found)
+        if plan.passing and time.monotonic() < deadline:
+            time.sleep(1)
+            continue
+        if plan.refusal:
+            forbid_first_start()
+            raise FormulaError(plan.refusal)
+        if found and plan.before:
+            tell(str(plan.before[0]))
+            make(row, plan.before[0], found, directory)
+    flags = {**row["first_start"], "initial-cluster": plan.initial_cluster, "initial-cluster-state": plan.state}
+    lines = [f"ETCD_{flag.upper().replace('-', '_')}={value}\n" for flag, value in sorted(flags.items())]
+    files.write(FIRST_START, "".join(lines))
+    return "found" if plan.state == "new" else "join"
+
+
+def to_come(row: Row, directory: str) -> str | None:
+    """
+    Return what is to come for this node's member in a cluster that answers: ``add`` (it joins), ``vote``, ``move``, or None.
+
+    row, directory
+        See ``allow_first_start``.
+
+    Raises FormulaError if it must not join.
+    """
+    if row["name"] != "etcd":
+        return None
+    if not datadir.has_data(row) and not membership.founding_forbidden(_me(row), founding.mark(row), time.time()):
+        return None  # a founder that started first has no answer before this one starts, and each question to it takes 6 s
+    try:
+        found = survey.survey(row, directory)
+    except CommandExecutionError:
+        return None
+    if found["members"] is None:
+        return None
+    if datadir.has_data(row):
+        return next((change.how for change in _own(row, found)), None)
+    plan = _first_start(row, found)
+    if plan.refusal and not plan.passing:
+        raise FormulaError(plan.refusal)
+    # One that was added with a vote counts already: without it there may be no quorum, and so no turn.
+    waits = any(one["learner"] and not one["started"] for one in found["members"])
+    return "add" if waits or plan.refusal or plan.before else None
+
+
+def complete(row: Row, tell: Callable[[str], Any]) -> list[Change]:
+    """
+    Make the changes of membership that this node's member waits for since it serves, and return them: the others learn its new
+    address, and a learner gets its vote as soon as it has caught up.
+
+    tell
+        See ``allow_first_start``.
+
+    Raises FormulaError if etcd does not take one of them in time.
+    """
+    done: list[Change] = []
+    while (changes := _own(row, found := survey.survey(row))) and changes[0] not in done:
+        tell(str(changes[0]))
+        make(row, changes[0], found)
+        done.append(changes[0])
+    return done
+
+
+def make(row: Row, change: Change, found: Survey, directory: str | None = None) -> None:
+    """
+    Make one change of membership; raise FormulaError if etcd does not take it.
+
+    row, directory
+        See ``allow_first_start``; without a directory the live identity is used.
+    change
+        One of those that ``transition.changes`` returned for ``found``.
+    """
+    access = etcdctl.whole(row, directory)
+    if change.how == "release":
+        _hand_over(row, change, found, access)
+    peers = f"--peer-urls={','.join(_me(row)['peers'])}"
+    arguments = {
+        "add": ["add", _me(row)["name"], "--learner", peers],
+        "move": ["update", change.member, peers],
+        "vote": ["promote", change.member],
+    }.get(change.how, ["remove", change.member])
+    patience_s = row["gate"]["timeout_s"] if change.how == "vote" else PATIENCE_S
+    deadline, stood = time.monotonic() + patience_s, None
+    while True:
+        try:
+            etcdctl.ask(row, ["member", *arguments], access)
+            return
+        except CommandExecutionError as exc:
+            said = str(exc)
+        if said.endswith(MADE):
+            return
+        stands = _position(row) if change.how == "vote" else None
+        if stands != stood:  # a learner with much to copy
+            deadline, stood = time.monotonic() + patience_s, stands
+        if time.monotonic() > deadline:
+            raise FormulaError(f"etcd: {change}, and etcd does not take that: {said}. The next run tries it again")
+        time.sleep(1)
+
+
+def forbid_first_start() -> None:
+    """Remove the settings that only a member without data reads. From now on it starts with its data or not at all."""
+    with suppress(FileNotFoundError):
+        os.unlink(FIRST_START)
+
+
+def planned(row: Row, found: Survey) -> list[Change]:
+    """Return the changes of membership that lead to the declared controllers; see ``transition.changes``."""
+    return transition.changes(_controllers(row), found, founding.traces(founding.mark(row)), row["replace"])
+
+
+def _own(row: Row, found: Survey) -> list[Change]:
+    """Return the changes that are left for this node's member, which is there."""
+    return [change for change in planned(row, found) if change.how in ("move", "vote") and change.minion == __opts__["id"]]
+
+
+def _hand_over(row: Row, change: Change, found: Survey, access: etcdctl.Access) -> None:
+    """If the member that is to leave is the leader, let another one lead. It may be on another node."""
+    leader = next((url for url, one in found["asked"].items() if one.get("member") == change.member and one.get("leads")), None)
+    stay = [one["id"] for one in found["members"] or [] if not one["learner"] and one["id"] != change.member]
+    for member in stay if leader else ():
+        with suppress(CommandExecutionError):
+            etcdctl.ask(row, ["move-leader", member], etcdctl.at(access, str(leader)))
+            return
+
+
+def _position(row: Row) -> tuple[int, int]:
+    """Return the progress of this node's member: in the log, and in bytes."""
+    access = etcdctl.environment(row)
+    told = survey.statuses(row, access)
+    return max(((one.get("raftIndex", 0), one.get("dbSize", 0)) for one in told.values()), default=(0, 0))
+
+
+def _me(row: Row) -> Me:
+    """Return what ``membership`` has to know of this node."""
+    first = row["first_start"]
+    return {
+        "id": __opts__["id"],
+        "address": row["address"],
+        "name": row["settings"].get("name", __opts__["id"]),
+        "controllers": _controllers(row),
+        "initial_cluster": first.get("initial-cluster", ""),
+        "data_dir": row["settings"].get("data-dir"),
+        "peers": first.get("initial-advertise-peer-urls", "").split(","),
+        "known": founding.traces(founding.mark(row)),
+        "blank": not disk.links(row["home"])["good"],
+        "replace": row["replace"],
+        "ignore": row["ignore"],
+    }
+
+
+def _of_another(row: Row, found: Survey | None) -> list[str]:
+    """Return a sentence, as a list, if the data here were written by another member than the one that etcd lists here."""
+    if not found or not found["members"] or not datadir.has_data(row):
+        return []
+    said = membership.of_another(_me(row), datadir.member(row), found["members"])
+    return [said] if said else []
+
+
+def _parted(row: Row, there: bool) -> list[str]:
+    """Return a sentence, as a list, if the members cannot find each other any more, as all have new addresses at once."""
+    known = (founding.mark(row).get("members") or {}).get(__opts__["id"])
+    if not there or not founding.all_moved(row) or datadir.member(row) != known:  # restored data know the new addresses
+        return []
+    with suppress(CommandExecutionError):  # machines may have the former addresses, too, and then move one by one
+        if any(answer.get("healthy") for answer in survey.survey(row)["asked"].values()):
+            return []
+    return [
+        "etcd: all controllers have new addresses, no member serves, and each knows only the former addresses of the others, so "
+        "they would not find each other. Give all of them the data of one, which tells them the new addresses: "
+        f"`salt-run k8s_rollout.restore from={__opts__['id']}` ({MOVE})."
+    ]
+
+
+def _first_start(row: Row, found: Survey | None) -> FirstStart:
+    mark = founding.mark(row)
+    remote = __opts__.get("file_client") == "remote"
+    return membership.first_start(_me(row), mark, found, time.time(), has_master=remote, told=row["found"])
+
+
+def _faults(row: Row, found: Survey) -> tuple[list[str], list[str]]:
+    """Return the sentences on what lasts until somebody does something, and on what may pass by itself."""
+    controllers = _controllers(row)
+    lasting, passing = membership.data_faults(found), membership.unwell(controllers, found)
+    known = founding.traces(founding.mark(row))
+    if found["members"] is not None:
+        lasting += membership.strangers(controllers, found["members"], known)
+    for change in transition.changes(controllers, found, known):
+        if not (change.how == "add" and change.member):  # which ``unwell`` reports
+            said = f"etcd: {change}. `salt-run k8s_rollout.deploy` does that."
+            (passing if change.how in ("add", "vote") else lasting).append(said)
+    return lasting, passing
+
+
+def _controllers(row: Row) -> dict[str, str]:
+    return {__opts__["id"]: row["address"], **row["neighbours"]}

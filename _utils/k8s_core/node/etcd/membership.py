@@ -1,0 +1,450 @@
+"""
+What the members of etcd should be: decisions on what ``survey`` found. Plain functions without I/O.
+
+A controller is a member if a member has its peer address: etcd gives an added member no name before it starts.
+"""
+
+import posixpath
+from collections.abc import Collection
+from typing import Any
+
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.etcd import transition
+from k8s_core.model.etcd.transition import Change, addresses
+from k8s_core.model.etcd.types import Answers, FirstStart, Look, Me, Member, State, Survey
+from k8s_core.system import net
+from k8s_core.system.pki import founding
+
+FOUNDING_S = 900  # members without data may found a cluster for this long after the master allowed it
+STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)  # of one that may have a cluster, if no member lists the others
+PAGE = "docs/controllers.md"
+RESTORE = 'docs/runbook.md, "Restore etcd from a snapshot by hand"'
+DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook.md, "The members of etcd differ").'
+HEAL = (
+    "Repair the other members first: `salt 'controller-*' k8s_health.status` says what is wrong. If so many have lost their data "
+    f"that there is no quorum, restore them ({RESTORE})."
+)
+MAKE_PKI = "`salt-run state.orchestrate kubernetes_controller.orchestrate.pki`"
+NOT_TOLD = (
+    "and without a master nobody knows whether this cluster exists: no member answers, but the one that has the data may be "
+    "stopped. If the cluster never existed (no controller has data of it, not even a stopped one), say so for one run on all "
+    f"controllers at once: {messages.once({'found': True})}. If it exists, start etcd where the data are. If they are lost for "
+    f"good, restore a snapshot ({RESTORE})."
+)
+
+
+def unwell(controllers: dict[str, str], found: Survey) -> list[str]:
+    """
+    Return a sentence for each member that is not healthy now. This may pass by itself: a member may be restarting.
+
+    controllers
+        {minion: address} of all that the pillar declares.
+    found
+        What ``survey`` returned.
+    """
+    if found["members"] is None:
+        reasons = "; ".join(f"{url}: {answer['said']}" for url, answer in found["asked"].items() if answer["said"])
+        return [f"etcd: no member returns the list of members ({reasons or 'no answer'})."]
+    said = []
+    for one in found["members"]:
+        who, answer = _who(one, controllers), transition.heard_of(one, found["asked"])
+        if one["started"] and answer is not None and not answer.get("healthy"):
+            said.append(f"etcd: member {one['id']} of {who} is not healthy: {answer['said'] or answer['state']}.")
+        elif not one["started"] and _controller(one, controllers):
+            said.append(
+                f"etcd: member {one['id']} of {who} was added and has not started yet. Apply kubernetes_controller there."
+            )
+    return said + _not_compared(found["asked"])
+
+
+def strangers(controllers: dict[str, str], members: list[Member], known: transition.Known) -> list[str]:
+    """
+    Return a sentence for each member that neither the pillar declares nor the cluster had as a controller.
+
+    controllers, known
+        See ``transition.changes``.
+    members
+        What etcd lists (the key ``members`` of ``survey``).
+    """
+    return [
+        f"etcd: member {one['id']} ({one['name'] or 'no name'}, {', '.join(one['peer_urls'])}) is not in "
+        "kubernetes_controller:controllers and never was, but it counts for the quorum. If nobody needs it, run on a controller: "
+        f"`etcdctl member remove {one['id']}` ({PAGE}). Otherwise declare it."
+        for one in members
+        if not transition.whose(one, controllers, known)
+    ]
+
+
+def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | None:
+    """
+    Return why this node's member must not start with the data that it has (a sentence), or None. Another member may have written
+    them.
+
+    me
+        See ``first_start``; ``address`` is this node's.
+    data
+        Id (str) of the member that wrote the data; None if unknown.
+    members
+        What etcd lists (the key ``members`` of ``survey``); None if nobody could be asked.
+    """
+    mine = [one for one in members or [] if set(one["peer_urls"]) & set(me["peers"]) or me["address"] in addresses(one)]
+    mine += [one for one in members or [] if transition.whose(one, me["controllers"], me["known"]) == me["id"]]
+    if not data or not members or data in [one["id"] for one in mine]:
+        return None
+    what = f"etcd: the data in {me['data_dir']} belong to member {data}, "
+    if not mine and transition.are_others(members, me["controllers"], me["known"]):
+        return f"{what}and the members that answer ({_list(members)}) to no declared controller: {transition.COPY}"
+    if not mine:
+        return f"{what}which etcd does not list (it has {_list(members)}): move them away, and this node joins as a new member."
+    listed = mine[0]
+    way = (
+        "move them away, and it joins"
+        if not listed["started"]
+        else f"its own data are elsewhere: bring them back, or replace the member ({PAGE})"
+    )
+    return f"{what}not to this node's ({listed['id']}, which etcd lists at {', '.join(listed['peer_urls'])}): {way}."
+
+
+def data_faults(found: Survey) -> list[str]:
+    """
+    Return a list with a sentence if the members that answer are several clusters or hold different data, or if one answers at
+    the address of another.
+
+    found
+        What ``survey`` returned.
+    """
+    clusters: dict[str, list[str]] = {}
+    hashes: dict[str, list[str]] = {}
+    looks = found.get("looks", [])
+    for url, answer in found["asked"].items():
+        if answer.get("cluster"):
+            clusters.setdefault(answer["cluster"], []).append(url)
+        if answer.get("hash"):
+            hashes.setdefault(answer["hash"], []).append(url)
+    if len(clusters) > 1:
+        listed = "; ".join(f"{', '.join(urls)}: cluster {cluster}" for cluster, urls in clusters.items())
+        return [f"etcd: the controllers run different clusters ({listed}): API servers answer with different data. {DIFFER}"]
+    if len(hashes) > 1:
+        listed = "; ".join(f"{', '.join(urls)}: {value}" for value, urls in hashes.items())
+        return [f"etcd: the members hold different data at the same revision (hashkv, {listed}). {DIFFER}"]
+    if len(looks) > 1 and (pairs := _parted(looks[-1]) & _parted(looks[-2])):  # one look may fall between log and data
+        places = dict.fromkeys(url for pair in sorted(pairs) for url in pair)
+        listed = "; ".join(f"{url}: revision {looks[-1][url]['revision']}" for url in places)
+        return [f"etcd: the members applied the same log and hold different data ({listed}). {DIFFER}"]
+    return _strangers(found)
+
+
+def is_open(asked: Answers, looks: list[Look]) -> bool:
+    """
+    Tell whether it takes one more look to decide if the members hold the same data.
+
+    asked, looks
+        Keys of what ``survey`` returned.
+    """
+    hashes = {answer["hash"] for answer in asked.values() if answer.get("hash")}
+    if len(hashes) > 1 or _are_several(asked):
+        return False
+    parted = _parted(looks[-1])
+    if len(looks) > 1 and parted & _parted(looks[-2]):
+        return False
+    return bool(parted or _not_compared(asked))
+
+
+def quorum_faults(found: Survey, mine: Collection[str]) -> list[str]:
+    """
+    Return why this node's member must not be interrupted (list of sentences): etcd would lose its quorum.
+
+    found
+        What ``survey`` returned.
+    mine
+        Ids of this node's members: one, or none.
+
+    If all voters are healthy, one of them may restart; with one or two voters this interrupts etcd in any case. Otherwise a
+    quorum must be left without this member.
+    """
+    voters = [one for one in found["members"] or [] if not one["learner"]]
+    others = [(one, transition.heard_of(one, found["asked"]) or {}) for one in voters if one["id"] not in mine]
+    unwell = [
+        f"{one['name'] or one['id']} ({answer.get('said') or 'no answer'})" for one, answer in others if not answer.get("healthy")
+    ]
+    left, quorum = len(voters) - len(unwell) - 1, len(voters) // 2 + 1
+    if not unwell or left >= quorum or len(others) == len(voters):
+        return []
+    return [
+        f"etcd has {len(voters)} voting members, and not all are healthy: {', '.join(unwell)}. Without this one, {left} would be "
+        f"left, and {quorum} are needed"
+    ]
+
+
+def unclaimed(declared: str, found: dict[str, Any], adopt: bool) -> str | None:
+    """
+    Return why no cluster is founded here (a sentence), or None. There may be data of a member that this formula did not create.
+
+    declared
+        The declared data directory.
+    found
+        {"there": whether it has data, "foreign": another directory with data, which an etcd has that the formula did not
+        start (None for none), "runs": whether that etcd runs, "beside": directories with data that nothing names (list)}.
+    adopt
+        Whether the operator said to adopt what is there.
+    """
+    if found["foreign"] and (found["runs"] or not found["there"]):
+        places = [found["foreign"]]
+    elif found["there"]:
+        places = [] if adopt else [declared]
+    else:
+        places = found["beside"]
+    if not places:
+        return None
+    return (
+        f"etcd: data of a member that this formula did not create are in {', '.join(places)}. If they belong to this cluster, "
+        f"declare kubernetes_controller:etcd:data_dir: {places[0]}, and for one run kubernetes_controller:rollout:adopt: true. "
+        f"Otherwise move them out of {posixpath.dirname(declared)}, or choose a data_dir in a directory of its own."
+    )
+
+
+def first_start(
+    me: Me, mark: dict[str, Any], found: Survey | None, now: float, has_master: bool = True, told: bool = False
+) -> FirstStart:
+    """
+    Decide how a member without data may start.
+
+    me
+        {"id": minion, "name": the member's name, "address": str, "controllers": {minion: address}, "peers": its peer URLs (list),
+        "initial_cluster": str, "data_dir": str, "known": see ``transition.changes``, "blank": whether no member was ever good
+        here, "replace": minions (list) of which the operator said that their data are lost, "ignore": the pillar's
+        ``rollout:ignore``}.
+    mark
+        What is known of the cluster (``founding.mark``); {} for nothing.
+    found
+        What ``survey`` returned, or None if nobody could be asked.
+    now
+        Seconds since the epoch.
+    has_master
+        False: there is no master and so no mark; only the other declared controllers are asked (default True).
+    told
+        Whether the operator said that there is no cluster yet (``rollout:found``). This counts only without a master.
+
+    Returns ``refusal`` (a sentence, or None), ``state`` (``new`` or ``existing``), ``initial_cluster``, and ``before``: the
+    changes of membership that must be made first. Make the first one, and ask again. ``passing`` is True if the refusal may pass
+    by itself.
+    """
+    if found is not None and found["members"] is not None:
+        return _join(me, found)
+    if has_master:
+        forbidden, founders = founding_forbidden(me, mark, now), mark.get("controllers", [])
+    else:
+        forbidden, founders = None if told else NOT_TOLD, list(me["controllers"])
+    why = _exists(me, mark, found) or forbidden or _may_exist(me, founders, found)
+    if why:
+        return FirstStart(f"{me['id']} has no data in {me['data_dir']}, {why}")
+    return FirstStart(state="new", initial_cluster=me["initial_cluster"])
+
+
+def moved_data(row: Row, before: Settings, has_data: bool, once: str) -> list[str]:
+    """
+    Return why etcd's declared data directory must not be used (list of sentences).
+
+    row
+        etcd's row of the configuration's ``components``.
+    before
+        Flags (dict) of the good generation, which had data; {} for none.
+    has_data
+        Whether the declared directory has the data of a member.
+    once
+        The sentence that names the override.
+    """
+    found = []
+    for flag in ("data-dir", "wal-dir") if before else ():
+        old, new = before.get(flag, "none"), row["settings"].get(flag, "none")
+        key = "kubernetes_controller:etcd:data_dir" if flag == "data-dir" else f"kubernetes_controller:etcd:settings:{flag}"
+        if old != new and not has_data:
+            found.append(
+                f"{key}: {new} (live: {old}): there is no data of a member at the new place, so this member would lose its data. "
+                "Move them there first, node by node, while etcd is stopped on that node."
+            )
+        elif old != new and "identity" not in row["ignore"]:
+            found.append(
+                f"{key}: {new} (live: {old}): only a running etcd can tell whose data are at the new place. Go on only if you "
+                f"moved this member's data there while etcd was stopped. {once}"
+            )
+    return found
+
+
+def _are_several(asked: Answers) -> bool:
+    """Tell whether the members that answer are of several clusters."""
+    return len({answer["cluster"] for answer in asked.values() if answer.get("cluster")}) > 1
+
+
+def _parted(look: Look) -> set[tuple[str, str]]:
+    """Return the pairs of URLs (set) whose members have applied the same log, the first of them with more data."""
+    pairs = set()
+    for url, one in look.items():
+        for other_url, other in look.items():
+            same = one["applied"] and one["applied"] == other["applied"] and one["member"] != other["member"]
+            if same and one["revision"] > other["revision"]:
+                pairs.add((url, other_url))
+    return pairs
+
+
+def _not_compared(asked: Answers) -> list[str]:
+    """Return a list with a sentence if healthy members could not be compared: one lacks what another has compacted away."""
+    listed: dict[bool, list[str]] = {True: [], False: []}
+    for url, answer in asked.items():
+        if answer.get("healthy") and "compacted" in answer:
+            listed[answer["compacted"]].append(f"{url} (revision {answer['revision']})")
+    if not listed[True] or not listed[False] or _are_several(asked):
+        return []
+    return [
+        f"etcd: the data of the members could not be compared: {', '.join(listed[True])} compacted beyond what "
+        f"{', '.join(listed[False])} has. A member that was away catches up by itself. If this stays, they may hold different "
+        f"data. {DIFFER}"
+    ]
+
+
+def _strangers(found: Survey) -> list[str]:
+    """Return a sentence for each host where the member that answers is not the one that etcd lists."""
+    listed: dict[str | None, list[str]] = {}
+    said = []
+    for one in found.get("members") or []:
+        for host in addresses(one):
+            listed.setdefault(host, []).append(one["id"])
+    for url, answer in found["asked"].items():
+        here = listed.get(net.host(url), [])
+        if answer.get("member") and here and answer["member"] not in here:
+            said.append(
+                f"etcd: member {answer['member']} answers at {url}, but etcd lists member {', '.join(here)} there: that machine "
+                f"has data of another member. Stop etcd there, move its data away, and replace the member ({PAGE})."
+            )
+    return said
+
+
+def _exists(me: Me, mark: dict[str, Any], found: Survey | None) -> str | None:
+    """Return why nothing is founded in the place of a cluster that is known to exist, in words that go on after a comma."""
+    if mark.get("state") != founding.FOUNDED:
+        return None
+    return (
+        f"but this cluster exists (since {mark.get('since', '?')}), and no member that has its data "
+        f"answers{_silence(_others(me), found)}. If the directory is a mount that is missing, mount it. Otherwise start etcd on "
+        f"the other controllers first. If their data are lost for good, restore a snapshot ({RESTORE}). An empty cluster "
+        "never replaces one that exists."
+    )
+
+
+def founding_forbidden(me: Me, mark: dict[str, Any], now: float) -> str | None:
+    """Return why the master does not allow this node to found a cluster at this moment, in words that go on after a comma."""
+    founders = mark.get("controllers", [])
+    if mark.get("state") != founding.FOUNDING:
+        return (
+            "and the master has not said whether this cluster exists (pillar kubernetes_controller_pki:cluster.json). On the "
+            f"master, run {MAKE_PKI}. Then run this again."
+        )
+    if me["id"] not in founders:
+        return (
+            f"and the cluster is being founded by {', '.join(founders)} without it. Run `salt-run k8s_rollout.deploy`, which "
+            "asks all controllers first."
+        )
+    if abs(now - mark.get("at", 0)) > FOUNDING_S:
+        return (
+            f"and its clock is more than {FOUNDING_S // 60} minutes off the time at which the master allowed the cluster to be "
+            f"founded ({mark.get('since', '?')}), so the cluster may exist by now. If the clocks of master and node differ, "
+            f"correct them. On the master, run {MAKE_PKI}, which asks all controllers. Then run this again."
+        )
+    return None
+
+
+def _may_exist(me: Me, founders: Collection[str], found: Survey | None) -> str | None:
+    """Return what speaks for a cluster that exists and cannot be asked, in words that go on after a comma."""
+    strange = {
+        minion: address
+        for minion, address in me["controllers"].items()
+        if (state := _state(address, found)) in STRANGE or state == State.WAITS and minion not in founders
+    }
+    if strange:
+        return (
+            f"and something on {', '.join(strange)} listens on etcd's port but does not answer this "
+            f"node{_silence(strange, found)}. It may be a cluster that exists, so no other one is founded. If it is this one, "
+            "declare the CAs that it trusts (kubernetes_controller:pki), and adopt it (docs/adopt.md). "
+            "Otherwise stop it, and move its data away."
+        )
+    others = _others(me)
+    silent = [minion for minion, address in others.items() if _state(address, found) not in (State.REFUSES, State.WAITS)]
+    if silent:
+        return (
+            f"and {', '.join(silent)} cannot be reached{_silence(others, found)}, so nobody knows whether this cluster exists. A "
+            "cluster is founded only while all its controllers answer. Start them, or remove those that were never part of it "
+            "from kubernetes_controller:controllers."
+        )
+    return None
+
+
+def _others(me: Me) -> dict[str, str]:
+    return {minion: address for minion, address in me["controllers"].items() if minion != me["id"]}
+
+
+def _join(me: Me, found: Survey) -> FirstStart:
+    """Decide what has to change before this node's member can join a cluster that answers, and as which member it starts."""
+    members, nothing = found["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
+    if "members" not in me["ignore"] and transition.are_others(members, me["controllers"], me["known"]):
+        said = f"{nothing}, and the members that answer ({_list(members)}) belong to no declared controller: {transition.COPY}"
+        return FirstStart(f"{said} {messages.override('members')}")
+    lost = [*me["replace"], me["id"]] if me["blank"] else me["replace"]
+    steps = transition.changes(me["controllers"], found, me["known"], lost)
+    mine = next((step for step in steps if step.how == "add" and step.minion == me["id"]), None)
+    if mine is None:
+        listed = next(one for one in members if transition.whose(one, me["controllers"], me["known"]) == me["id"])
+        if not transition.is_gone(listed, found["asked"]):
+            return FirstStart(f"{nothing}, but etcd lists it as member {listed['id']}, which answers: it runs somewhere else.")
+        once = messages.override({"replace": [me["id"]]})
+        return FirstStart(
+            f"{nothing}, but this cluster exists, and etcd lists it as member {listed['id']}, which had data. If the directory "
+            f"is a mount that is missing, mount it. If the data are lost for good, replace the member. {once}"
+        )
+    if mine.member:
+        name = {mine.member: me["name"]}
+        pairs = [f"{name.get(one['id']) or one['name'] or one['id']}={url}" for one in members for url in one["peer_urls"]]
+        return FirstStart(state="existing", initial_cluster=",".join(pairs))
+    before = [*filter(None, map(_cleared, steps)), mine]  # etcd takes one learner at a time
+    why = transition.hindrance(before[0], found)
+    if why:
+        said = f"{nothing}, but this cluster exists, and another change of its members must wait ({before[0]}): {why}. {HEAL}"
+        return FirstStart(said, passing=True)
+    return FirstStart(state="existing", before=before)
+
+
+def _cleared(step: Change) -> Change | None:
+    """Return the step for another controller's member that must come before one joins, or None."""
+    if step.how == "add" and step.member:
+        return step._replace(how="remove")
+    return step if step.how in ("remove", "vote") else None
+
+
+def _silence(others: dict[str, str], found: Survey | None) -> str:
+    """Return the answers of those that were asked, in brackets, or ""."""
+    asked = (found or {"asked": {}})["asked"]
+    said = [
+        f"{minion}: {answer['said'] or answer['state']}"
+        for minion, address in others.items()
+        for url, answer in asked.items()
+        if net.host(url) == address
+    ]
+    return f" ({'; '.join(said)})" if said else ""
+
+
+def _state(address: str, found: Survey | None) -> State | None:
+    asked = (found or {"asked": {}})["asked"]
+    return next((answer["state"] for url, answer in asked.items() if net.host(url) == address), None)
+
+
+def _controller(member: Member, controllers: dict[str, str]) -> str | None:
+    """Return the minion to which a member belongs, or None."""
+    return next((minion for minion, address in controllers.items() if address in addresses(member)), None)
+
+
+def _who(member: Member, controllers: dict[str, str]) -> str:
+    return _controller(member, controllers) or member["name"] or ", ".join(member["peer_urls"])
+
+
+def _list(members: list[Member]) -> str:
+    return ", ".join(f"{one['name'] or 'no name yet'} ({one['id']}, {', '.join(one['peer_urls'])})" for one in members)

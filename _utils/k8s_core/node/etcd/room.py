@@ -1,0 +1,186 @@
+"""How much room the data of etcd have within their quota, and how a full etcd accepts writes again."""
+
+import os
+import time
+from collections.abc import Mapping
+from typing import Any, Literal, NamedTuple
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model.config.rows import Row
+from k8s_core.node.etcd import etcdctl, survey
+
+MIB = 1 << 20
+DEFAULT = 2 << 30  # the quota of a member without one: https://etcd.io/docs/v3.6/op-guide/maintenance/#space-quota
+SPARE = 2 * MIB  # more than one request of the default size takes (--max-request-bytes, 1.5 MiB)
+NEARLY = 0.8  # of the quota: from here on the operator reads of it
+QUOTA = "quota-backend-bytes"
+KEY = f"kubernetes_controller:etcd:settings:{QUOTA}"
+MOST_S = 300  # for a compaction, and for one member's data
+WAY = (
+    "`salt-run k8s_rollout.defragment` frees unused space. If that is not enough, delete objects that you do not need, or "
+    f"raise {KEY} and run `salt-run k8s_rollout.deploy`."
+)
+
+# What is to be done: nothing; the alarm can go; it can go when all members have the declared quota; there is no room.
+Way = Literal["none", "disarm", "wait", "full"]
+
+
+class Room(NamedTuple):
+    """What one member says of its data."""
+
+    size: int  # bytes of its file
+    used: int  # of them in use; the rest comes back by defragmentation
+    quota: int  # bytes that the file may have; 0 for any number
+    full: bool  # the alarm is raised: no member takes writes until somebody disarms it
+
+    def fits(self, quota: int | None = None) -> bool:
+        """Tell whether there is room for more writes, within the present quota or another one."""
+        most = self.quota if quota is None else quota
+        return not most or self.size + SPARE < most
+
+    def __str__(self) -> str:
+        most = f"{_mib(self.quota)} MiB" if self.quota else "any number"
+        return f"{_mib(self.size)} of {most}"
+
+    def in_full(self) -> str:
+        """Return the size in words, and how much of it is in use."""
+        return f"{self}, {_mib(self.used)} MiB in use"
+
+
+def of(status: Mapping[str, Any]) -> Room:
+    """Return the room of a member by what ``etcdctl endpoint status`` has of it (dict)."""
+    full = any(etcdctl.NO_SPACE.search(error) for error in status.get("errors") or [])
+    size = status.get("dbSize", 0)
+    return Room(size, status.get("dbSizeInUse", size), limit(status.get("dbSizeQuota", 0)), full)
+
+
+def limit(quota: Any) -> int:
+    """Return in bytes what a value of the flag means (int): 0 if nothing bounds the data."""
+    try:
+        return max(int(quota or 0) or DEFAULT, 0)
+    except ValueError:
+        return DEFAULT  # the binary reports what is no number
+
+
+def too_small(row: Row) -> list[str]:
+    """Return a sentence, as a list, if the quota that etcd's ``row`` declares has no room for the data that there are."""
+    declared = limit(row["settings"].get(QUOTA))
+    short = [room for room in ask(row) if room.fits() and not room.fits(declared)]
+    if not short:
+        return []
+    fullest = max(short, key=lambda room: room.size)
+    return [
+        f"{KEY}: {_mib(declared)} MiB are declared, and etcd's data take {_mib(fullest.size)} MiB ({_mib(fullest.used)} MiB in "
+        "use). etcd would take no writes any more as soon as the first member has this quota. Declare a larger one."
+    ]
+
+
+def ask(row: Row, everybody: bool = True) -> list[Room]:
+    """
+    Return the room of each member that answers (list); [] also if this node has no identity to ask with.
+
+    row
+        A row of the configuration's ``components``: etcd's, or, if etcd is not managed, the API server's.
+    everybody
+        False: only this node's member (default True).
+    """
+    try:
+        access = etcdctl.whole(row) if everybody else etcdctl.environment(row)
+    except CommandExecutionError:
+        return []
+    return [of(status) for status in survey.statuses(row, access).values()]
+
+
+def way(rooms: list[Room], declared: int | None) -> Way:
+    """
+    Return the next step out of an alarm.
+
+    rooms
+        What ``ask`` returned.
+    declared
+        The quota that the pillar declares, in bytes (see ``limit``); None if etcd is not managed.
+    """
+    if not any(room.full for room in rooms):
+        return "none"
+    if all(room.fits() for room in rooms):
+        return "disarm"
+    return "wait" if all(room.fits() or room.fits(declared) for room in rooms) else "full"
+
+
+def outlook(row: Row) -> tuple[Way, str]:
+    """Return what leads out of an alarm, and a sentence for the operator; see ``ask`` for ``row``."""
+    rooms, managed = ask(row), row["name"] == "etcd"
+    found = way(rooms, limit(row["settings"].get(QUOTA)) if managed else None)
+    if found == "none":
+        return found, "etcd accepts writes."
+    fullest = max(rooms, key=lambda room: room.size)
+    said = {
+        "disarm": "Every member has free space again, so the alarm can be cleared.",
+        "wait": "A larger quota is declared: the alarm is cleared when all members have it.",
+        "full": WAY if managed else "This etcd is external: free some space where it runs.",
+    }
+    return found, f"etcd is full and accepts no writes (NOSPACE): {fullest.in_full()}. {said[found]}"
+
+
+def state(row: Row) -> tuple[bool, str] | None:
+    """Return whether this node's member takes writes, and what the operator reads of its data; None without an answer."""
+    for room in ask(row, everybody=False):
+        return judged(room)
+    return None
+
+
+def judged(room: Room) -> tuple[bool, str]:
+    """Return whether a member takes writes, and what the operator reads of its data."""
+    if room.full:
+        return False, f"{room.in_full()}. etcd is full and accepts no writes (NOSPACE). {WAY}"
+    if room.quota and room.size >= NEARLY * room.quota:
+        return True, f"{room.in_full()}. WARNING: etcd is nearly full. {WAY}"
+    return True, str(room)
+
+
+def disarm(row: Row) -> None:
+    """
+    Disarm the alarm, and check that etcd takes a write.
+
+    row
+        etcd's row of the configuration's ``components``. Raises FormulaError if etcd takes none.
+    """
+    etcdctl.ask(row, ["alarm", "disarm"], etcdctl.whole(row))
+    etcdctl.put(row, f"{os.path.dirname(row['turn']['key'])}/written", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
+
+
+def with_its_alarms(row: Row) -> Row:
+    """
+    Return etcd's row (see ``disarm``) with a gate that it also passes if its data came with an alarm of corruption.
+
+    The alarm is part of a snapshot. A member that has it takes no writes, and is not healthy, until it is disarmed.
+    """
+    return {**row, "probe": {**row["probe"], "path": f"{row['probe']['path']}&exclude=CORRUPT"}}
+
+
+def compact(row: Row) -> None:
+    """
+    Compact etcd, so that only present versions stay. API servers do this every five minutes, but not in a full etcd.
+
+    row
+        See ``disarm``.
+    """
+    access = etcdctl.whole(row)
+    told = survey.statuses(row, access)
+    revision = max((one["header"]["revision"] for one in told.values()), default=0)
+    try:
+        etcdctl.ask(row, ["compact", "--physical", str(revision)], access, timeout_s=MOST_S)
+    except CommandExecutionError as exc:
+        if "has been compacted" not in str(exc):
+            raise
+
+
+def defragment(row: Row) -> None:
+    """Defragment this node's member, which answers nobody meanwhile. See ``disarm`` for ``row``."""
+    access = etcdctl.environment(row)
+    etcdctl.ask(row, ["defrag"], etcdctl.at(access, etcdctl.servers(access)[0]), timeout_s=MOST_S)
+
+
+def _mib(size: int) -> str:
+    return f"{size / MIB:.1f}".removesuffix(".0")

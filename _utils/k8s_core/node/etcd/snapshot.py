@@ -1,0 +1,271 @@
+"""Snapshots of etcd's data: a copy for a rehearsal, and one to keep from before an upgrade."""
+
+import contextlib
+import glob
+import hashlib
+import json
+import os
+import shutil
+import stat
+import tempfile
+import time
+from collections.abc import Iterator
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Row
+from k8s_core.node.etcd import etcdctl
+from k8s_core.system import files, net, run
+
+MIB = 1 << 20
+DRAFT, PLACE = "snapshot.db", ".snapshot-"  # while it is written: its name, and how that of its directory begins
+ROOM = 2.2  # the snapshot, and what is restored from it
+ROOM_MOVED, LOG_MIB = 1.1, 192  # for a rehearsal, which gives back the one as it makes the other; and a new etcd's log
+ELSEWHERE = (
+    "The data of a rehearsal may take half of the memory that is available, or lie in a directory on a disk "
+    "(kubernetes_controller:rollout:rehearsal:directory)."
+)
+
+
+class Unanswered(FormulaError):
+    """etcd could not be asked, or not for all of it; the sentence says what to do."""
+
+
+def save(row: Row, target: str, max_mib: int | None = None, directory: str | None = None, verified: bool = False) -> str:
+    """
+    Save a snapshot of the cluster's data. Returns its path; the file is root's.
+
+    target
+        Absolute path of the file to write; its directory must exist.
+    max_mib
+        For a rehearsal: size in MiB above which the data is not copied (default: none).
+    directory
+        Where the row's declared generation is prepared, if the data are those that it will read (default: the live one's).
+    verified
+        Whether it has to be whole, and to have something in it (default False: whoever restores it will see).
+
+    Raises FormulaError with the pillar key when the data is too large, Unanswered when etcd cannot be asked, with how
+    to make it answer, and etcdctl.PermissionDenied.
+    """
+    environment = etcdctl.environment(row, directory)
+    servers = etcdctl.servers(environment)
+    servers.sort(key=lambda url: net.host(url) != row["address"])  # the member of this node first
+    complaint = "no etcd server is declared"
+    for server in servers:
+        asked = etcdctl.at(environment, server)
+        try:
+            size = _size_mib(row, asked)
+        except etcdctl.PermissionDenied:
+            raise
+        except CommandExecutionError as exc:
+            complaint = str(exc)
+            continue
+        _refuse_too_large(size, os.path.dirname(target), max_mib)
+        with _place(target, etcdctl.reader(asked)) as (place, account):
+            try:
+                _of_all_data([row["etcdctl"], "snapshot", "save", DRAFT], place, account, asked)
+            except run.Failed as exc:
+                etcdctl.raise_if_denied(row, asked, exc.reason)
+                complaint = exc.reason
+                continue
+            if verified:
+                _verify(row, target, place, account)
+            _take_over(place, target)
+        return target
+    raise Unanswered(f"etcd gives no copy of its data: {complaint.rstrip('.')}. {etcdctl.must_answer()}")
+
+
+def size_mib(row: Row) -> int | None:
+    """
+    Return the size of the cluster's data in MiB (int), or None if no server of etcd says.
+
+    row
+        A row of the configuration's ``components``; its live identity is used.
+    """
+    environment = etcdctl.environment(row)
+    for server in etcdctl.servers(environment):
+        with suppress(CommandExecutionError):
+            return round(_size_mib(row, etcdctl.at(environment, server)))
+    return None
+
+
+def keep(row: Row, label: str) -> str | None:
+    """
+    Save and verify a snapshot to keep, and remove the oldest ones. Returns its path, or None if the pillar keeps none.
+
+    row
+        A row of the configuration's ``components``; its ``snapshots`` has ``directory`` and ``keep``.
+    label
+        What it was taken before, a part of the file's name.
+
+    Raises FormulaError if none can be made: without one nothing is upgraded.
+    """
+    directory, number = row["snapshots"]["directory"], row["snapshots"]["keep"]
+    once = messages.override({"snapshots": {"keep": 0}})
+    if not number:
+        return None
+    try:
+        os.makedirs(directory, mode=0o700, exist_ok=True)
+    except OSError as exc:
+        said = f"{directory}: {exc.strerror} (kubernetes_controller:rollout:snapshots:directory). {once}"
+        raise FormulaError(said) from exc
+    for left in glob.glob(f"{directory}/{PLACE}etcd-*"):  # of a run that was killed: the turn has one holder
+        shutil.rmtree(left, ignore_errors=True)
+    target = f"{directory}/etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}-before-{label}.db"
+    try:
+        save(row, target, verified=True)
+    except Unanswered:
+        raise
+    except CommandExecutionError as exc:
+        raise FormulaError(f"{str(exc).rstrip('.')}. {once}") from exc
+    files.sync(target)
+    files.sync(directory)
+    for stale in sorted(glob.glob(f"{directory}/etcd-*-before-*.db"))[:-number]:
+        os.unlink(stale)
+    return target
+
+
+def of_files(directory: str, target: str) -> str:
+    """
+    Make a snapshot of the data of a member that does not run. Returns its path.
+
+    directory
+        The directory ``member`` of its data.
+    target
+        Absolute path of the file to write; its directory must exist.
+
+    As in a snapshot that etcd saves, the SHA-256 of the data stands at the end.
+    """
+    total, source = hashlib.sha256(), os.path.join(directory, "snap/db")
+    _refuse_too_large(os.path.getsize(source) / MIB, os.path.dirname(target), None)
+    with open(source, "rb") as data, open(target, "wb", opener=files.private) as copy:
+        while piece := data.read(MIB):
+            total.update(piece)
+            copy.write(piece)
+        copy.write(total.digest())
+    return target
+
+
+def facts(row: Row, path: str) -> dict[str, Any]:
+    """
+    Return what ``etcdutl`` says of a snapshot, or of the file ``db`` of a member that does not run: ``revision``, ``totalKey``,
+    ``totalSize`` (int) and ``hash``.
+
+    row
+        A row of the configuration's ``components``, which says where ``etcdutl`` is.
+    path
+        Path of the file. Raises system.run.Failed if it is damaged.
+    """
+    directory, name = os.path.split(path)
+    there = os.stat(directory)
+    if there.st_uid:  # a member's own, which it can read itself
+        return _status(row, name, directory, run.Account(there.st_uid, there.st_gid))
+    with _lent(path, run.NOBODY) as place:
+        return _status(row, DRAFT, place, run.NOBODY)
+
+
+def restore(row: Row, path: str, flags: dict[str, str], account: run.Account) -> None:
+    """
+    Make the data of a member from a snapshot, which is verified. Raises system.run.Failed.
+
+    row
+        See ``facts``.
+    path
+        Of the snapshot.
+    flags
+        Of ``etcdutl snapshot restore`` (dict of str; "" for a switch).
+    account
+        Whose the data are to be; it can write where they are made.
+    """
+    words = [f"--{flag}={value}" if value else f"--{flag}" for flag, value in flags.items()]
+    with _lent(path, account) as place:
+        _of_all_data([etcdutl(row), "snapshot", "restore", DRAFT, *words], place, account)
+
+
+def etcdutl(row: Row) -> str:
+    return os.path.join(os.path.dirname(row["etcdctl"]), "etcdutl")
+
+
+def _refuse_too_large(size: float, directory: str, max_mib: int | None) -> None:
+    free = shutil.disk_usage(directory).free / MIB
+    if max_mib is not None and size > max_mib:
+        raise FormulaError(
+            f"etcd holds {size:.0f} MiB, more than kubernetes_controller:rollout:rehearsal:max_mib ({max_mib}). Raise it, or "
+            "rehearse without a copy: kubernetes_controller:rollout:rehearsal:data: empty."
+        )
+    if free < (ROOM * size + 64 if max_mib is None else ROOM_MOVED * size + LOG_MIB):
+        said = f"{directory} has {free:.0f} MiB free, too little for a copy of etcd's {size:.0f} MiB."
+        raise FormulaError(said if max_mib is None else f"{said} {ELSEWHERE}")
+
+
+def _size_mib(row: Row, access: etcdctl.Access) -> float:
+    """Return the size of the data of the only member that ``access`` names."""
+    return etcdctl.status(row, access)["dbSize"] / MIB
+
+
+@contextlib.contextmanager
+def _place(target: str, account: run.Account) -> Iterator[tuple[str, run.Account]]:
+    """Make a directory beside ``target`` in which etcd's tools can write with the rights of an account; it goes at the end."""
+    directory, name = os.path.split(target)
+    with tempfile.TemporaryDirectory(prefix=f"{PLACE}{name}-", dir=directory, ignore_cleanup_errors=True) as place:
+        os.chown(place, *account)
+        yield place, account
+
+
+@contextlib.contextmanager
+def _lent(path: str, account: run.Account) -> Iterator[str]:
+    """Let an account read a file of root's, by the name DRAFT in a directory of its own; afterwards it is root's alone again."""
+    with _place(path, account) as (place, _):
+        os.link(path, f"{place}/{DRAFT}", follow_symlinks=False)
+        os.chown(path, -1, account.group)
+        os.chmod(path, 0o640)
+        try:
+            yield place
+        finally:
+            os.chmod(path, 0o600)
+            os.chown(path, -1, os.getegid())
+
+
+def _take_over(place: str, target: str) -> None:
+    """Give the saved file to root, and put it in its place; a link, or a file with a second name, is refused."""
+    handle = os.open(f"{place}/{DRAFT}", os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
+    try:
+        there = os.fstat(handle)
+        if not stat.S_ISREG(there.st_mode) or there.st_nlink != 1:
+            raise FormulaError(f"{target}: what etcdctl left there is not a file of its own")
+        os.fchown(handle, os.geteuid(), os.getegid())
+        os.fchmod(handle, 0o600)
+        os.replace(f"{place}/{DRAFT}", target)
+        if os.lstat(target).st_ino != there.st_ino:
+            os.unlink(target)
+            raise FormulaError(f"{target}: what etcdctl left there was exchanged")
+    finally:
+        os.close(handle)
+
+
+def _verify(row: Row, path: str, place: str, account: run.Account) -> None:
+    """Raise Unanswered unless the snapshot for ``path`` is whole and has something in it."""
+    said = "there is nothing in it"
+    try:
+        if _status(row, DRAFT, place, account).get("totalKey"):
+            return
+    except run.CutOff as exc:
+        raise Unanswered(f"{path} could not be verified: {exc.reason}. Run this again.") from exc
+    except run.Failed as exc:
+        said = exc.reason
+    raise Unanswered(
+        f"{path} is not a good snapshot: {said.strip().rstrip('.')}. The data of this cluster may be damaged: compare its "
+        "members (`salt 'controller-*' k8s_etcd.members`) before anything else."
+    )
+
+
+def _status(row: Row, name: str, place: str, account: run.Account) -> dict[str, Any]:
+    return json.loads(_of_all_data([etcdutl(row), "snapshot", "status", name, "--write-out=json"], place, account))
+
+
+def _of_all_data(command: list[str], place: str, account: run.Account, access: etcdctl.Access | None = None) -> str:
+    """Run a program that reads or writes all of the data in the directory ``place``, and return what it prints."""
+    return run.output(run.program(command, access, timeout_s=300, within="system.slice", account=account, directory=place))

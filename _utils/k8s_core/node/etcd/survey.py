@@ -1,0 +1,176 @@
+"""Ask every declared controller and every listed member: who answers, and whose data it has."""
+
+import concurrent.futures
+import json
+import time
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model.config.rows import Row
+from k8s_core.model.etcd.types import Answers, Look, Member, State, Survey
+from k8s_core.node.etcd import etcdctl, membership
+from k8s_core.node.etcd.etcdctl import Access
+from k8s_core.system import net
+
+LOOKS = 3  # at data that could not be compared at once
+
+
+def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Survey:
+    """
+    Ask the members of etcd, as this node, who they are and how they are.
+
+    row
+        etcd's row of the configuration's ``components``.
+    directory
+        Where the row's generation is drafted or prepared, if that is the identity to ask with (default: the live one).
+    hashes
+        Let the members compare their data at one revision, too (default False). It reads all keys once; if that decides
+        nothing, it looks again, a second later, at most twice.
+
+    Returns a dictionary:
+
+    - ``members``: what etcd lists (list of dicts: ``id`` (hex), ``name``, ``peer_urls``, ``client_urls``, ``learner``,
+      ``started``), None if no member could be asked
+    - ``asked``: {URL: answer} of each declared controller and of each member. An answer has ``state`` (``State``), ``said`` (why
+      there is no answer), and of one that answers ``cluster`` and ``member`` (hex), ``leads``, ``healthy`` (bool), ``revision``
+      and ``applied`` (int: of the data, of the log), ``hash`` (str or None), ``compacted`` (bool: beyond what another has)
+    - ``looks``: where voting members stood, one look after another (list of {URL: ``member``, ``revision``, ``applied``})
+
+    Raises FormulaError if this node has no identity to ask with.
+    """
+    access = etcdctl.environment(row, directory)
+    asked = _ask(row, access, [*etcdctl.servers(access), *etcdctl.others(row)])
+    members = _members(row, access, asked)
+    if members is not None:
+        known = {net.place(url) for url in asked}
+        others = [urls[0] for urls in (one["client_urls"] for one in members) if urls and not known & set(map(net.place, urls))]
+        asked |= _ask(row, access, others)
+    looks = _compare(row, access, asked) if hashes else []
+    return {"members": members, "asked": asked, "looks": looks}
+
+
+def statuses(row: Row, access: Access, urls: list[str] | None = None) -> dict[str, dict[str, Any]]:
+    """Return {URL: what etcd says of itself} of those at ``urls`` that answer (default: of all that ``access`` names)."""
+    urls = etcdctl.servers(access) if urls is None else urls
+    return {one["Endpoint"]: one["Status"] for one in _tell(row, access, urls, "endpoint", "status")} if urls else {}
+
+
+def _ask(row: Row, access: Access, urls: list[str]) -> Answers:
+    """Return {URL: answer} (see ``survey``)."""
+    urls = list(dict.fromkeys(urls))
+    if not urls:
+        return {}
+    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
+        asked = dict(zip(urls, pool.map(etcdctl.reach, urls), strict=True))
+    there = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS]
+    _hear(row, access, asked, there)
+    return asked
+
+
+def _hear(row: Row, access: Access, asked: Answers, urls: list[str]) -> None:
+    """Write into the answers what the members at ``urls`` say of themselves now."""
+    told = statuses(row, access, urls)
+    for url in urls:
+        if url not in told:
+            asked[url] |= _unheard(url, access)
+        if asked[url]["state"] == State.MUTE:  # it may have become ready just now
+            told |= statuses(row, access, [url])
+        if url not in told:
+            continue
+        status = told[url]
+        errors = [one for one in status.get("errors") or [] if not etcdctl.NO_SPACE.search(one)]
+        asked[url] |= {
+            "state": State.ANSWERS,
+            "cluster": format(status["header"]["cluster_id"], "x"),
+            "member": format(status["header"]["member_id"], "x"),
+            "leads": status.get("leader") == status["header"]["member_id"],
+            "healthy": bool(status.get("leader")) and not errors,
+            "learner": bool(status.get("isLearner")),
+            "revision": status["header"].get("revision", 0),
+            "applied": status.get("raftAppliedIndex", 0),
+            "said": "; ".join(errors) or ("" if status.get("leader") else "it knows no leader"),
+        }
+
+
+def _unheard(url: str, access: Access) -> dict[str, Any]:
+    """Return the state of one that listens and gave no answer, and why."""
+    how, reason = etcdctl.greeting(url, access, etcdctl.TIMEOUT_S)
+    if how == "refused":
+        return {"state": State.STRANGER, "said": reason}
+    waits = {"state": State.WAITS, "said": "it is there, but has no answer yet"}
+    return waits if how == "none" else {"state": State.MUTE, "said": "it accepts this node's certificate, but answers no request"}
+
+
+def _members(row: Row, access: Access, asked: Answers) -> list[Member] | None:
+    """Return what etcd lists, as the first member that can say so has it; one without a quorum tells what it knows."""
+    urls = sorted((url for url, one in asked.items() if one["state"] == State.ANSWERS), key=lambda url: asked[url]["learner"])
+    for consistency in ("l", "s"):
+        for url in urls:
+            arguments = ("member", "list", f"--consistency={consistency}", "--write-out=json")
+            try:
+                said = json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, url)))
+            except (CommandExecutionError, ValueError):
+                continue
+            return [_member(one) for one in said["members"]]
+    return None
+
+
+def _member(listed: dict[str, Any]) -> Member:
+    urls = listed.get("clientURLs") or []
+    return {
+        "id": format(listed["ID"], "x"),
+        "name": listed.get("name", ""),
+        "peer_urls": listed.get("peerURLs") or [],
+        "client_urls": urls,
+        "learner": bool(listed.get("isLearner")),
+        "started": bool(urls),  # a member publishes them when it has started
+    }
+
+
+def _compare(row: Row, access: Access, asked: Answers) -> list[Look]:
+    """Compare the data of the voting members, and look again while that decides nothing. Returns the looks (``survey``)."""
+    looks = []
+    while True:
+        there = [url for url, one in asked.items() if one["state"] == State.ANSWERS and not one["learner"]]
+        looks.append({url: {key: asked[url][key] for key in ("member", "revision", "applied")} for url in there})
+        _hash(row, access, asked, there)
+        if len(looks) == LOOKS or not membership.is_open(asked, looks):
+            return looks
+        time.sleep(1)
+        _hear(row, access, asked, there)
+
+
+def _hash(row: Row, access: Access, asked: Answers, there: list[str]) -> None:
+    """Add ``hash`` to the answers: of all data up to one revision that all have; None, and ``compacted``, if not all do."""
+    for answer in asked.values():  # those of the look before were of another revision
+        answer.pop("hash", None)
+        answer.pop("compacted", None)
+    revision = min((asked[url]["revision"] for url in there), default=0)
+    if len(there) < 2 or not revision:
+        return
+    told = {one["Endpoint"]: one["HashKV"] for one in _tell(row, access, there, "endpoint", "hashkv", f"--rev={revision}")}
+    compacted = {one.get("compact_revision", 0) for one in told.values()}
+    for url in there:  # a member that has compacted further than another hashes less, or nothing
+        asked[url]["hash"] = str(told[url]["hash"]) if url in told and len(compacted) == 1 else None
+        further = url in told and told[url].get("compact_revision", 0) > min(compacted)
+        asked[url]["compacted"] = further or url not in told and _has_compacted(row, access, url, revision)
+
+
+def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
+    """Tell whether a member has compacted a revision away."""
+    try:
+        arguments = ["get", "any", f"--rev={revision}", "--keys-only", "--consistency=s"]
+        etcdctl.ask(row, arguments, etcdctl.at(access, url))
+    except CommandExecutionError as exc:
+        return "compacted" in str(exc)
+    return False  # it had no time for so many keys
+
+
+def _tell(row: Row, access: Access, urls: list[str], *arguments: str) -> list[dict[str, Any]]:
+    """Return what etcdctl tells of several endpoints (list), those left out that do not answer."""
+    try:
+        said = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True)
+        return json.loads(said) or []
+    except (CommandExecutionError, ValueError):
+        return []

@@ -1,0 +1,238 @@
+"""
+Build a generation in memory from a component's row, and name it by its digest.
+
+The row contains references, never secrets. Nothing here returns the content of a secret file to an operator.
+"""
+
+import grp
+import json
+import os
+import re
+import shutil
+import tempfile
+from typing import Any
+
+import yaml
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, NotYetAvailable
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Row
+from k8s_core.model.pki import pem
+from k8s_core.model.pki.contents import public_part
+from k8s_core.node.generation import coming, disk, script
+from k8s_core.node.generation.disk import File, Files
+from k8s_core.system import checksums, files, run
+from k8s_core.system.loader import __opts__, __pillar__
+from k8s_core.system.pki import kubeconfig
+
+DRAFT = "/run/kubernetes-controller-draft"
+DIRECTORY_MODE = 0o750
+NO_TEXT = "missing, or not a text."
+
+
+def digest(row: Row) -> str:
+    """
+    Return the digest of the generation that ``row`` declares.
+
+    Raises FormulaError that names the pillar key or file when something is missing; NotYetAvailable if an earlier
+    step of a whole run makes it.
+    """
+    return disk.digest_of(contents(row))
+
+
+def draft(row: Row) -> str:
+    """
+    Write the files of the generation that ``row`` declares to a directory on /run that only root, and the group of the component,
+    may enter; return its path.
+
+    There the files name each other in this directory, not below ``live``. So they can be read and tried before they are prepared.
+    The caller removes the directory, and ``sweep_drafts`` those that a killed run left.
+    """
+    files, directory, group = contents(row), None, group_id(row)
+    sweep_drafts()
+    try:
+        directory = tempfile.mkdtemp(prefix=f"{DRAFT}-{os.getpid()}-")
+        os.chown(directory, 0, group)
+        os.chmod(directory, DIRECTORY_MODE)
+        for name, one in files.items():
+            text = one.text.replace(f"{row['home']}/live/", f"{directory}/")
+            handle = os.open(os.path.join(directory, name), os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
+            os.fchown(handle, 0, group)
+            os.fchmod(handle, 0o640)
+            with os.fdopen(handle, "w", encoding="utf-8") as file:
+                file.write(text)
+    except OSError as exc:
+        if directory:  # keys may be in it
+            shutil.rmtree(directory, ignore_errors=True)
+        raise FormulaError(
+            f"{directory or DRAFT}: {exc.strerror}. {row['name']} is drafted there before it is judged; make room in "
+            f"{os.path.dirname(DRAFT)}."
+        ) from exc
+    return directory
+
+
+def group_id(row: Row) -> int:
+    """Return the number of the group that a component has; before it is made, that of nobody."""
+    try:
+        return grp.getgrnam(row["group"]).gr_gid
+    except KeyError:
+        return run.NOBODY.group
+
+
+def sweep_drafts() -> None:
+    """Remove the drafts of processes that are gone: a killed run leaves declared files, keys among them."""
+    for path in files.orphans(f"{DRAFT}-*"):
+        shutil.rmtree(path, ignore_errors=True)
+
+
+def contents(row: Row) -> Files:
+    """Return the files of the declared generation."""
+    files = {
+        "start": _entry(row, script.start_script(row, _checksum(row)), "0750"),
+        "unit": _entry(row, script.unit_text(row["unit"]), "0644"),
+    }
+    for name, file in row["files"].items():
+        files.update(_file(row, name, file))
+    return files
+
+
+def as_prepared(row: Row, name: str | None) -> Files:
+    """
+    Return a generation from disk. If only owners and modes were changed since it was prepared, it has those of then.
+
+    Its name shows which they were: it is a digest of them, too.
+    """
+    if not name:
+        return {}
+    present = disk.read(os.path.join(row["home"], "generations", name))
+    if not present or disk.digest_of(present) == disk.digest_in(name):
+        return present
+    groups = {*re.findall(r"^Group=(.*)$", disk.text_of(present, "unit"), re.M), row["group"]}
+    for group in groups:
+        meant = {file: one._replace(user="root", group=group, mode=_mode(row, file)) for file, one in present.items()}
+        if disk.digest_of(meant) == disk.digest_in(name):
+            return meant
+    return present
+
+
+def _checksum(row: Row) -> str:
+    try:
+        return coming.checksum(row) if coming.absent(row) else checksums.checksum(row["binary"])
+    except CommandExecutionError as exc:
+        if row["binary_managed"] and not os.path.lexists(row["binary"]):
+            raise NotYetAvailable(
+                f"{row['name']} {row['release']} is fetched first" if __opts__.get("test") else str(exc)
+            ) from exc
+        raise
+
+
+def _entry(row: Row, text: str, mode: str) -> File:
+    secret = any(mark in text for mark in disk.SECRET_MARKS)
+    return File(text, mode, "root", row["group"], secret)
+
+
+def _file(row: Row, name: str, file: dict[str, Any]) -> Files:
+    """Return the entry of one row of files (a kubeconfig that names paths is four)."""
+    mode = file.get("mode", "0640")
+    references = _made_of(file)
+    if replaced := coming.texts(row, name, references):
+        return {one: _entry(row, text, mode) for one, text in replaced.items()}
+    if "pki" in file:
+        text = "".join(_material(row, reference) for reference in file["pki"])
+        if "fits" in file:
+            text = pem.fitting(text, _material(row, file["fits"]))
+        return {name: _entry(row, coming.judged(row, references, text), mode)}
+    if "kubeconfig" in file:
+        return _kubeconfig(row, name, file["kubeconfig"], mode)
+    if "encryption" in file:
+        text = _yaml(_encryption(row, file["encryption"]))
+    elif "yaml" in file:
+        text = _yaml(file["yaml"])
+    elif "pillar" in file:
+        content = _pillar(file["pillar"])
+        if content is None:
+            raise FormulaError(f"pillar {file['pillar']}: {NO_TEXT}")
+        content = public_part(name, content) if name.endswith("ca.crt") else content  # pods get the controller manager's
+        return {name: _entry(row, content, mode)._replace(secret=True)}
+    else:
+        text = file["text"]
+    return {name: _entry(row, text, mode)}
+
+
+def _made_of(file: dict[str, Any]) -> list[str]:
+    """Return the material that a certificate, a key or a kubeconfig consists of; [] for other files."""
+    if "kubeconfig" in file:
+        asked = file["kubeconfig"]
+        return [*asked["authority"], asked["certificate"], asked["key"]]
+    return [*file.get("pki", []), *filter(None, [file.get("fits")])]
+
+
+def _yaml(document: object) -> str:
+    """Return a document as YAML, sorted; arguments of states arrive with dictionaries of Salt's own kind."""
+    return yaml.safe_dump(json.loads(json.dumps(document)), sort_keys=True)
+
+
+def _kubeconfig(row: Row, name: str, asked: dict[str, Any], mode: str) -> Files:
+    material = {
+        "authority": "".join(_material(row, reference) for reference in asked["authority"]),
+        "certificate": _material(row, asked["certificate"]),
+        "key": _material(row, asked["key"]),
+    }
+    beside, embed = {}, asked.get("embed", True)
+    if not embed:
+        beside = {f"{name}.{part}": _entry(row, text, mode) for part, text in material.items()}
+        material = {part: f"{row['home']}/live/{name}.{part}" for part in material}
+    text = kubeconfig.render(asked["server"], asked.get("cluster", "kubernetes"), asked["user"], **material, embed=embed)
+    return {name: _entry(row, text, mode), **beside}
+
+
+def _encryption(row: Row, resources: list[dict[str, Any]]) -> dict[str, Any]:
+    """Return the EncryptionConfiguration with the names of keys replaced by keys."""
+    filled = []
+    for entry in resources:
+        providers = []
+        for provider in entry["providers"]:
+            kind, options = next(iter(provider.items()))
+            options = dict(options or {})
+            if "keys" in options:
+                options["keys"] = [
+                    {"name": key, "secret": coming.secret(row, key) or _material(row, key).strip()} for key in options["keys"]
+                ]
+            providers.append({kind: options})
+        filled.append({"resources": entry["resources"], "providers": providers})
+    return {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": filled}
+
+
+def _material(row: Row, reference: str) -> str:
+    """Return a piece of certificate material with exactly one line break at its end."""
+    name = row["pki"]["files"].get(reference, reference)
+    text = _pillar(f"{row['pki']['pillar']}:{name}")
+    if text is None:
+        renamed = f" ({reference} by kubernetes_controller:pki:files)" if name != reference else ""
+        raise NotYetAvailable(
+            f"pillar {row['pki']['pillar']}:{name}{renamed} is missing, {row['name']} needs it. {messages.make_pki()} If "
+            f"it is a file of your own, first put it into {row['pki']['directory']}/brought/ (docs/files.md)."
+        )
+    return public_part(reference, text).strip() + "\n"  # one file of the share may be both a certificate and its key
+
+
+def _pillar(reference: str) -> str | None:
+    """Return the text under a key of the pillar; None if there is nothing."""
+    value = __pillar__
+    for part in reference.split(":"):
+        value = value.get(part) if hasattr(value, "get") else None
+    if isinstance(value, bytes):
+        try:
+            value = value.decode()
+        except UnicodeDecodeError:
+            raise FormulaError(f"pillar {reference}: its content is not UTF-8 text.") from None
+    if value is None or isinstance(value, str):
+        return value
+    raise FormulaError(f"pillar {reference}: {NO_TEXT}")
+
+
+def _mode(row: Row, file: str) -> str:
+    """Return the mode of a file of a generation (what lies beside a kubeconfig has the kubeconfig's)."""
+    known = {"start": {"mode": "0750"}, "unit": {"mode": "0644"}, **row["files"]}
+    return known.get(file, known.get(file.rpartition(".")[0], {})).get("mode", "0640")

@@ -1,0 +1,99 @@
+"""
+What earlier steps of a real run would make first, so that a test run does not have it: binaries of another release, and files
+that the master would exchange.
+
+In the place of such a file stands the live one. So all else can be compared and judged, and nobody judges a file that the next
+run replaces anyway.
+"""
+
+import base64
+import hashlib
+import os
+from collections.abc import Iterable
+from typing import Any
+
+from k8s_core.model.config.rows import Row
+from k8s_core.model.pki import pem
+from k8s_core.node.generation import disk
+from k8s_core.system.loader import __opts__, __pillar__
+from k8s_core.system.pki import kubeconfig
+
+# In the pillar of a test run: what ``forecast.coming`` returned on the master.
+COMING = "kubernetes_controller_coming"
+OF_KUBECONFIG = ("authority", "certificate", "key")  # what may lie beside one
+NO_CHECKSUM = "0" * 64
+
+
+def absent(row: Row) -> bool:
+    """Tell whether this is a test run, and a real one would first fetch the binary of ``row`` in the place of a live one."""
+    if not __opts__.get("test") or not row["binary_managed"] or os.path.lexists(row["binary"]):
+        return False
+    return disk.binary(row["home"]) is not None
+
+
+def checksum(row: Row) -> str:
+    """Return what stands for the checksum of an absent binary: that of the live one if it was the same file."""
+    live = disk.binary(row["home"])
+    return live.sha256 if live and live.path == row["binary"] else NO_CHECKSUM
+
+
+def secret(row: Row, name: str) -> str | None:
+    """
+    Return what stands for an encryption key that the master would make or exchange; None if it is known. With it
+    the preflight can judge another key.
+
+    name
+        Of the key.
+    """
+    file = row["pki"]["files"].get(name, name)
+    return base64.b64encode(hashlib.sha256(file.encode()).digest()).decode() if file in _told() else None
+
+
+def texts(row: Row, name: str, references: Iterable[str]) -> dict[str, str]:
+    """
+    Return the texts that stand for a file of a generation, and for those beside it, by name; {} if the file is known as it is.
+
+    name
+        Of the file.
+    references
+        Names of the material that it is made of.
+    """
+    due = _due(row, references)
+    present = disk.read(os.path.join(row["home"], "live")) if due else {}
+    live = {one: present[one].text for one in (name, *(f"{name}.{part}" for part in OF_KUBECONFIG)) if one in present}
+    if name not in live or all(_is_live(one, live) for one in due):
+        return live if name in live else {}
+    sans = _names(due)
+    sans = [] if {*sans} == {*pem.valid_for(live[name])} else sans
+    return {one: pem.stand_in(text, sans) for one, text in live.items()}
+
+
+def judged(row: Row, references: Iterable[str], text: str) -> str:
+    """Return the text of a file that has no live one to stand for it, so that only the names count if another one comes."""
+    due = _due(row, references)
+    return pem.stand_in(text, _names(due)) if due else text
+
+
+def _due(row: Row, references: Iterable[str]) -> list[dict[str, Any]]:
+    """Return what the master tells of the material that is yet to come."""
+    told, known = _told(), (row["pki"]["files"].get(reference, reference) for reference in references)
+    return [told[file] for file in known if file in told]
+
+
+def _names(due: list[dict[str, Any]]) -> list[str]:
+    return next((one["sans"] for one in due if one["sans"]), [])
+
+
+def _told() -> dict[str, Any]:
+    """Return what the master tells a test run of this node's files; {} for a real run."""
+    return __pillar__.get(COMING, {}).get(__opts__["id"], {}) if __opts__.get("test") else {}
+
+
+def _is_live(coming: dict[str, Any], live: dict[str, str]) -> bool:
+    """Tell whether what comes is a former pair that is taken back, and is live."""
+    held = [key for text in live.values() for key in pem.public_keys(text if pem.BLOCK.search(text) else _certificate(text))]
+    return coming["key"] in held
+
+
+def _certificate(text: str) -> str:
+    return kubeconfig.certificate(text) if "client-certificate-data" in text else ""

@@ -1,0 +1,140 @@
+"""What differs between the declared generation and the live one, in words fit for an operator."""
+
+import difflib
+import re
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model.config import releases
+from k8s_core.model.config.rows import Row
+from k8s_core.model.pki import pem
+from k8s_core.node.generation import build, disk
+from k8s_core.node.generation.disk import File, Files
+from k8s_core.system.pki import kubeconfig
+
+FIXED = ("start", "unit")
+NOT_SHOWN = "changed (secret, not shown)"
+# Configurations that are shown, unless one of them has a key like SECRET_KEY.
+PUBLIC = re.compile(
+    r"^kind: (?:Policy|KubeSchedulerConfiguration|AuthenticationConfiguration|AuthorizationConfiguration|TracingConfiguration)$",
+    re.M,
+)
+SECRET_KEY = re.compile(r"^[\s-]*\w*(?:token|password|secret|credential|keyData)\w*:", re.M | re.I)
+PAIR = re.compile(r"client-(?:certificate|key)-data: .*")  # in a kubeconfig
+VARIABLE = re.compile(r"^(Environment|SetCredential\w*)=.*$", re.M)
+
+
+def differences(row: Row) -> dict[str, Any]:
+    """
+    Return how the declared generation differs from the live one; {} when it does not.
+
+    The answer is fit for a state's ``changes``: flags old and new, files by description or diff, secrets never. Owners and
+    modes that somebody changed are no difference: they are put right where they are (``owners``).
+    """
+    live = disk.target(row["home"], "live")
+    wanted, present = build.contents(row), build.as_prepared(row, live)
+    if present and disk.digest_of(wanted) == disk.digest_of(present):
+        return {}
+    changes: dict[str, Any] = {"generation": {"old": live, "new": disk.digest_of(wanted)}}
+    old_start, new_start = disk.text_of(present, "start"), wanted["start"].text
+    old, new = disk.flags_in(old_start), disk.flags_in(new_start)
+    if not present:
+        return changes | {"release": {"old": None, "new": row["release"]}}
+    if _head(old_start) != _head(new_start):
+        changes["release"] = {"old": releases.of_start(old_start), "new": row["release"]}
+    flag_changes = {k: {"old": old.get(k), "new": new.get(k)} for k in sorted({*old, *new}) if old.get(k) != new.get(k)}
+    if flag_changes:
+        changes["flags"] = flag_changes
+    if disk.text_of(present, "unit") != wanted["unit"].text:
+        texts = (VARIABLE.sub(r"\1=(not shown)", text) for text in (disk.text_of(present, "unit"), wanted["unit"].text))
+        changes["unit"] = diff(*texts) or "changed (variables, not shown)"
+    files = {
+        name: _file_change(present.get(name), wanted.get(name))
+        for name in sorted({*present, *wanted} - {*FIXED})
+        if _facts(present.get(name)) != _facts(wanted.get(name))
+    }
+    if files:
+        changes["files"] = files
+    if set(changes) == {"generation"}:
+        changes["damage"] = "files of the live generation have changed since it was prepared"
+    return changes
+
+
+def only_renews(row: Row) -> bool:
+    """
+    Tell whether the declared generation differs from the live one in nothing but certificates that were renewed, and their keys.
+
+    They are for the same names and uses. A certificate with another name is another change, and so is another CA.
+    """
+    return _lasting(build.contents(row)) == _lasting(build.as_prepared(row, disk.target(row["home"], "live")))
+
+
+def _lasting(files: Files) -> dict[str, File]:
+    """Return the files of a generation, each with what a renewal of certificates leaves as it is in the place of its text."""
+    texts = {name: pem.without_stand_in(file.text) for name, file in files.items()}
+    purposes = {name: pem.purpose(file.text) if pem.is_file(file.text) else "" for name, file in files.items()}
+    keys = {pem.public_keys(texts[name])[0] for name, purpose in purposes.items() if purpose}
+    for name, text in texts.items():
+        if "client-key-data: " in text:
+            texts[name] = PAIR.sub("", text) + pem.purpose(kubeconfig.certificate(text))
+        elif purposes[name] or keys & {*pem.public_keys(text)[:1]}:
+            texts[name] = purposes[name]
+    return {name: file._replace(text=texts[name], secret=False) for name, file in files.items()}
+
+
+def _facts(file: File | None) -> File | None:
+    """Return the part of a file that the digest covers."""
+    return file and file._replace(secret=False)
+
+
+def _head(start: str) -> list[str]:
+    """Return the lines of a start script that name the release, its checksum and the binary."""
+    lines = start.splitlines()
+    return [line.removesuffix(" \\") for line in lines if line.startswith("exec ") or " sha256:" in line]
+
+
+def diff(old: str, new: str) -> str:
+    """Return the lines in which the live text ``old`` and the declared text ``new`` differ, as a unified diff; "" for none."""
+    lines = difflib.unified_diff(old.splitlines(), new.splitlines(), "live", "declared", lineterm="", n=1)
+    return "\n".join(lines)
+
+
+def _file_change(old: File | None, new: File | None) -> str | dict[str, str]:
+    """Describe how one file changes: certificates by serial, what is for everybody to see by diff, and the rest by word."""
+    if old is None or new is None:
+        return "added" if old is None else "removed"
+    if old.text == new.text:
+        return f"{old.user}:{old.group} {old.mode} to {new.user}:{new.group} {new.mode}"
+    if old.secret or new.secret:
+        return NOT_SHOWN
+    if pem.is_stand_in(new.text):
+        return _to_be_made(old.text, new.text)
+    if pem.is_file(new.text):
+        return {"old": _described(old.text), "new": _described(new.text)}
+    return diff(old.text, new.text) if _is_public(old.text) and _is_public(new.text) else NOT_SHOWN
+
+
+def _to_be_made(old: str, new: str) -> str:
+    """Describe a certificate that is yet to be made by the names that it gets and loses."""
+    before, after = pem.valid_for(old), pem.valid_for(new)
+    gone = [one.partition(":")[2] for one in before if one not in after]
+    fresh = [one.partition(":")[2] for one in after if one not in before]
+    said = [f"with {', '.join(fresh)}"] * bool(fresh) + [f"without {', '.join(gone)}"] * bool(gone)
+    if not said:
+        return "a new one, for the same names" if before else "a new one"
+    return f"a new one, {' and '.join(said)}"
+
+
+def _is_public(text: str) -> bool:
+    return bool(PUBLIC.search(text)) and not SECRET_KEY.search(text)
+
+
+def _described(text: str) -> str:
+    """Return a line for each certificate of a text; a text without any is only said to be another."""
+    end = "-----END CERTIFICATE-----"
+    try:
+        parts = [part + end for part in text.split(end) if part.strip()]
+        return "; ".join(pem.describe(part) for part in parts)
+    except CommandExecutionError:
+        return "not a certificate"

@@ -1,0 +1,193 @@
+"""
+Read the generations that are on disk: the links ``live`` and ``good``, their flags, release and binary.
+
+``home`` is the directory of a component's generations everywhere (its row's ``home``), and ``link`` one of the two links.
+"""
+
+import hashlib
+import os
+import re
+import shlex
+import time
+from typing import NamedTuple, TypedDict
+
+from k8s_core.model.config import releases
+from k8s_core.model.config.rows import Settings
+from k8s_core.node.generation import script
+from k8s_core.system import files
+
+DIGITS = 16
+SECRET_MARKS = ("PRIVATE KEY", "client-key-data", "secret:")
+
+
+class File(NamedTuple):
+    """A file of a generation."""
+
+    text: str
+    mode: str  # octal, of four digits
+    user: str
+    group: str
+    secret: bool  # its content is never shown
+
+
+Files = dict[str, File]  # of one generation, by name
+
+
+class Binary(NamedTuple):
+    """What a generation starts from."""
+
+    path: str
+    sha256: str  # hex
+
+
+class Staged(TypedDict):
+    """What ``staged_flags`` needs of a row."""
+
+    home: str
+    settings: Settings
+
+
+def links(home: str) -> dict[str, str | None]:
+    """Return the names of the generations that the links ``live`` and ``good`` below ``home`` lead to (None: no link)."""
+    return {name: target(home, name) for name in ("live", "good")}
+
+
+def flags(home: str, link: str = "live") -> Settings:
+    """
+    Return the flags (dict) of the generation that ``link`` leads to, read from its ``start``; {} without one.
+
+    A value is a str, and a list of str if the flag is there more than once.
+    """
+    return flags_in(_start(home, link))
+
+
+def staged_flags(row: Staged, directory: str) -> Settings:
+    """
+    Return the flags (dict) that ``row`` declares, with the paths that its files have in ``directory``.
+
+    row
+        A row of the configuration's ``components``.
+    directory
+        Where its generation is drafted or prepared, but not live.
+    """
+    old, new = f"{row['home']}/live/", f"{directory}/"
+    return {
+        flag: [one.replace(old, new) for one in value] if isinstance(value, list) else value.replace(old, new)
+        for flag, value in row["settings"].items()
+    }
+
+
+def with_flags(start: str, changed: Settings) -> str:
+    """
+    Return the text of a ``start`` with some flags changed.
+
+    start
+        Text of the script.
+    changed
+        Flags (dict, as of ``flags``); None takes a flag away. All that ``start`` has of such a flag is changed.
+    """
+    head, _, command = start.partition("\nexec ")
+    flags = {flag: value for flag, value in {**flags_in(start), **changed}.items() if value is not None}
+    words = [shlex.split(command.splitlines()[0].removesuffix("\\"))[0], *script.arguments(flags)]
+    return f"{head}\nexec " + " \\\n  ".join(map(shlex.quote, words)) + "\n"
+
+
+def release(home: str, link: str = "live") -> str | None:
+    """Return the release of the generation that ``link`` leads to (str), or None."""
+    return releases.of_start(_start(home, link))
+
+
+def binary(home: str, link: str = "live") -> Binary | None:
+    """Return the binary of the generation that ``link`` leads to; None without one."""
+    start = _start(home, link)
+    checksum, command = re.search(r"^# \S+ \S+ sha256:([0-9a-f]{64})$", start, re.M), re.search(r"^exec (.*)$", start, re.M)
+    if not checksum or not command:
+        return None
+    return Binary(shlex.split(command[1].removesuffix("\\"))[0], checksum[1])
+
+
+def promoted_at(home: str) -> float | None:
+    """
+    Return when the link ``live`` below ``home`` was last moved (in seconds of ``time.monotonic``, less than 0 for before
+    this boot, never later than now), or None.
+    """
+    try:
+        return time.monotonic() - max(0, time.time() - os.lstat(os.path.join(home, "live")).st_mtime)
+    except OSError:
+        return None
+
+
+def sha256(home: str, file: str, link: str = "live") -> str:
+    """Return the SHA-256 (hex) of a file of the generation that ``link`` leads to, by its name."""
+    with open(os.path.join(home, link, file), "rb") as handle:
+        return hashlib.sha256(handle.read()).hexdigest()
+
+
+def target(home: str, link: str) -> str | None:
+    try:
+        return os.path.basename(os.readlink(os.path.join(home, link)))
+    except OSError:
+        return None
+
+
+def read(directory: str) -> Files:
+    """Return the files of a generation from disk; {} when there is none."""
+    if not os.path.isdir(directory):
+        return {}
+    found: Files = {}
+    for name in os.listdir(directory):
+        path = os.path.join(directory, name)
+        stat, text = os.lstat(path), "(not a file)"
+        if os.path.isfile(path) and not os.path.islink(path):
+            text = _content(path)
+        user, group = files.owner(stat)
+        secret = any(mark in text for mark in SECRET_MARKS)
+        found[name] = File(text, f"{stat.st_mode & 0o7777:04o}", user, group, secret)
+    return found | {name: found[name]._replace(secret=True) for name in _never_shown(found)}
+
+
+def digest_of(files: Files) -> str:
+    whole = hashlib.sha256()
+    for name in sorted(files):
+        file = files[name]
+        content = hashlib.sha256(file.text.encode()).hexdigest()
+        whole.update(f"{name} {file.user} {file.group} {file.mode} {content}\n".encode())
+    return whole.hexdigest()[:DIGITS]
+
+
+def digest_in(name: str) -> str:
+    """Return the digest in the name of a generation; a number may stand behind it."""
+    return name.partition(".")[0]
+
+
+def text_of(files: Files, name: str) -> str:
+    return files[name].text if name in files else ""
+
+
+def flags_in(start: str) -> Settings:
+    found: dict[str, list[str]] = {}
+    for line in start.partition("\nexec ")[2].split(" \\\n")[1:]:
+        word = shlex.split(line)[0] if "'" in line else line.strip()  # shlex is slow, and hardly ever needed
+        name, _, value = word.removeprefix("--").partition("=")
+        found.setdefault(name, []).append(value)
+    return {name: values if len(values) > 1 else values[0] for name, values in found.items()}
+
+
+def _start(home: str, link: str) -> str:
+    """Return the text of the ``start`` that ``link`` leads to, "" without one. It is asked for dozens of times in each run."""
+    try:
+        return _content(os.path.join(home, link, "start"))
+    except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
+        return ""
+
+
+def _content(path: str) -> str:
+    """Return the text of a file as it is, line ends included. One that cannot be read is not empty, so that is an error."""
+    with open(path, encoding="utf-8", errors="replace", newline="") as handle:
+        return handle.read()
+
+
+def _never_shown(files: Files) -> list[str]:
+    """Return the names that a generation's ``start`` lists as secret, as far as they are there."""
+    found = re.search(r"^# never shown: (.*)$", text_of(files, "start"), re.M)
+    return [name for name in (found[1].split() if found else []) if name in files]

@@ -1,0 +1,306 @@
+"""
+Owners and modes: what is live belongs to the account that runs it.
+
+Generations belong to root; their mode and group say who reads them. Everybody may pass the directories above them. So
+generations of several accounts can lie side by side, and no promotion, rollback or kill locks one of them out. The
+``directories`` that a component writes to belong to the account in the ``unit`` of the live generation. They change hands with
+the promotion, and with the way back.
+"""
+
+import functools
+import grp
+import itertools
+import os
+import pwd
+import re
+import stat as modes
+from collections.abc import Callable, Iterable, Iterator
+from typing import Any, NamedTuple
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Row
+from k8s_core.node.generation import build, disk
+from k8s_core.system import files
+
+PASSABLE = 0o711
+PARENT = 0o755
+MOST = 1000  # entries below a directory that a run without changes looks at; etcd and an audit log have some twenty
+SHOWN = 20
+
+
+class Account(NamedTuple):
+    """Names of a user and a group."""
+
+    user: str
+    group: str
+
+
+class Astray(NamedTuple):
+    """A path with a wrong owner or mode."""
+
+    path: str
+    old: str | None  # in words; None for what is missing
+    new: str
+    mend: Callable[[], None]
+
+
+ROOT = Account("root", "root")
+
+
+def make(path: str, mode: str = "0755") -> None:
+    """
+    Make a directory that is missing, and its missing parents with mode 0755, whatever the umask is; each is on disk before
+    anything is put there.
+
+    path
+        Absolute path.
+    mode
+        Its mode (octal, in quotes). A directory that is there stays as it is.
+    """
+    missing: list[str] = []
+    at = path
+    while not os.path.isdir(at):
+        missing.insert(0, at)
+        at = os.path.dirname(at)
+    for directory in missing:
+        os.mkdir(directory)
+        os.chmod(directory, int(mode, 8) if directory == path else PARENT)
+        files.sync(os.path.dirname(directory))
+
+
+def provide(row: Row) -> None:
+    """
+    Make the directories of a component that are missing, for the account that is live, or else declared.
+
+    row
+        A row of the configuration's ``components``. Its directories that are there stay as they are, whoever's.
+    """
+    for directory in (row["home"], f"{row['home']}/generations"):
+        make(directory, f"{PASSABLE:04o}")
+    for directory, mode in row["directories"].items():
+        if not os.path.isdir(directory):
+            user, group = ids(_account(row))
+            make(directory, "0700")
+            os.chown(directory, user, group)
+            os.chmod(directory, int(mode, 8))
+
+
+def restore(row: Row, name: str) -> None:
+    """
+    Restore the owners and modes of a generation and its files, if their content has not changed.
+
+    name
+        Name of a generation below its home.
+    """
+    for one in _generation(row, name):
+        one.mend()
+
+
+def wrong(row: Row) -> dict[str, Any]:
+    """
+    Return the paths of a component's live generation that have a wrong owner or mode: {path: {"old": …, "new": …}}.
+
+    These are its home, the generation and its files (if their content is as prepared), the directories that it writes to,
+    and what is in them. Nothing is read but the generation, and no more than the first thousand entries are looked at.
+    """
+    if not _knowable(row):
+        return {}
+    found: dict[str, Any] = {one.path: {"old": one.old, "new": one.new} for one in itertools.islice(_astray(row, MOST), MOST)}
+    if len(found) > SHOWN:
+        rest = len(found) - SHOWN
+        found = {**dict(itertools.islice(found.items(), SHOWN)), "more": rest}
+    return found
+
+
+def belong(row: Row) -> list[str]:
+    """
+    Correct owners and modes: of all that ``wrong`` looks for, however much it is. Returns the paths.
+
+    What can be corrected is, before CommandExecutionError names the rest.
+    """
+    mended, faults = [], []
+    for path, old, new, mend in _astray(row):
+        try:
+            mend()
+            mended.append(path)
+        except OSError as exc:
+            if isinstance(exc, FileNotFoundError) and old:  # a component's own file that is gone meanwhile
+                continue
+            faults.append(f"{path}: {exc.strerror}; it is {old or 'missing'}, and has to be {new}")
+        except CommandExecutionError as exc:
+            faults.append(str(exc))
+    if faults:
+        raise FormulaError(faults[0] + (f" (and {len(faults) - 1} more like it)" if faults[1:] else ""))
+    return mended
+
+
+def _knowable(row: Row) -> bool:
+    """Tell whether there is a live generation whose account is there, or is declared and so about to be."""
+    if not disk.links(row["home"])["live"]:
+        return False
+    user = _account(row).user
+    return user in (row["unit"]["Service"].get("User"), row["user"]) or _id(pwd.getpwnam, user) is not None
+
+
+def _astray(row: Row, most: int | None = None) -> Iterator[Astray]:
+    """Yield path, what it is, what it has to be, and the function that mends it."""
+    home, owner = row["home"], _account(row)
+    live = disk.links(home)["live"]
+    if not live:
+        return
+    yield from _generation(row, live)
+    opened = list(_judge(home, ROOT, PASSABLE))
+    if opened:
+        yield from _beside(home, row["directories"])
+    yield from opened
+    yield from _judge(f"{home}/generations", ROOT, PASSABLE)
+    needed = _named_by_flags(home)
+    for directory, mode in row["directories"].items():
+        yield from _judge(directory, owner, int(mode, 8))
+        yield from _below(directory, owner, needed, most)
+
+
+def _generation(row: Row, name: str) -> Iterator[Astray]:
+    """
+    Yield the directory and the files of a generation whose owner or mode is not as they were prepared. That is not known if their
+    content has changed.
+    """
+    directory, prepared = f"{row['home']}/generations/{name}", build.as_prepared(row, name)
+    if not prepared or disk.digest_of(prepared) != disk.digest_in(name):
+        return
+    for part, file in {"": prepared["start"]._replace(mode=f"{build.DIRECTORY_MODE:04o}"), **prepared}.items():
+        path, owner, mode = f"{directory}/{part}".rstrip("/"), Account(file.user, file.group), int(file.mode, 8)
+        there = os.lstat(path)
+        if (there.st_uid, there.st_gid) != _known_ids(owner) or modes.S_IMODE(there.st_mode) != mode:
+            yield Astray(path, _told(there), _meant(owner, mode), functools.partial(_set, path, owner, mode, os.O_NOFOLLOW))
+
+
+def _beside(home: str, directories: Iterable[str]) -> Iterator[Astray]:
+    """Yield what else lies in a home that is about to be passable for all, and is not closed to others by itself."""
+    for entry in sorted(os.scandir(home), key=lambda entry: entry.name):
+        if entry.is_symlink() or entry.name == "generations" or any(files.holds(entry.path, path) for path in directories):
+            continue
+        there = entry.stat(follow_symlinks=False)
+        mode = modes.S_IMODE(there.st_mode)
+        if mode & 0o007:
+            closed = mode & ~0o007
+            mend = functools.partial(os.chmod, entry.path, closed)
+            yield Astray(entry.path, _told(there), f"{':'.join(files.owner(there))} {closed:04o}", mend)
+
+
+def _judge(path: str, owner: Account, mode: int) -> Iterator[Astray]:
+    """Yield a directory if its owner or mode is wrong; a link of root's to it is followed."""
+    new = _meant(owner, mode)
+    if not os.path.isdir(path):
+        yield Astray(path, None, new, functools.partial(_found, path, owner, mode))
+        return
+    there = os.stat(path)
+    if _is_laid(path):
+        yield Astray(path, "a link that is not root's", new, functools.partial(_refuse, path))
+    elif (there.st_uid, there.st_gid) != _known_ids(owner) or modes.S_IMODE(there.st_mode) != mode:
+        yield Astray(path, _told(there), new, functools.partial(_set, path, owner, mode))
+
+
+def _named_by_flags(home: str) -> list[str]:
+    """Return the paths (list) that flags of the live generation name, such as an audit log and the data of etcd."""
+    values = disk.flags(home).values()
+    return [path for value in values for path in schema.listed(value) if str(path).startswith("/")]
+
+
+def _below(directory: str, owner: Account, needed: list[str], most: int | None) -> Iterator[Astray]:
+    """
+    Yield what lies in a component's directory and is not its own to read and write.
+
+    Left out are links, and files with a second name, which may lie anywhere and be anybody's. So is what root put there, such as
+    a compressed log, unless a flag names it or a directory above it (``needed``).
+    """
+    wanted = _known_ids(owner)
+    for path, name, handle in itertools.islice(_entries(directory), most):
+        try:
+            there = os.stat(name, dir_fd=handle, follow_symlinks=False)
+        except FileNotFoundError:  # it is in use, and things come and go
+            continue
+        if not modes.S_ISDIR(there.st_mode) and not (modes.S_ISREG(there.st_mode) and there.st_nlink == 1):
+            continue
+        if there.st_uid == 0 != wanted[0] and not any(files.holds(one, path) for one in needed):
+            continue
+        mode, least = modes.S_IMODE(there.st_mode), 0o700 if modes.S_ISDIR(there.st_mode) else 0o600
+        if (there.st_uid, there.st_gid) != wanted or mode & least != least:
+            mend = functools.partial(_set, name, owner, mode | least, os.O_NOFOLLOW, within=handle)
+            yield Astray(path, _told(there), _meant(owner, mode | least), mend)
+
+
+def _entries(directory: str) -> Iterator[tuple[str, str, int]]:
+    """Yield what lies below a directory: its path, its name, and a descriptor of the directory that has this name."""
+    if _is_laid(directory) or not os.path.isdir(directory):
+        return
+    for top, directories, names, handle in os.fwalk(os.path.realpath(directory)):
+        with suppress(ValueError):
+            directories.remove("lost+found")
+        for name in sorted([*directories, *names]):
+            yield os.path.join(top, name), name, handle
+
+
+def _is_laid(path: str) -> bool:
+    """Tell whether this is a link that root did not make: a component may have, and it may lead anywhere."""
+    return os.path.islink(path) and os.lstat(path).st_uid != 0
+
+
+def _account(row: Row) -> Account:
+    """Return the account that the unit of the live generation has, or of the declared one if there is none."""
+    service = row["unit"]["Service"]
+    if unit := files.text(f"{row['home']}/live/unit"):
+        service = dict(re.findall(r"^(User|Group)=(.*)$", unit, re.M))
+    return Account((service.get("User") or "root").strip(), (service.get("Group") or "").strip() or row["group"])
+
+
+def _id(look_up: Callable[[str], Any], name: str) -> int | None:
+    try:
+        return look_up(name)[2]
+    except KeyError:
+        return int(name) if name.isdecimal() else None
+
+
+def _known_ids(owner: Account) -> tuple[int | None, int | None]:
+    """Return user id and group id of an account; None for what does not exist (yet)."""
+    return _id(pwd.getpwnam, owner.user), _id(grp.getgrnam, owner.group)
+
+
+def ids(owner: Account) -> tuple[int, int]:
+    """Return user id and group id of an account that has to exist."""
+    user, group = _known_ids(owner)
+    if user is None or group is None:
+        missing = f"user {owner.user}" if user is None else f"group {owner.group}"
+        raise FormulaError(f"{missing} does not exist; apply kubernetes_controller.prepare first.")
+    return user, group
+
+
+def _told(there: os.stat_result) -> str:
+    return f"{':'.join(files.owner(there))} {modes.S_IMODE(there.st_mode):04o}"
+
+
+def _meant(owner: Account, mode: int) -> str:
+    return f"{owner.user}:{owner.group} {mode:04o}"
+
+
+def _found(path: str, owner: Account, mode: int) -> None:
+    make(path, "0700")
+    _set(path, owner, mode)
+
+
+def _refuse(path: str) -> None:
+    raise FormulaError(f"{path}: this link does not belong to root. Replace it with a directory, or give it to root.")
+
+
+def _set(path: str, owner: Account, mode: int, following: int = 0, within: int | None = None) -> None:
+    """Give a file or directory its owner, then its mode; ``following`` and ``within`` as ``os.open`` has flags and dir_fd."""
+    user, group = ids(owner)
+    handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | following, dir_fd=within)
+    try:
+        os.fchown(handle, user, group)
+        os.fchmod(handle, mode)
+    finally:
+        os.close(handle)

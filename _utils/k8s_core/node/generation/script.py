@@ -1,0 +1,52 @@
+"""The text of a generation's ``start`` script and systemd unit."""
+
+import shlex
+from typing import Any
+
+from k8s_core.model.config import schema
+from k8s_core.model.config.flags import as_text
+from k8s_core.model.config.rows import Row, Settings
+
+SECRET_SOURCES = ("encryption", "kubeconfig", "pillar")
+
+
+def arguments(flags: Settings) -> list[str]:
+    """
+    Return the command line (list of str) that ``flags`` mean, in their order; one with a list is there once per element.
+
+    flags
+        Flags (dict of str, or of a list of str if a flag is repeated).
+    """
+    return [f"--{flag}={one}" for flag, value in flags.items() for one in schema.listed(value)]
+
+
+def start_script(row: Row, checksum: str) -> str:
+    """
+    Return the text of a generation's ``start``: the exact binary and one flag per line.
+
+    row
+        A row of ``components``.
+    checksum
+        SHA-256 of the binary, so that the generation's digest covers it.
+    """
+    command = " \\\n  ".join(map(shlex.quote, [row["binary"], *arguments(row["settings"])]))
+    secret = " ".join(sorted(name for name, file in row["files"].items() if set(file) & set(SECRET_SOURCES)))
+    head = f"#!/bin/sh\n# {row['name']} {row['release']} sha256:{checksum}\n# never shown: {secret}\n"
+    return f"{head}exec {command}\n"
+
+
+def unit_text(unit: dict[str, dict[str, Any]]) -> str:
+    """
+    Return the text of a component's systemd unit.
+
+    unit
+        Its sections, as a row of ``components`` has them; an option whose value is a list is written once per entry.
+    """
+    lines = ["# Written by the formula kubernetes_controller; a copy of live/unit."]
+    # Not the order of the dictionary: rendering an SLS sorts it, and the digest must not change.
+    for section in [section for section in (*schema.SECTIONS, "Slice", "Mount") if section in unit]:
+        lines += ["", f"[{section}]"]
+        for option, value in sorted(unit[section].items()):
+            for part in schema.listed(value):
+                lines.append(f"{option}={as_text(part)}")
+    return "\n".join(lines) + "\n"

@@ -1,0 +1,160 @@
+"""
+Write generations to disk, promote one by the rename of one link, remember failures, and delete old ones.
+
+``home`` is the directory of a component's generations everywhere (its row's ``home``), and ``link`` is ``live`` or ``good``.
+"""
+
+import functools
+import json
+import os
+import shutil
+import tempfile
+from collections.abc import Callable
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.rows import Row
+from k8s_core.node.generation import build, disk, owners
+from k8s_core.system import files
+
+FAILED = "failed.json"
+
+
+def prepare(row: Row) -> str:
+    """
+    Write the declared generation beside the others, in a directory of its own, and return its name.
+
+    It is written under another name, synced, and renamed, so that a directory with a generation's name is whole.
+    Nothing is ever written into one that exists: a damaged one is left where it is and a new one gets a number; one that
+    has only other owners or modes gets its own again. Directories that the component writes to are made where they are
+    missing, and left as they are otherwise. Of generations that were never promoted no more are left than the pillar keeps.
+    """
+    wanted, home = build.contents(row), row["home"]
+    try:
+        owners.provide(row)
+        name = name_for(home, wanted, functools.partial(build.as_prepared, row))
+        if os.path.isdir(os.path.join(home, "generations", name)):
+            owners.restore(row, name)
+            return name
+    except OSError as exc:
+        raise FormulaError(f"{exc.filename or home}: {exc.strerror}. Nothing was promoted.") from exc
+    write(home, name, wanted, row["group"])
+    prune(home, max(row["keep_generations"], 2) + 1)
+    return name
+
+
+def name_for(home: str, wanted: disk.Files, read: Callable[[str], disk.Files]) -> str:
+    """
+    Return the name of a generation: its digest, with a number if a damaged one has that name. It may be there already.
+
+    wanted
+        Its files.
+    read
+        Returns the files of a generation that is there, by its name.
+    """
+    name = digest = disk.digest_of(wanted)
+    number = 1
+    while os.path.isdir(os.path.join(home, "generations", name)) and disk.digest_of(read(name)) != digest:
+        number += 1
+        name = f"{digest}.{number}"
+    return name
+
+
+def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
+    """
+    Write a new generation: as a whole, or not at all. Raises FormulaError.
+
+    name, wanted
+        Its name and its files.
+    group
+        Name of the group that may enter its directory.
+    """
+    parent, owner = os.path.join(home, "generations"), owners.ids(owners.Account("root", group))
+    for stale in os.listdir(parent):
+        if stale.startswith(".prepare-"):
+            shutil.rmtree(os.path.join(parent, stale))
+    scratch = tempfile.mkdtemp(prefix=".prepare-", dir=parent)
+    try:
+        for file, entry in wanted.items():
+            files.write(os.path.join(scratch, file), entry.text, mode=entry.mode, user=entry.user, group=entry.group)
+        os.chown(scratch, *owner)
+        os.chmod(scratch, build.DIRECTORY_MODE)
+        os.rename(scratch, os.path.join(parent, name))
+    except OSError as exc:
+        shutil.rmtree(scratch, ignore_errors=True)
+        raise FormulaError(f"{scratch}: {exc.strerror}. Nothing was promoted.") from exc
+    files.sync(parent)
+
+
+def promote(home: str, name: str, link: str = "live") -> None:
+    """
+    Let ``link`` below ``home`` lead to generation ``name``, by one rename.
+
+    name
+        Name of the generation.
+    """
+    target = os.path.join("generations", name)
+    if not os.path.isdir(os.path.join(home, target)):
+        raise FormulaError(f"{home}/{target}: there is no such generation.")
+    scratch = os.path.join(home, f".{link}.new")
+    try:
+        if os.path.lexists(scratch):
+            os.unlink(scratch)
+        os.symlink(target, scratch)
+        os.rename(scratch, os.path.join(home, link))
+    except OSError as exc:
+        leads_to = disk.target(home, link) or "nothing"
+        raise FormulaError(f"{home}/{link}: {exc.strerror}; it still leads to {leads_to}, not to {name}.") from exc
+    files.sync(home)
+
+
+def failures(home: str) -> dict[str, str]:
+    """Return the generations that failed their gate by their own fault: {digest: reason}."""
+    return files.load(os.path.join(home, FAILED))
+
+
+def remember_failure(home: str, name: str, reason: str) -> None:
+    """
+    Remember that generation ``name`` failed its gate, so that a scheduled run does not try it again.
+
+    name
+        Name of the generation.
+
+    reason
+        Why it failed, for the operator.
+    """
+    text = json.dumps({**failures(home), disk.digest_in(name): reason}, indent=1)
+    files.write(os.path.join(home, FAILED), text)
+
+
+def forget_failures(home: str) -> list[str]:
+    """Forget which generations failed; they may be tried again."""
+    known = failures(home)
+    if known:
+        os.unlink(os.path.join(home, FAILED))
+    return sorted(known)
+
+
+def prune(home: str, keep: int) -> None:
+    """
+    Remove the oldest generations but ``keep`` of them, never one that is live or good.
+
+    keep
+        How many generations are left, live and good included.
+    """
+    parent, linked = os.path.join(home, "generations"), set(disk.links(home).values())
+    idle = [name for name in os.listdir(parent) if not name.startswith(".") and name not in linked]
+    idle.sort(key=lambda name: os.stat(os.path.join(parent, name)).st_ctime, reverse=True)
+    for name in idle[max(keep - len(linked), 0) :]:
+        shutil.rmtree(os.path.join(parent, name))
+
+
+def touch(home: str) -> None:
+    """
+    Touch the files of all generations, without changing them, so that a process that watches them reads ``live`` again.
+
+    A watch does not see a link that moves; it does see the files that it was set on. Those are of the generation that
+    was live when the process started, however many reloads ago that was.
+    """
+    for directory, _, names in os.walk(os.path.join(home, "generations")):
+        for file in names:
+            os.utime(os.path.join(directory, file))

@@ -1,0 +1,168 @@
+"""Which flags, feature gates and admission plugins a binary accepts: its ``--help`` as data."""
+
+import re
+from typing import Any
+
+import salt.utils.hashutils
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Row, Settings
+from k8s_core.node.generation import coming, disk
+from k8s_core.node.preflight import dry_run
+from k8s_core.node.preflight.dry_run import Known
+from k8s_core.system import confined
+
+FLAG = re.compile(r"^ {2,6}(?:-\w, )?--([a-z0-9][\w.-]*)(?: (\S+))?(?: {2,}(.*))?$")
+GATE = re.compile(r"(\w+)=(?:true\|false|false\|true) \((\w+) - default=(true|false)\)")
+PLUGINS = re.compile(r"Comma-delimited list of admission plugins: ([\w, ]+)\.")
+DEPRECATED = re.compile(r"^DEPRECATED:?\s*|\bDeprecated in v")
+ADMISSION = ("enable-admission-plugins", "disable-admission-plugins")
+# Types of one value, and the flags of these that take two, one of each IP family, without a word of it in --help.
+ONE_VALUE = ("string", "stringArray", "namedCertKey")
+FAMILIES = ("cluster-cidr", "service-cluster-ip-range")
+# The flags of etcd, whose --help has no types, that take several values: by its words, and those without a word of it.
+OF_ETCD = re.compile(r"comma|\blist of\b|key=value", re.I)
+SEVERAL = ("auth-token", "host-whitelist", "initial-cluster")
+# The CIS benchmark asks for the flag itself, although a scheduler with a configuration file takes it from there.
+DEPRECATED_ON_PURPOSE = {("kube-scheduler", "profiling")}
+
+
+def options(binary: str) -> Known:
+    """
+    Return what ``binary`` says in ``--help``.
+
+    binary
+        Absolute path.
+
+    Raises FormulaError when it does not answer or is damaged.
+    """
+    answer = confined.run([binary, "--help"])
+    flags: dict[str, dict[str, Any]] = {}
+    current = None
+    for line in answer["said"].splitlines():
+        if match := FLAG.match(line):
+            current = flags[match[1]] = {"type": match[2] or "bool", "help": match[3] or ""}
+        elif current is not None and line.startswith("    "):
+            current["help"] = f"{current['help']} {line.strip()}".strip()
+    if not flags:
+        raise confined.Damaged(f"{binary} --help listed no flags (status {answer['status']}): is it damaged?")
+    for flag in flags.values():
+        flag["deprecated"] = bool(DEPRECATED.search(flag["help"]))
+    gates = GATE.findall(flags.get("feature-gates", {}).get("help", ""))
+    plugins = PLUGINS.search(flags.get(ADMISSION[0], {}).get("help", ""))
+    return {
+        "flags": flags,
+        "gates": {name: {"stage": stage, "default": default == "true"} for name, stage, default in gates},
+        "plugins": plugins[1].split(", ") if plugins else [],
+    }
+
+
+def problems(row: Row, directory: str) -> dict[str, list[str]]:
+    """
+    Return what the binary of ``row`` does not accept of its flags, and what it accepts but warns of.
+
+    directory
+        Where the files of its generation are staged (``build.draft``); the dry run reads them there.
+
+    A dictionary of lists of sentences, ``errors`` and ``warnings``; each names the pillar key. In a test run there are none for a
+    binary that is yet to be fetched.
+    """
+    if coming.absent(row):
+        return {"errors": [], "warnings": []}
+    try:
+        known = options(row["binary"])
+        strange = _other_release(row)
+        if strange:
+            return {"errors": [strange], "warnings": []}
+        errors, settings = _by_help(row, known)
+        found, warnings = dry_run.problems(row, directory, settings, known)
+    except CommandExecutionError as exc:
+        way_out = _way_out(row) if isinstance(exc, confined.Damaged) else ""
+        return {"errors": [f"{dry_run.who(row)}: {exc}{way_out}"], "warnings": []}
+    return {"errors": [*errors, *found], "warnings": [*_deprecated(row, known), *warnings]}
+
+
+def _way_out(row: Row) -> str:
+    """Return what to do with the file of a binary that is at fault; one that a generation needs to start again stays."""
+    if not row["binary_managed"]:
+        return " Replace it; the formula does not manage it (kubernetes_controller:binaries:names)."
+    for link in ("live", "good"):
+        if _starts_from(row, link):
+            return (
+                f" Keep the file: {row['home']}/{link} starts from it, and it has not changed since. Run this again. If that "
+                f"does not help, see what `{row['binary']} --version` says on this node, or declare another release."
+            )
+    return f" Remove {row['binary']}, and the next run fetches it again."
+
+
+def _starts_from(row: Row, link: str) -> bool:
+    """Tell whether the generation of this link starts from the binary as it is now; its content is read for that."""
+    used = disk.binary(row["home"], link)
+    if not used or used.path != row["binary"]:
+        return False
+    try:
+        return salt.utils.hashutils.get_hash(used.path, "sha256") == used.sha256
+    except OSError:
+        return False
+
+
+def _other_release(row: Row) -> str | None:
+    """Return a sentence when the binary says that it is of another release than its path and the pillar say."""
+    said = confined.run([row["binary"], "--version"])["said"]
+    found = re.search(r"(?:Kubernetes v|etcd Version: )(\d+\.\d+\.\d+\S*)", said)
+    if found is None or found[1] == row["release"]:
+        return None
+    return f"{row['binary']} says that it is release {found[1]}, not {row['release']}.{_way_out(row)}"
+
+
+def is_hidden(binary: str, flag: str) -> bool:
+    """Tell whether a flag that --help does not list is accepted all the same (deprecated ones are hidden)."""
+    said = confined.run([binary, f"--{flag}=1", "--help"])["said"]
+    return not re.search(r"unknown flag|not defined", said)
+
+
+def _by_help(row: Row, known: Known) -> tuple[list[str], Settings]:
+    """Return sentences for what --help shows to be unknown, and the settings without it."""
+    errors, settings = [], dict(row["settings"])
+    for flag in [flag for flag in settings if flag not in known["flags"] and not is_hidden(row["binary"], flag)]:
+        hint = messages.hint(flag, known["flags"])
+        errors.append(f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} has no such flag{hint}. Remove it or set it to null.")
+        del settings[flag]
+    for flag in ADMISSION if known["plugins"] else ():
+        plugins = [name for name in settings.get(flag, "").split(",") if name]
+        for name in plugins:
+            if name not in known["plugins"]:
+                errors.append(
+                    f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} has no admission plugin {name}"
+                    f"{messages.hint(name, known['plugins'])}. Remove it."
+                )
+        if plugins:
+            settings[flag] = ",".join(name for name in plugins if name in known["plugins"])
+    return errors + _not_lists(row, known["flags"]), settings
+
+
+def _not_lists(row: Row, known: dict[str, dict[str, Any]]) -> list[str]:
+    """Return a sentence for each list that was joined by commas for a flag of one value, which would take it for that."""
+    return [
+        f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} takes one value, found several, which it would read as one. Give "
+        "one."
+        for flag in row["joined"]
+        if flag in known and not _takes_several(row, flag, known[flag])
+    ]
+
+
+def _takes_several(row: Row, flag: str, known: dict[str, Any]) -> bool:
+    """Tell whether a flag splits its value at commas, or says by itself that it cannot."""
+    if row["name"] == "etcd":
+        return flag in SEVERAL or flag.endswith("-urls") or bool(OF_ETCD.search(known["help"]))
+    return known["type"] not in ONE_VALUE or flag in FAMILIES or "comma" in known["help"].lower()
+
+
+def _deprecated(row: Row, known: Known) -> list[str]:
+    return [
+        f"{dry_run.pillar_key(row, flag)}: {row['name']} {row['release']} calls the flag deprecated: "
+        f"{known['flags'][flag]['help'].removeprefix('DEPRECATED').lstrip(': ')[:200]}"
+        for flag in row["settings"]
+        if known["flags"].get(flag, {}).get("deprecated") and (row["name"], flag) not in DEPRECATED_ON_PURPOSE
+    ]

@@ -1,0 +1,358 @@
+"""The preflight: all checks of a node's declaration, before anything is prepared or touched."""
+
+import os
+import re
+import urllib.parse
+from collections.abc import Callable
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import NotYetAvailable, suppress
+from k8s_core.model import messages
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.encryption import configuration
+from k8s_core.model.pki import pem
+from k8s_core.node.component import adoption, endpoint, identity, neighbours
+from k8s_core.node.component.neighbours import Neighbour
+from k8s_core.node.etcd import etcdctl, members, room
+from k8s_core.node.generation import build, coming, disk
+from k8s_core.node.preflight import accepted, clients, host, peers, published, trust, units, versions
+from k8s_core.node.preflight.trust import Key
+from k8s_core.node.rehearsal import outside, stamps
+from k8s_core.system import files, net
+from k8s_core.system.loader import __opts__
+from k8s_core.system.pki import founding, kubeconfig
+
+CERTIFICATE_TROUBLE = re.compile(r"TLS|tls: |x509: |certificate|authentication|permission denied|user name")
+NO_ACCESS = (
+    "An API server with it would reach no etcd: declare a certificate that a CA of etcd's (--trusted-ca-file) signed, and the CA "
+    "that signed etcd's own."
+)
+
+
+def compare(components: Components) -> tuple[Components, list[str], list[str]]:
+    """
+    Return the rows whose declared generation is not the good one, what is wrong with others, and, in a test run, what cannot be
+    known before a real one.
+    """
+    changing: Components = {}
+    errors: list[str] = []
+    unknowable: list[str] = []
+    for name, row in components.items():
+        try:
+            if foreign := adoption.foreign(row):
+                errors.append(foreign)
+                continue
+            good = disk.links(row["home"])["good"] or ""
+            if build.digest(row) != disk.digest_in(good):
+                changing[name] = row
+        except (CommandExecutionError, OSError) as exc:
+            (unknowable if __opts__["test"] and isinstance(exc, NotYetAvailable) else errors).append(str(exc))
+    if absent := [f"{name} {row['release']}" for name, row in changing.items() if coming.absent(row)]:
+        unknowable.append(f"whether {', '.join(absent)} will accept the declared flags, as the rollout fetches it first")
+    return changing, errors, unknowable
+
+
+def check(changing: Components, components: Components) -> dict[str, list[str]]:
+    """
+    Return what is wrong with what this node is to run.
+
+    changing
+        The rows (dict) of those components whose declared generation is not the good one. Nothing else is asked.
+
+    A dictionary of lists of sentences: ``errors``, ``warnings``, and ``notes`` (what could not be known).
+    """
+    found: dict[str, list[str]] = {"errors": _told(host.unfit, changing), "warnings": [], "notes": []}
+    if found["errors"]:
+        return found
+    found["errors"] += _told(units.refusals, changing)
+    for row in changing.values():
+        found["errors"] += _told(host.ports, row)
+    found["errors"] += _told(host.room, changing) + _told(lambda: host.memory(components, stamps.due(components)))
+    try:
+        with published.drafted(changing) as drafts:
+            _judge(changing, components, drafts, found)
+    except (CommandExecutionError, OSError) as exc:
+        found["errors"].append(str(exc))
+    return found
+
+
+def release_refusals(components: Components, others: dict[str, Neighbour]) -> list[str]:
+    """
+    Return why the declared releases may not follow what is live on this node and on the other controllers.
+
+    others
+        What ``neighbours.neighbours`` returned.
+    """
+    declared = {name: row["release"] for name, row in components.items()}
+    live = {name: disk.release(row["home"]) for name, row in components.items()}
+    ignore = next((row["ignore"] for row in components.values()), [])
+    releases = {minion: answer.release for minion, answer in others.items()}
+    unsaid = [name for name, row in components.items() if not row["release_said"] and not live[name]]
+    errors = versions.version_refusals(declared, live, releases, ignore) + versions.left_open(declared, unsaid, releases)
+    return errors + (versions.check_etcd_upgrade(components["etcd"]) if "etcd" in components else [])
+
+
+def etcd(components: Components, directory: str | None = None) -> list[str]:
+    """
+    Return a sentence when a majority of etcd does not answer the declared client certificate.
+
+    components
+        The configuration's ``components`` (dict of rows), with the API server's.
+    directory
+        Where the API server's declared generation is drafted; without it the live one counts.
+
+    A cluster that is down can always be repaired: if this node's API server does not serve, only an external etcd that
+    refuses the certificate is an error.
+    """
+    row = components["kube-apiserver"]
+    if "etcd" in row["ignore"] or not directory and not disk.flags(row["home"]):
+        return []
+    answers = _without_newcomers(row, etcdctl.complaints(row, directory))
+    silent = {server: said for server, said in answers.items() if said is not None}
+    if len(answers) > 2 * len(silent):
+        return []
+    if not endpoint.serves(row):
+        silent = {server: said for server, said in silent.items() if CERTIFICATE_TROUBLE.search(said)}
+        if "etcd" in components or not silent:
+            return []
+    listed = "; ".join(f"{server}: {said}" for server, said in silent.items())
+    refused = any(CERTIFICATE_TROUBLE.search(said) for said in silent.values())
+    return [
+        f"kubernetes_controller:etcd:servers: {len(answers) - len(silent)} of {len(answers)} accept the declared client "
+        f"certificate of kube-apiserver, expected a majority. {listed}. " + (NO_ACCESS if refused else etcdctl.must_answer())
+    ]
+
+
+def _without_newcomers(row: Row, answers: dict[str, str | None]) -> dict[str, str | None]:
+    """Return the answers without those of servers that are yet to join the others."""
+    places = {**row["neighbours"], __opts__["id"]: row["address"]}
+    coming = [places[minion] for minion in founding.newcomers(row)] if row["etcd_managed"] else []
+    return {server: answer for server, answer in answers.items() if urllib.parse.urlsplit(server).hostname not in coming}
+
+
+def _unlike_others(components: Components, others: dict[str, Neighbour], drafts: dict[str, str]) -> list[str]:
+    """Return why clients of controllers that serve would be cut off here, if no API server was good yet."""
+    row = components.get("kube-apiserver")
+    serving = [minion for minion, answer in others.items() if answer.serves]
+    if not row or not serving or disk.links(row["home"])["good"]:
+        return []
+    try:
+        records = published.read_records(row, drafts["kube-apiserver"])
+    except (CommandExecutionError, ValueError):
+        return []  # which ``published.not_accepted`` reports
+    return clients.others(components, drafts, {minion: records.get(minion, {}) for minion in serving})
+
+
+def _judge(changing: Components, components: Components, drafts: dict[str, str], found: dict[str, list[str]]) -> None:
+    """Add to ``found`` what is wrong with generations that are drafted."""
+    errors = found["errors"]
+    for name, directory in drafts.items():
+        answer = problems(changing[name], directory)
+        errors += answer["errors"]
+        found["warnings"] += answer["warnings"]
+    asked = components.get("kube-apiserver") or next(iter(components.values()))
+    others = neighbours.neighbours(asked, drafts.get("kube-apiserver"))
+    errors += _told(release_refusals, components, others)
+    if "kube-apiserver" in components:
+        errors += _told(etcd, components, drafts.get("kube-apiserver"))
+    how, said = room.outlook(components.get("etcd") or asked)
+    if how == "full" and "etcd" not in asked["ignore"] and endpoint.serves(asked):
+        errors.append(f"{said} {messages.override('etcd')}")
+    elif how != "none":
+        found["notes"].append(said)
+    if "etcd" in drafts:
+        errors += _told(room.too_small, components["etcd"]) + _told(peers.refusals, components["etcd"], drafts["etcd"])
+    if "etcd" in drafts or "etcd" in components and disk.links(components["etcd"]["home"])["live"]:
+        errors += _told(members.refusals, components["etcd"], drafts.get("etcd"))
+    errors += _told(identity.refusals, changing, drafts)
+    errors += _told(published.not_accepted, changing, others, drafts)
+    errors += _told(_unlike_others, changing, others, drafts) + _told(clients.estranged, components, drafts)
+    errors += versions.clock_refusals(others, asked["preflight"]["max_clock_skew_s"], here=__opts__["id"])
+    if disk.links(asked["home"])["live"]:  # a first install has nobody to ask
+        found["notes"] += [f"{minion} was not asked: {answer.said}" for minion, answer in others.items() if answer.said]
+
+
+def problems(row: Row, directory: str) -> dict[str, list[str]]:
+    """
+    Return what does not fit together in the generation that ``row`` declares and that is drafted in a directory: ``errors`` and
+    ``warnings``, lists of sentences that name the pillar key.
+
+    Certificates are checked against keys, CAs, usage, names and dates (the row's ``pairs``); flags, feature gates and
+    plugins against what the installed binary itself accepts.
+    """
+    errors = _unfit_pairs(row, directory) + _told(_lost_keys, row, directory) + _moved_ports(row)
+    errors += _told(clients.cut_off, row, directory) + _told(units.misread, row, directory) + units.unwritable(row)
+    errors += outside.unreached(row, directory)
+    answer = accepted.problems(row, directory)
+    warnings = _unrooted(row, directory) + _passes_as_apiserver(row, directory) + clients.unheard(row, directory)
+    return {"errors": errors + answer["errors"], "warnings": warnings + answer["warnings"]}
+
+
+def _unrooted(row: Row, directory: str) -> list[str]:
+    """Return a sentence, as a list, if pods get an intermediate as their CA, and many of their clients want its root."""
+    path = disk.staged_flags(row, directory).get("root-ca-file", "")
+    found, name = pem.unrooted(files.text(path)) if path else [], os.path.basename(path)
+    if not found or name not in row["files"]:
+        return []
+    return [
+        f"{_origin(row, name)} ({row['name']}, {name}): {', '.join(found)} is an intermediate. Kubernetes accepts it as a CA, "
+        "but curl in pods, and Python before 3.13, need its root, too. Give the root to pods only, or clients with a certificate "
+        f"from it would be trusted: put it into {row['pki']['directory']}/brought/root-ca.pem, and add root-ca.pem to the end of "
+        f"kubernetes_controller:{row['key']}:files:{name}:pki."
+    ]
+
+
+def _told(part: Callable[..., list[str]], *args: Any) -> list[str]:
+    """
+    Return the sentences of a check; if it raises, the reason, so that the other checks are made, too.
+
+    Of what is yet to come (``NotYetAvailable``) nothing is returned, as ``compare`` reports it.
+    """
+    try:
+        return part(*args)
+    except (CommandExecutionError, OSError) as exc:
+        return [] if isinstance(exc, NotYetAvailable) else [str(exc)]
+
+
+def _moved_ports(row: Row) -> list[str]:
+    """Return a sentence for each URL of a live etcd by which its clients or the other members would lose it."""
+    present, declared = disk.flags(row["home"]), row["settings"]
+    if row["name"] != "etcd" or not present or "etcd-ports" in row["ignore"]:
+        return []
+    if founding.former_address(row, __opts__["id"]) not in (None, row["address"]):
+        return []  # it moves: its clients have the other members meanwhile, and those learn its address
+    found, once = [], messages.override("etcd-ports")
+    old, new = (_urls(flags, "listen-client-urls") for flags in (present, declared))
+    asked = _urls(disk.flags(row["api"]["home"]), "etcd-servers") if row["api"] else []
+    used = [url for url in asked if _is_among(url, old)] or old
+    if not any(_is_among(url, new) for url in used):
+        found.append(
+            f"kubernetes_controller:etcd:client_port: clients ask etcd at {', '.join(used)}, where it would not listen any more "
+            f"(declared: {', '.join(new)}). Move it in three rollouts: list both URLs, each as "
+            "https://{address}:PORT, in kubernetes_controller:etcd:settings:listen-client-urls; with both listed, change "
+            "kubernetes_controller:etcd:client_port (and kubernetes_controller:etcd:servers where it is set); then take "
+            f"listen-client-urls out again. {once}"
+        )
+    heard, hears = (_urls(flags, "listen-peer-urls") for flags in (present, declared))
+    old, new = members.own_peers(row) or heard, _urls(row["first_start"], "initial-advertise-peer-urls")
+    if row["neighbours"] and (set(old) != set(new) or not any(_is_among(url, hears) for url in old)):
+        found.append(
+            f"kubernetes_controller:etcd:peer_port: the other members know this one at {', '.join(old)} and keep that, whatever "
+            f"is declared ({', '.join(new)}, listening at {', '.join(hears)}), so etcd would lose its quorum. First list both "
+            "URLs, each as https://{address}:PORT, in kubernetes_controller:etcd:settings:listen-peer-urls, roll out, and run "
+            f"`etcdctl member update ID --peer-urls=URL` for each member. Then override this check. {once}"
+        )
+    return found
+
+
+def _urls(flags: Settings, name: str) -> list[str]:
+    return [url for url in flags.get(name, "").split(",") if url]
+
+
+def _is_among(url: str, urls: list[str]) -> bool:
+    """Tell whether one who asks at ``url`` is heard by one who listens at ``urls``."""
+    return any(
+        one[:2] == asked[:2] and (one[2] == asked[2] or {one[2], asked[2]} & {*net.WILDCARDS})
+        for asked in _places([url])
+        for one in _places(urls)
+    )
+
+
+def _places(urls: list[str]) -> list[tuple[str, int | None, str | None]]:
+    """Return (scheme, port, host) of each URL that is one."""
+    found = []
+    for url in urls:
+        with suppress(ValueError):
+            where = urllib.parse.urlsplit(url)
+            found.append((where.scheme, where.port, where.hostname))
+    return found
+
+
+def _unfit_pairs(row: Row, directory: str) -> list[str]:
+    found = []
+    for name, pair in row["pairs"].items():
+        text = files.text(f"{directory}/{name}")
+        names = [] if row["name"] == schema.API else [san for san in pair.get("sans") or [] if san]  # clients.cut_off has those
+        if pem.is_stand_in(text):  # the master makes it with its key, by its CA, and for the present dates
+            if lacking := pem.lacks(text, names):
+                found.append(f"{_origin(row, name)} ({row['name']}, {name}): it would not be valid for {', '.join(lacking)}.")
+            continue
+        try:
+            certificate, key = _pair(directory, name, pair)
+        except CommandExecutionError as exc:
+            found.append(f"{_origin(row, name)} ({row['name']}, {name}): {exc}.")
+            continue
+        authority = pair.get("authority")
+        for problem in pem.problems(
+            certificate,
+            key=key,
+            authority=files.text(f"{directory}/{authority}") if authority in row["files"] else None,
+            usage=pair.get("usage"),
+            sans=names,
+        ):
+            found.append(f"{_origin(row, name)} ({row['name']}, {name}): {problem}.")
+    return found
+
+
+def _passes_as_apiserver(row: Row, directory: str) -> list[str]:
+    """Return a sentence, as a list, if clients of the API server would take a controller that serves in its place for it."""
+    name = "tls.crt"
+    if row["name"] not in schema.API_CLIENTS or name not in row["files"]:
+        return []
+    served, trusted = files.text(f"{directory}/{name}"), files.text(f"{directory}/ca.crt")
+    if pem.problems(served, authority=trusted, usage="serverAuth", sans=[row["address"]]):
+        return []
+    return [
+        f"{_origin(row, name)} ({row['name']}, {name}): it is valid for {row['address']}, and signed by the CA that clients of "
+        f"the API server trust, so {row['name']} could pass as the API server of this node. Bring one that has only the name "
+        f"{row['name']}."
+    ]
+
+
+def _pair(directory: str, name: str, pair: dict[str, Any]) -> tuple[str, str | None]:
+    """Return certificate and key of a pair; a kubeconfig holds both (or names files beside it)."""
+    if os.path.exists(os.path.join(directory, f"{name}.certificate")):
+        return files.text(f"{directory}/{name}.certificate"), files.text(f"{directory}/{name}.key")
+    text = files.text(f"{directory}/{name}")
+    if "client-certificate-data" in text:
+        return kubeconfig.pair(text)
+    key = pair.get("key")
+    return text, files.text(f"{directory}/{key}") if key and os.path.exists(f"{directory}/{key}") else None
+
+
+def _origin(row: Row, name: str) -> str:
+    """Return where the content of a file comes from, in the operator's words."""
+    file = row["files"][name]
+    if "pki" in file:
+        names = [row["pki"]["files"].get(reference, reference) for reference in file["pki"]]
+    elif "kubeconfig" in file:
+        names = [row["pki"]["files"].get(file["kubeconfig"]["certificate"], file["kubeconfig"]["certificate"])]
+    else:
+        return f"kubernetes_controller:{row['key']}:files:{name}"
+    return f"{row['pki']['pillar']}:{'+'.join(names)}"
+
+
+def _lost_keys(row: Row, directory: str) -> list[str]:
+    """Return a sentence for each encryption key that a resource is read with and that the declaration drops or exchanges."""
+    if row["drop_encryption_keys"]:
+        return []
+    declared, present = trust.encryption(row, directory), trust.encryption(row)
+    lost: dict[tuple[str, str, str], list[str]] = {}
+    for resource in dict.fromkeys([*present, *declared]) if present else ():
+        kept = _read_with(declared, resource)
+        for kind, key, _ in [known for known in _read_with(present, resource) if known not in kept and known[0] != "identity"]:
+            what = "another under the same name" if (kind, key) in {known[:2] for known in kept} else "not declared any more"
+            lost.setdefault((kind, key, what), []).append(resource)
+    return [
+        f"kubernetes_controller:encryption: {kind} key {key} of the live configuration is {what} for {', '.join(resources)}: "
+        "nobody could read what it encrypted. Put it back. To replace it, see docs/encryption.md."
+        for (kind, key, what), resources in sorted(lost.items())
+    ]
+
+
+def _read_with(rows: dict[str, list[Key]], resource: str) -> list[Key]:
+    """Return the keys of the first row that counts for a resource."""
+    return next((keys for pattern, keys in rows.items() if configuration.covers(pattern, resource)), [])

@@ -1,0 +1,213 @@
+"""Start a binary with the declared flags where it can reach nothing; it ends before it opens a port."""
+
+import json
+import os
+import re
+import stat
+import subprocess
+from typing import Any, TypedDict
+
+from k8s_core.model import messages
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Row, Settings
+from k8s_core.node.generation import build, disk, script
+from k8s_core.system import confined, run
+
+TRIES = 6  # a component names one fault at a time; so many are collected
+EVERYWHERE = re.compile(r"^(0\.0\.0\.0|127\..*|::|::1|localhost|)$")
+EVERYWHERE_URL = re.compile(r"(://)(?:0\.0\.0\.0|127\.[\d.]+|\[::1?\]|localhost)(?=[:/,]|$)")
+BOUND = re.compile(r"cannot assign requested address|address already in use|failed to create listener|address family not supp")
+# Errors that come from the missing network, or from files that cannot be read or written, are not the flags' fault.
+OURS = re.compile(
+    r"\bdial (tcp|udp|unix)|\blookup |network is unreachable|no such host|default route|read-only file system|permission denied"
+)
+TELLING = (
+    re.compile(r"^Error: (.*)$", re.M),
+    re.compile(r'"command failed" err="((?:[^"\\]|\\.)*)"'),
+    re.compile(r"^((?:invalid value .* for flag -|flag provided but not defined: -).*)$", re.M),
+    re.compile(r"^((?:panic|fatal error|runtime): .*)$", re.M),
+)
+CERTIFICATES = ".certificates"
+ITS_OWN = ("/dev/null", "/dev/stdout", "/dev/stderr")
+
+
+class Known(TypedDict):
+    """What a binary says in ``--help``."""
+
+    flags: dict[str, dict[str, Any]]  # by name: type, help and deprecated
+    gates: dict[str, dict[str, Any]]  # by name: stage and default
+    plugins: list[str]  # of admission
+
+
+def pillar_key(row: Row, flag: str | None = None) -> str:
+    if flag == "config" and row["name"] == "kube-scheduler":
+        return "kubernetes_controller:scheduler:config"  # where the content of that file is declared
+    return f"kubernetes_controller:{row['key']}:settings" + (f":{flag}" if flag else "")
+
+
+def who(row: Row) -> str:
+    return f"{row['name']} {row['release']}"
+
+
+def problems(row: Row, directory: str, settings: Settings, known: Known) -> tuple[list[str], list[str]]:
+    """Return sentences for what the binary refuses when it starts, and for what it warns of."""
+    errors: list[str] = []
+    warnings: list[str] = []
+    seen: set[str] = set()
+    for _ in range(TRIES):
+        said = _start(row, directory, settings)
+        if said is None:
+            lost = "this node cannot create namespaces, so values and feature gates are not checked before the rehearsal."
+            return errors, [f"{who(row)}: {lost}"]
+        warnings += re.findall(r"^(Flag --.* has been deprecated, .*)$", said, re.M)
+        complaint = _complaint(said)
+        if not complaint or complaint in seen:
+            break
+        seen.add(complaint)
+        error, rest = _fault(row, settings, known, complaint)
+        errors.append(error)
+        if rest is None:
+            break
+        settings = rest
+    warnings = [f"{pillar_key(row, _blamed(line, settings))}: {line}" for line in dict.fromkeys(warnings)]
+    unlisted = _gates(settings) - set(known["gates"]) if known["gates"] and not errors else set()
+    return errors, warnings + [
+        f"{pillar_key(row, 'feature-gates')}: {who(row)} does not list {name} any more{messages.hint(name, known['gates'])}, and "
+        "a later release will refuse it."
+        for name in sorted(unlisted)
+    ]
+
+
+def _fault(row: Row, settings: Settings, known: Known, complaint: str) -> tuple[str, Settings | None]:
+    """
+    Return a sentence for a complaint, and the settings without what it is about; None instead of them if the complaint hides what
+    else is wrong.
+    """
+    gate = re.search(r"unrecognized feature gate: (\w+)|cannot set feature gate (\w+)|invalid value of (\w+)=", complaint)
+    if gate and "feature-gates" in settings:
+        name, pairs = next(filter(None, gate.groups())), settings["feature-gates"].split(",")
+        unknown = f"{who(row)} has no feature gate {name}{messages.hint(name, known['gates'])}. Remove it"
+        kept = [pair for pair in pairs if _gate(pair) != name]
+        rest = {**settings, "feature-gates": ",".join(kept)} if kept != pairs else None
+        return f"{pillar_key(row, 'feature-gates')}: {unknown if gate[1] else complaint}.", rest
+    flag = _blamed(complaint, settings)
+    is_of_form = "invalid argument" in complaint or "invalid value" in complaint
+    others = {name: value for name, value in settings.items() if name != flag}
+    return f"{pillar_key(row, flag)}: {who(row)} refuses it: {complaint}.", others if flag and is_of_form else None
+
+
+def _gate(pair: str) -> str:
+    return pair.partition("=")[0].rpartition(":")[2]
+
+
+def _gates(settings: Settings) -> set[str]:
+    return {_gate(pair) for pair in settings.get("feature-gates", "").split(",") if pair}
+
+
+def _start(row: Row, directory: str, settings: Settings) -> str | None:
+    """
+    Start the binary where it can reach, bind and write nothing; return what it said, or None if that is not possible.
+
+    The directories that it writes to need not be there yet: each has a place in the draft, and so have pipes and devices.
+    """
+    moved = [*_no_files(settings), *sorted(row["directories"], reverse=True)]
+    places = {path: f"{directory}/.place-{number:02}" for number, path in enumerate(moved)}
+    account = run.Account(run.NOBODY.user, build.group_id(row))
+    for path, place in {**places, "": f"{directory}/{CERTIFICATES}"}.items():
+        if path in row["directories"] or not path:
+            os.makedirs(place, mode=0o700, exist_ok=True)
+        else:
+            os.close(os.open(place, os.O_CREAT | os.O_WRONLY, 0o600))
+        os.chown(place, *account)  # the directory above it is root's, so it cannot be exchanged
+    arguments = script.arguments(_without_effect(row, directory, settings, places))
+    try:
+        said = confined.run([row["binary"], *arguments], writable=directory, account=account)["said"]
+    except subprocess.SubprocessError:
+        return None
+    for path, place in places.items():
+        said = said.replace(place, path)
+    return said.replace(directory, f"{row['home']}/live")
+
+
+def _without_effect(row: Row, directory: str, settings: Settings, places: dict[str, str]) -> Settings:
+    """Return the settings with files where they are staged, others where they may be written, and no address to bind."""
+    staged = disk.staged_flags({"home": row["home"], "settings": settings}, directory)
+    changed = {flag: _moved(value, places) for flag, value in staged.items()}
+    if row["name"] == "etcd":
+        for flag in ("listen-peer-urls", "listen-client-urls"):
+            if flag in changed:
+                changed[flag] = EVERYWHERE_URL.sub(rf"\g<1>{confined.NOWHERE}", changed[flag])
+        return changed
+    if EVERYWHERE.match(changed.get("bind-address", "")):
+        changed["bind-address"] = confined.NOWHERE
+    if "tls-cert-file" not in changed:
+        changed["cert-dir"] = f"{directory}/{CERTIFICATES}"  # where it would put a certificate of its own making
+    return changed
+
+
+def _moved(value: Any, places: dict[str, str]) -> Any:
+    """Return the value of a flag (a string, or a list of them) with paths below ``places`` (dict) at theirs."""
+    if isinstance(value, list):
+        return [_moved(one, places) for one in value]
+    for path, place in places.items():  # the deepest first
+        value = re.sub(rf"(?<![^,:=])((?:file://)?){re.escape(path)}(?=[/,]|$)", rf"\g<1>{place}", value)
+    return value
+
+
+def _no_files(settings: Settings) -> list[str]:
+    """Return what ``settings`` name that takes what is written to it although it is mounted read-only: pipes and devices."""
+    elements = [part for value in settings.values() for one in schema.listed(value) for part in re.split(r"[,=]", one)]
+    paths = dict.fromkeys(element.removeprefix("file://") for element in elements)
+    kinds = (stat.S_ISFIFO, stat.S_ISCHR, stat.S_ISBLK)
+    return [path for path in paths if path.startswith("/") and path not in ITS_OWN and confined.is_a(path, *kinds)]
+
+
+def _complaint(said: str) -> str | None:
+    """Return why a component ended, in its own words; None when it got as far as binding its address, or does not say."""
+    if BOUND.search(said):
+        return None
+    found = [match for pattern in TELLING for match in pattern.findall(said)] + _logged(said)
+    complaint = found[-1].replace('\\"', '"').strip().rstrip(".") if found else None
+    return None if complaint and OURS.search(complaint) else complaint
+
+
+def _logged(said: str) -> list[str]:
+    """Return the errors of a log in JSON."""
+    found = []
+    for line in said.splitlines():
+        try:
+            entry = json.loads(line) if line.startswith("{") else {}
+        except ValueError:
+            continue
+        error = entry.get("error") or entry.get("err")
+        if error and (entry.get("level") in ("warn", "error", "fatal", "panic") or entry.get("msg") == "command failed"):
+            found.append(str(error))
+    return found
+
+
+def _blamed(complaint: str, settings: Settings) -> str | None:
+    """Return the flag among ``settings`` that a complaint is about, or None: by its form, by the first name, by a file."""
+    named = re.search(r'for "(?:-\w, )?--([\w-]+)" flag|for flag -([\w-]+)|^Flag --([\w-]+) has', complaint)
+    if named:
+        name = next(filter(None, named.groups()))
+        return name if name in settings else None
+    places = {flag: _place(complaint, flag, value) for flag, value in settings.items()}
+    found = {flag: place for flag, place in places.items() if place}
+    if found:
+        return min(found, key=lambda flag: found[flag])
+    if re.search(r"decoding error|KubeSchedulerConfiguration", complaint) and "config" in settings:
+        return "config"
+    quoted = set(re.findall(r'"([^"]+)"', complaint))
+    parts = {flag: {part for one in schema.listed(value) for part in one.split(",")} for flag, value in settings.items()}
+    return next((flag for flag in settings if quoted & parts[flag]), None)
+
+
+def _place(complaint: str, flag: str, value: str | list[str]) -> tuple[int, int] | None:
+    """Return where a complaint names a flag, to be compared with others: the first one counts, then the longest; last a file."""
+    words = re.escape(flag).replace(r"\-", "[ -]")  # some say `cipher suites`
+    named = re.search(rf"(?:^|[^\w-]|--){words}(?![\w-])", complaint)
+    if named and ("-" in flag or "--" in named[0]):
+        return named.start(), -len(flag)
+    if any(one.startswith("/") and re.search(re.escape(one) + r"(?![\w.-])", complaint) for one in schema.listed(value)):
+        return len(complaint), 0
+    return None

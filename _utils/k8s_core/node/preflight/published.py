@@ -1,0 +1,159 @@
+"""What controllers publish in etcd about the keys and CAs that they accept, and the comparison with it."""
+
+import contextlib
+import json
+import os
+import shutil
+import time
+from collections.abc import Iterator
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Components, Row
+from k8s_core.node.component import endpoint
+from k8s_core.node.component.neighbours import Neighbour
+from k8s_core.node.etcd import etcdctl
+from k8s_core.node.generation import build, disk
+from k8s_core.node.preflight import trust
+from k8s_core.node.preflight.trust import Thing
+from k8s_core.system import files, pillar
+from k8s_core.system.loader import __opts__
+
+PUBLISHED = "published.json"
+EDITION = 2  # of the format of what is published: when it grows, each node publishes again at once
+REPUBLISH_S = 3600  # etcd may have been restored from before
+PATIENCE_S = 20
+OWN = ("service-account", "client-ca")
+
+
+def publish(components: Components | None = None) -> bool:
+    """Tell the other controllers what the live generations of this node accept; see ``k8s_preflight.publish``."""
+    rows = pillar.valid()["components"] if components is None else components
+    row = rows.get("kube-apiserver")
+    live = {name: disk.links(one["home"])["live"] for name, one in rows.items()}
+    if not row or not live["kube-apiserver"]:
+        return False
+    memory = os.path.join(row["home"], PUBLISHED)
+    known = files.load(memory)
+    same = known.get("live") == live and known.get("edition") == EDITION
+    if components is not None and same and time.time() - known.get("at", 0) < REPUBLISH_S:
+        return True
+    text = json.dumps(trust.accepts(rows), sort_keys=True)
+    key = _record(row, __opts__["id"])
+    if etcdctl.get(row, key).get(key) != text:
+        etcdctl.put(row, key, text)
+    files.write(memory, json.dumps({"live": live, "edition": EDITION, "at": time.time()}))
+    return True
+
+
+def not_accepted(components: Components, others: dict[str, Neighbour], drafts: dict[str, str]) -> list[str]:
+    """
+    Return why the declared generations may not write or sign yet: what the other controllers do not accept, a sentence each.
+
+    components
+        Rows (dict) of those components that are to change.
+    others
+        What ``neighbours.neighbours`` returned.
+    drafts
+        {component: directory} where their declared generations are drafted.
+
+    Only what differs from what this node's live generations write is asked. Every declared controller that published what
+    it accepts counts, whether it runs or not; one that serves without having published is a refusal, too.
+    """
+    row = components.get("kube-apiserver") or next(iter(components.values()), None)
+    if row is None or "overlap" in row["ignore"] or not row["api"]:
+        return []
+    live = disk.links(row["api"]["home"])["live"]
+    things = _newly_written(components, drafts, live)
+    if not things:
+        return []
+    if refused := _not_accepted_here(row, things, drafts):
+        return refused
+    if not row["neighbours"]:
+        return []
+    serving = [minion for minion, answer in others.items() if answer.serves]
+    if not live and not serving:
+        return []  # nothing to protect
+    return _refused(row, things, serving, None if live else drafts.get("kube-apiserver"), live)
+
+
+def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Thing]:
+    """Return what the declared generations write or sign; if an API server is live, what differs from the live ones."""
+    new: dict[str, Thing] = {}
+    old: dict[str, Thing] = {}
+    for name, row in components.items():
+        new |= trust.writes(row, drafts[name])
+        old |= trust.writes(row)
+    return trust.differing(new, old) if live else new
+
+
+def _not_accepted_here(row: Row, things: dict[str, Thing], drafts: dict[str, str]) -> list[str]:
+    """Return the refusals for ``things`` by this node's own API server: what it does not take, no other does."""
+    if row["name"] != "kube-apiserver":
+        return []
+    own = {what: thing for what, thing in things.items() if thing.kind in OWN}
+    return trust.refusals(own, {f"this node ({__opts__['id']})": trust.accepts({row["name"]: row}, drafts)})
+
+
+def read_records(row: Row, directory: str | None) -> dict[str, dict[str, list[str]]]:
+    """Return what the other controllers published: {minion: what ``trust.accepts`` returned there}."""
+    found = etcdctl.get(row, _record(row, ""), directory)
+    records = {minion: json.loads(found[_record(row, minion)]) for minion in row["neighbours"] if _record(row, minion) in found}
+    for minion, record in records.items():
+        if not isinstance(record, dict) or not all(map(_is_list_of_texts, record.values())):
+            raise ValueError(f"{_record(row, minion)} is not a record")
+    return records
+
+
+def _is_list_of_texts(value: object) -> bool:
+    return isinstance(value, list) and all(isinstance(one, str) for one in value)
+
+
+@contextlib.contextmanager
+def drafted(rows: Components) -> Iterator[dict[str, str]]:
+    """Hold the declared files of ``rows`` in directories of root's alone; give {component: directory}."""
+    directories = {}
+    try:
+        for name, row in rows.items():
+            directories[name] = build.draft(row)
+        yield directories
+    finally:
+        for directory in directories.values():
+            shutil.rmtree(directory, ignore_errors=True)
+
+
+def _refused(row: Row, things: dict[str, Thing], serving: list[str], directory: str | None, live: str | None) -> list[str]:
+    """Return the refusals for ``things`` by what the others published; etcd is asked for it."""
+    deadline = time.monotonic() + (0 if live or __opts__["test"] else PATIENCE_S)
+    kinds = {thing.kind for thing in things.values()}
+    alike = trust.before_adoption(row) if row["name"] == "kube-apiserver" else {}
+    while True:
+        try:
+            records = read_records(row, directory)
+        except (CommandExecutionError, ValueError) as exc:
+            if row["api"] and not serving and not endpoint.serves({**row["api"], "probe": {"path": "/readyz"}}):
+                return []  # a cluster that is down can always be repaired
+            again = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."
+            way = again if isinstance(exc, ValueError) else etcdctl.must_answer()
+            return [f"etcd did not return which new keys or CAs the other controllers accept: {exc}. {way}"]
+        unknown = [minion for minion in serving if kinds - set(records.get(minion, {}))]
+        if row["adopt"]:
+            records |= {minion: alike for minion in unknown if minion not in records}
+            unknown = []
+        if not unknown or time.monotonic() > deadline:  # one that was just installed publishes after its gate
+            break
+        time.sleep(1)
+    refusals = trust.refusals(things, records)
+    for minion in unknown:
+        refusals.append(
+            f"{minion} has not published what it accepts, so nobody knows whether it accepts "
+            f"{', '.join(thing.said for thing in things.values())}. Apply the formula there first, or run `salt {minion} "
+            "k8s_preflight.publish`. If this formula takes over a cluster, and did not start that API server yet, run this "
+            f"with {messages.once({'adopt': True})}."
+        )
+    return refusals
+
+
+def _record(row: Row, minion: str) -> str:
+    return f"{os.path.dirname(row['turn']['key'])}/accepts/{minion}"

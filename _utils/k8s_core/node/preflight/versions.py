@@ -1,0 +1,182 @@
+"""Releases and clocks: how far the declared releases and this node's clock may differ from the others."""
+
+import re
+from collections.abc import Collection, Mapping
+
+from k8s_core.model import messages
+from k8s_core.model.config.releases import minor
+from k8s_core.model.config.rows import Row
+from k8s_core.model.config.schema import API, API_CLIENTS
+from k8s_core.node.component import neighbours
+from k8s_core.node.component.neighbours import Neighbour
+from k8s_core.node.etcd import etcdctl, survey
+from k8s_core.node.generation import disk
+from k8s_core.system.loader import __opts__
+
+# The oldest release from which etcd's upgrade guides allow a rolling upgrade to a minor release.
+# https://etcd.io/docs/v3.7/upgrades/
+ETCD_UPGRADES_FROM = {"3.6": "3.5.32", "3.7": "3.6.11"}
+
+
+def version_refusals(
+    declared: dict[str, str], live: dict[str, str | None], others: dict[str, str | None], ignore: Collection[str] = ()
+) -> list[str]:
+    """
+    Return why the declared releases may not follow the live ones, a sentence each.
+
+    declared
+        {component: release} of this node's declaration.
+    live
+        {component: release} of what is live on this node; None, or no entry, if nothing is.
+    others
+        {minion: release} of the API servers on the other controllers; None if it is not known.
+    ignore
+        What the operator said to ignore for one run (list): ``skew``, ``downgrade``.
+    """
+    found = []
+    moves: dict[tuple[str, str, str], list[str]] = {}
+    for name, release in declared.items():
+        if before := live.get(name):
+            moves.setdefault(("etcd:release" if name == "etcd" else "release", release, before), []).append(name)
+    for (key, release, before), names in moves.items():
+        where, steps = f"kubernetes_controller:{key}: {', '.join(names)} {release}", minor(release) - minor(before)
+        if steps < 0 and "downgrade" not in ignore:
+            first = _told_to_go_back(release) if key == "etcd:release" else ""
+            found.append(f"{where} would be a minor-release downgrade, {before} is live. {first}{messages.override('downgrade')}")
+        if abs(steps) > 1 and "skew" not in ignore:
+            way = _way(key, release, before, others)
+            found.append(
+                f"{where} is {abs(steps)} minor releases from the live {before}; one at a time is supported, {way}. "
+                f"{messages.override('skew')}"
+            )
+    if "skew" not in ignore:
+        found += _skew(declared, live, others)
+    return found
+
+
+def check_etcd_upgrade(row: Row) -> list[str]:
+    """Return ``etcd_upgrade_refusals`` for this node's member and the others that answer, if its minor release is to change."""
+    live = disk.release(row["home"])
+    if not live or minor(live) >= minor(row["release"]):
+        return []
+    urls = [url for url in etcdctl.others(row) if not etcdctl.closed(url)]
+    others = {url: status["version"] for url, status in survey.statuses(row, etcdctl.environment(row), urls).items()}
+    return etcd_upgrade_refusals(row["release"], {__opts__["id"]: live, **others}, row["ignore"])
+
+
+def etcd_upgrade_refusals(release: str, members: Mapping[str, str], ignore: Collection[str] = ()) -> list[str]:
+    """
+    Return a sentence, as a list, if members run a patch release from which etcd does not support the upgrade to ``release``.
+
+    members
+        {name or URL: release} of the members of etcd.
+    """
+    oldest = ETCD_UPGRADES_FROM.get(".".join(release.split(".")[:2]))
+    if not oldest or "skew" in ignore:
+        return []
+    outdated = [
+        f"{member} runs {version}"
+        for member, version in members.items()
+        if minor(version) == minor(oldest) and _numbers(version) < _numbers(oldest)
+    ]
+    if not outdated:
+        return []
+    return [
+        f"kubernetes_controller:etcd:release: etcd supports the upgrade to {release} only from {oldest} or later, but "
+        f"{', '.join(outdated)}. Roll out the latest {oldest.rpartition('.')[0]} release first. {messages.override('skew')}"
+    ]
+
+
+def _numbers(release: str) -> list[int]:
+    return [int(number) for number in re.findall(r"\d+", release)[:3]]
+
+
+def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[str, str | None]) -> list[str]:
+    """
+    Return a sentence, as a list, if a new controller would get the formula's default release, and the others have another.
+
+    declared, others
+        See ``version_refusals``.
+    unsaid
+        Components of which the pillar names no release, and none is live here.
+    """
+    found = {minion: release for minion, release in others.items() if release and release != declared.get(API)}
+    if API not in unsaid or not found:
+        return []
+    minion, release = next(iter(found.items()))
+    return [
+        f"kubernetes_controller:release: is not declared, so this node would get {declared[API]}, the formula's default, while "
+        f"{minion} has {release}. Declare {release}, or the release that all are to have."
+    ]
+
+
+def newer_than_api(row: Row) -> str | None:
+    """
+    Return why a component must not start yet: it would be newer than its node's API server is (a sentence), or None.
+
+    row
+        A row of the configuration's ``components``. Only what is live counts, so an API server has to be first.
+    """
+    if row["name"] in (API, "etcd") or not row["api"] or "skew" in row["ignore"]:
+        return None
+    live = disk.release(row["api"]["home"])
+    if live is None or minor(row["release"]) <= minor(live):
+        return None
+    return (
+        f"{row['name']} {row['release']} would be newer than this node's kube-apiserver {live}; apply "
+        f"kubernetes_controller.apiserver first. {messages.override('skew')}"
+    )
+
+
+def clock_refusals(answers: dict[str, Neighbour], limit_s: float, here: str) -> list[str]:
+    """Return a sentence for each neighbour whose clock differs too much from this node's; see ``neighbours.clock_faults``."""
+    return [
+        f"{said} {messages.override({'preflight': {'max_clock_skew_s': int(abs(answers[minion].behind_s)) + 2}})}"
+        for minion, said in neighbours.clock_faults(answers, limit_s, here).items()
+    ]
+
+
+def _way(key: str, release: str, before: str, others: dict[str, str | None]) -> str:
+    """
+    Return what to do about a step over several minor releases: first go to the one in between, or not even that.
+
+    The pillar's release is that of all controllers. If others have made the step, the one in between would take them back.
+    """
+    there = [minion for minion, runs in others.items() if runs and minor(runs) == minor(release)] if key == "release" else []
+    if there:
+        return f"but {there[0]} has {others[there[0]]} already: leave the release as it is, and override this check"
+    between = minor(before) + (1 if minor(release) > minor(before) else -1)
+    return f"go to {between // 1000}.{between % 1000} first"
+
+
+def _told_to_go_back(release: str) -> str:
+    """Return what has to be done first if etcd goes back: none starts on data that a later minor release still writes."""
+    series = release.rpartition(".")[0]
+    return (
+        f"An etcd of {series} does not start on these data. First run `etcdctl downgrade enable {series}` on one controller, "
+        f"and wait until `etcdctl endpoint status --cluster --write-out=json` shows storageVersion {series}.0 for each member. "
+        "Only then override this check. "
+    )
+
+
+def _skew(declared: dict[str, str], live: dict[str, str | None], others: dict[str, str | None]) -> list[str]:
+    """Return sentences for the rules between API servers, and between a node's API server and its other components."""
+    found, api = [], declared.get(API) or live.get(API)
+    far = {
+        minion: release
+        for minion, release in others.items()
+        if release and API in declared and abs(minor(declared[API]) - minor(release)) > 1
+    }
+    if far:
+        listed = ", ".join(f"{minion} ({release})" for minion, release in far.items())
+        found.append(
+            f"kubernetes_controller:release: {API} {declared[API]} would be more than one minor release from that of "
+            f"{listed}. First bring all to the release in between. {messages.override('skew')}"
+        )
+    for name in API_CLIENTS:
+        if name in declared and api and minor(declared[name]) > minor(api):
+            found.append(
+                f"kubernetes_controller:release: {name} {declared[name]} would be newer than this node's {API} {api}. "
+                f"{messages.override('skew')}"
+            )
+    return found

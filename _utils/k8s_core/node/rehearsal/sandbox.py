@@ -1,0 +1,411 @@
+"""
+The sandbox of a rehearsal: a network namespace with the node's addresses and no way out, and a throw-away etcd with a copy of
+the data. Units run the prepared generations in it as the real ones run. Everything is below /run; see ``room`` for the data.
+
+Everything in it runs in one slice with bounded memory and a low weight, so what serves comes first. If the machine runs out of
+memory, the kernel ends the rehearsal. ``clear`` removes whatever an earlier rehearsal left.
+"""
+
+import copy
+import fcntl
+import glob
+import json
+import os
+import shutil
+import signal
+import time
+from collections.abc import Callable, Iterable
+from typing import IO, Any, ParamSpec, TypeVar
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Row
+from k8s_core.node.etcd import etcdctl
+from k8s_core.node.etcd import snapshot as etcd_snapshot
+from k8s_core.node.generation import disk, owners, script
+from k8s_core.node.rehearsal import room
+from k8s_core.system import confined, files, run
+from k8s_core.system.loader import __context__
+from k8s_core.system.pki import issue
+
+PLACE = "/run/kubernetes-rehearsal"
+NAMESPACE = "kubernetes-rehearsal"
+UNIT = "kubernetes-rehearsal-{}"
+UNITS = "/run/systemd/system"
+SLICE = "kubernetes_rehearsal.slice"  # beside system.slice: one with a hyphen would be within another
+SPARE_S = 60  # beyond the rehearsal's own deadlines; an abandoned process ends by itself
+ETCD_URL = "http://127.0.0.1:12379"
+PEER_URL = "http://127.0.0.1:12380"
+ADMIN_URL = "https://127.0.0.1:12381"
+# What would make a copy behave otherwise than the cluster: calls to what cannot be reached, policies that are not made for
+# what a rehearsal writes. (A key has the name of the resource, not of its API group.) The leases of leaders go, too.
+LEFT_OUT = (
+    "validatingwebhookconfigurations/",
+    "mutatingwebhookconfigurations/",
+    "validatingadmissionpolicybindings/",
+    "mutatingadmissionpolicybindings/",
+)
+# Most of the data are in these, and components keep all of them in memory. They need those of kube-system only.
+BULKY = ("configmaps", "secrets")
+BUT_THE_SYSTEMS = (("/", "/kube-system/"), ("/kube-system0", "0"))  # ranges without their ends; "0" follows "/"
+START_S = 50  # until an etcd has opened a large copy
+DELETE_S = 60  # one request may delete some 100,000 objects
+# Flags of an etcd that nobody keeps. A copy of full data has room for what a rehearsal writes.
+THROW_AWAY: dict[str, str | None] = {"unsafe-no-fsync": "true", "quota-backend-bytes": "-1"}
+# What the node's kernel lets an account bind: ports below 1024, addresses that the node lacks. A new network has the defaults.
+BINDING = ("ipv4/ip_unprivileged_port_start", "ipv4/ip_nonlocal_bind", "ipv6/ip_nonlocal_bind")
+P = ParamSpec("P")
+T = TypeVar("T")
+
+
+def clear() -> None:
+    """Remove the sandbox: processes, units, network namespace and the copy of the data. Fine if there is none."""
+    names = [os.path.basename(path) for path in glob.glob(f"{UNITS}/{UNIT.format('*')}.service")]
+    if names:
+        run.program(["systemctl", "kill", "--signal=KILL", *names])
+        run.program(["systemctl", "stop", *names])
+        run.program(["systemctl", "reset-failed", *names])
+        for name in names:
+            os.unlink(f"{UNITS}/{name}")
+    __context__.pop("k8s_sandbox_short", None)
+    if os.path.exists(f"{UNITS}/{SLICE}"):
+        run.program(["systemctl", "kill", "--signal=KILL", SLICE])  # what a killed minion let restore the copy is in it, too
+        run.program(["systemctl", "stop", SLICE])
+        os.unlink(f"{UNITS}/{SLICE}")
+        names.append(SLICE)
+    if os.path.exists(f"/run/netns/{NAMESPACE}"):
+        _checked(["ip", "netns", "delete", NAMESPACE])
+    if room.clear(UNITS) or names:
+        run.program(["systemctl", "daemon-reload"])
+    shutil.rmtree(PLACE, ignore_errors=True)
+
+
+def sweep() -> None:
+    """Remove what a killed rehearsal left, if none is under way."""
+    with _lock_file() as lock, suppress(BlockingIOError):
+        fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        clear()
+
+
+def build(addresses: Iterable[str], patience_s: float, directory: str = "") -> str:
+    """
+    Make an empty sandbox: the directory, and the network namespace with ``addresses`` on its loopback. Returns the directory for
+    a snapshot of the data.
+
+    addresses
+        Of the node (list of str).
+    patience_s
+        One rehearsal has the sandbox at a time. Another one of this node waits for it for so many seconds, and ``SPARE_S`` more.
+    directory
+        Where the copy of the data is to lie (default: in memory).
+    """
+    _lock(patience_s + SPARE_S)
+    clear()
+    try:
+        os.makedirs(PLACE)
+        os.chmod(PLACE, owners.PASSABLE)  # what lies below is for its component alone
+        _checked(["ip", "netns", "add", NAMESPACE])
+        inside(_allow, {path: files.text(path) for path in map("/proc/sys/net/{}".format, BINDING)})
+        _checked(["ip", "-n", NAMESPACE, "link", "set", "lo", "up"])
+        with open(f"{PLACE}/addresses", "w", encoding="ascii") as batch:  # a node with kube-ipvs0 has thousands
+            batch.writelines(f"addr add {address}/{128 if ':' in address else 32} dev lo\n" for address in addresses)
+        _checked(["ip", "-n", NAMESPACE, "-batch", f"{PLACE}/addresses"])
+        _install(room.UNIT, room.unit(directory))
+        _checked(["systemctl", "start", room.UNIT])
+    except (OSError, CommandExecutionError):
+        leave()
+        raise
+    return room.WHERE
+
+
+def bound(memory_max_mib: int) -> None:
+    """
+    Limit memory, CPU and disk of everything that runs in the sandbox.
+
+    memory_max_mib
+        MiB. Who takes more is ended; nothing of it is swapped out.
+    """
+    limits = {"CPUWeight": run.LITTLE, "IOWeight": run.LITTLE, "MemoryMax": f"{memory_max_mib}M", "MemorySwapMax": 0}
+    text = script.unit_text({"Unit": {"Description": "Rehearsal"}, "Slice": limits})
+    _install(SLICE, text)
+
+
+def out_of_memory() -> list[str]:
+    """Return what of the sandbox, units and programs (list), was ended as there was no memory left, for it or on the machine."""
+    names = [os.path.basename(path) for path in sorted(glob.glob(f"{UNITS}/{UNIT.format('*')}.service"))]
+    shown = {name: run.program(["systemctl", "show", "--value", "-p", "Result", name]).stdout.strip() for name in names}
+    return [*__context__.get("k8s_sandbox_short", []), *(name for name, result in shown.items() if result == "oom-kill")]
+
+
+def leave() -> None:
+    """Remove the sandbox and let another rehearsal of this node have it."""
+    clear()
+    lock = __context__.pop("k8s_sandbox_lock", None)
+    if lock:
+        lock.close()
+
+
+def restore(row: Row, snapshot: str | None, member: str, peer_url: str = PEER_URL) -> str:
+    """
+    Make the data directory of the rehearsal's etcd from a snapshot (None: an empty one).
+
+    row
+        The row of the component as whose user that etcd will run.
+    snapshot
+        Path of the snapshot, or None.
+    member, peer_url
+        Name and peer URL of the only member.
+    """
+    account, place = run.Account(*owners.ids(owners.Account(row["user"], row["group"]))), f"{room.WHERE}/copy"
+    os.mkdir(place, mode=0o700)
+    os.chown(place, *account)
+    if not snapshot:
+        return place
+    os.chown(snapshot, *account)
+    command = [etcd_snapshot.etcdutl(row), "snapshot", "restore", snapshot]
+    command += ["--data-dir=data", f"--name={member}", f"--initial-cluster={member}={peer_url}"]
+    with room.moved(snapshot, f"{place}/data/member/snap/db"):
+        _bounded([*command, f"--initial-advertise-peer-urls={peer_url}"], account=account, directory=place)
+    os.unlink(snapshot)
+    return f"{place}/data"
+
+
+def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: list[str]) -> int:
+    """
+    Remove from the copy what must not be in a rehearsal: admission webhooks and policies, leader leases, and the alarm of a full
+    etcd; and most ConfigMaps and Secrets, so that time and memory do not grow with them. Returns the revision of etcd at which
+    all of it can still be read.
+
+    environment
+        What etcdctl needs to reach the rehearsal's etcd.
+    program
+        Path of etcdctl.
+    prefix
+        What precedes the keys of the API server's objects; see ``schema.prefix``.
+    leases
+        The leases of leaders (list), each as NAMESPACE/NAME.
+    """
+    inside = _etcdctl(program, environment)
+    _bounded([*inside, "alarm", "disarm"], environment)
+    keys = [f"--prefix '{prefix}/{part}'" for part in (*LEFT_OUT, *(f"leases/{lease}" for lease in leases))]
+    done = _delete(inside, environment, keys)
+    bulk = [f"--range '{prefix}/{kind}{first}' '{prefix}/{kind}{end}'" for kind in BULKY for first, end in BUT_THE_SYSTEMS]
+    with suppress(run.Failed):  # if a busy node takes too long, components read more than they need
+        _delete(inside, environment, bulk)
+    deleted = any(one["Response"]["response_delete_range"].get("deleted") for one in done["responses"])
+    return done["header"]["revision"] - deleted
+
+
+def adapt(row: Row, generation: str, changed: dict[str, str | None]) -> Row:
+    """
+    Put a copy of a prepared generation on the sandbox, its flags changed as asked. Returns the row that stands for it.
+
+    generation
+        Name of the generation below the row's home.
+    changed
+        Flags to change (dict of str; None takes one away).
+
+    The row that is returned can be asked with ``gate.probe`` and started with ``start``.
+    """
+    home = f"{PLACE}/{row['name']}"
+    source, target = f"{row['home']}/generations/{generation}", f"{home}/generations/{generation}"
+    os.makedirs(f"{home}/generations")
+    shutil.copytree(source, target)
+    for path in [home, f"{home}/generations", target, *(entry.path for entry in os.scandir(target))]:
+        os.chmod(path, 0o750 if os.path.isdir(path) else os.stat(path).st_mode & 0o750)
+        shutil.chown(path, "root", row["group"])
+    os.symlink(f"generations/{generation}", f"{home}/live")
+    start = f"{target}/start"
+    with open(start, "r+", encoding="utf-8", newline="") as handle:
+        text = disk.with_flags(handle.read(), changed)
+        handle.seek(0)
+        handle.truncate()
+        handle.write(text)
+    return {**row, "home": home, "stands_for": row["home"], "unit_name": UNIT.format(row["name"]), "since": time.monotonic() - 1}
+
+
+def start(row: Row, data: str | None = None, environment: dict[str, str] | None = None) -> str:
+    """
+    Start a component on the sandbox, without waiting for it.
+
+    row
+        What ``adapt`` returned.
+    data
+        Path of etcd's data (see ``restore``), for etcd itself.
+    environment
+        Flags of etcd (dict) that it takes from its environment, in the place of those of its unit.
+
+    The unit is the component's own, with the sandbox in the place of its home, its log directories and its network.
+    """
+    unit = copy.deepcopy(dict(row["unit"]))
+    service = dict(unit["Service"])
+    binds, scratch = [f"{row['home']}:{row['stands_for']}"], list(row["directories"])
+    if data:
+        kept = disk.flags(row["home"])["data-dir"]
+        service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), f"{data}:{kept}"]
+        scratch = [path for path in scratch if path != kept]
+    if environment:
+        ours = [f"ETCD_{flag.upper().replace('-', '_')}={value}" for flag, value in environment.items()]
+        service["Environment"] = [*schema.listed(service.get("Environment", [])), *ours]  # the last of a name counts
+        service["EnvironmentFile"] = schema.listed(service.get("EnvironmentFile", []))[:-1]  # without that of a first start
+    service |= {
+        "BindReadOnlyPaths": [*schema.listed(service.get("BindReadOnlyPaths", [])), *binds],
+        "TemporaryFileSystem": [
+            *schema.listed(service.get("TemporaryFileSystem", [])),
+            *(f"{path}:mode=1777" for path in scratch),
+        ],
+        # To systemd a path that is writable is not one that is replaced, too: what is live would be written to.
+        "ReadWritePaths": [path for path in schema.listed(service.get("ReadWritePaths", [])) if path.lstrip("-+") not in scratch],
+        "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",
+        "Restart": "no",
+        **_lesser(row),
+    }
+    service = {key: value for key, value in service.items() if value != []}
+    unit = {"Unit": {"Description": f"Rehearsal of {row['name']}"}, "Service": service}
+    return _start_unit(row["unit_name"], script.unit_text(unit))
+
+
+def start_plain_etcd(row: Row, data: str) -> str:
+    """
+    Start a throw-away etcd without TLS on the sandbox's loopback, for a cluster whose etcd this formula does not manage.
+
+    row
+        The row of kube-apiserver: its user and its sandbox are used.
+    data
+        What ``restore`` returned.
+
+    A snapshot carries etcd's users and whether it authenticates them, and a client without TLS has no user. So authentication is
+    disabled in the copy, through a second listener, as the user root, which every etcd with authentication has.
+    """
+    etcd = os.path.join(os.path.dirname(row["etcdctl"]), "etcd")
+    certificate, key = _root_credentials(row["group"])
+    flags = {
+        "data-dir": data,
+        "listen-client-urls": f"{ETCD_URL},{ADMIN_URL}",
+        "client-cert-auth": "true",
+        "trusted-ca-file": certificate,
+        "cert-file": certificate,
+        "key-file": key,
+        "advertise-client-urls": ETCD_URL,
+        "listen-peer-urls": PEER_URL,
+        "initial-advertise-peer-urls": PEER_URL,
+        "initial-cluster": f"default={PEER_URL}",
+        **THROW_AWAY,
+    }
+    service = {
+        "Type": "notify",
+        "ExecStart": " ".join([etcd, *(f"--{flag}={value}" for flag, value in flags.items())]),
+        "User": row["user"],
+        "Group": row["group"],
+        "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",
+        "PrivateTmp": True,
+        "ProtectSystem": "full",
+        "NoNewPrivileges": True,
+        **_lesser(row),
+    }
+    unit = {"Unit": {"Description": "Rehearsal of an etcd"}, "Service": service}
+    name = _start_unit(UNIT.format("etcd"), script.unit_text(unit))
+    access = etcdctl.access_to(ADMIN_URL, None, certificate, key)
+    options = ["--insecure-skip-tls-verify", f"--dial-timeout={START_S}s", f"--command-timeout={START_S}s"]
+    _bounded([*_etcdctl(row["etcdctl"], access), "auth", "disable", *options], access)
+    return name
+
+
+def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    """
+    Call a function in the sandbox's network and return what it returns.
+
+    function, args, kwargs
+        The function and its arguments.
+    """
+    return confined.in_network(f"/run/netns/{NAMESPACE}", function, *args, **kwargs)
+
+
+def _root_credentials(group: str) -> tuple[str, str]:
+    """Write a throw-away self-signed certificate of etcd's user root, readable by a group. Return its path and its key's."""
+    certificate, key = f"{room.WHERE}/root.crt", f"{room.WHERE}/root.key"
+    files.write(key, issue.new_key({"algorithm": "ec", "key_size_bits": 256}), "0640", group=group)
+    files.write(certificate, issue.authority_certificate(issue.distinguished_name("root"), 1, issue.read_key(key)), "0644")
+    return certificate, key
+
+
+def _etcdctl(program: str, access: etcdctl.Access) -> list[str]:
+    """Return the command that starts etcdctl in the sandbox's network."""
+    return ["ip", "netns", "exec", NAMESPACE, *run.as_account(etcdctl.reader(access)), program]
+
+
+def _allow(settings: dict[str, str]) -> None:
+    """Write settings of the kernel (path: value) for the network that this runs in; without those that it lacks."""
+    for path, value in settings.items():
+        with suppress(OSError), open(path, "w", encoding="ascii") as handle:
+            handle.write(value)
+
+
+def _lesser(row: Row) -> dict[str, Any]:
+    """Return the settings of a unit that give it less priority than what serves, and a time limit."""
+    lifetime_s = sum(row["rehearsal"][key] for key in ("timeout_s", "window_s")) + SPARE_S
+    limits = {"TimeoutStartSec": lifetime_s, "RuntimeMaxSec": lifetime_s}  # a start takes longer there than in earnest
+    return {"Slice": SLICE, "OOMScoreAdjust": run.FIRST_TO_GO, **limits}
+
+
+def _lock_file() -> IO[bytes]:
+    """Open the file of the lock, which root alone may: whoever can read a file can hold its lock, and all rehearsals with it."""
+    handle = os.open(f"{PLACE}.lock", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
+    os.fchmod(handle, 0o600)  # one of a former release was for all to read
+    return os.fdopen(handle, "wb")
+
+
+def _lock(patience_s: float) -> None:
+    """Wait for the lock; the kernel releases it when its holder dies."""
+    if "k8s_sandbox_lock" in __context__:
+        return
+    lock = _lock_file()  # open as long as the sandbox is ours
+    deadline = time.monotonic() + patience_s
+    while True:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            break
+        except BlockingIOError:
+            if time.monotonic() > deadline:
+                raise FormulaError(f"another rehearsal of this node holds {PLACE}.lock") from None
+            time.sleep(0.3)
+    __context__["k8s_sandbox_lock"] = lock
+
+
+def _start_unit(name: str, text: str) -> str:
+    _install(f"{name}.service", text)
+    _checked(["systemctl", "start", "--no-block", f"{name}.service"])
+    return name
+
+
+def _install(name: str, text: str) -> None:
+    """Write a unit. systemd reads a new one when it is asked for; a reload reads all units of the machine, and takes long."""
+    os.makedirs(UNITS, exist_ok=True)
+    files.write(f"{UNITS}/{name}", text)
+    known = _checked(["systemctl", "show", "-p", "FragmentPath,NeedDaemonReload", name]).split()
+    if {*known} != {f"FragmentPath={UNITS}/{name}", "NeedDaemonReload=no"}:
+        _checked(["systemctl", "daemon-reload"])
+
+
+def _checked(command: list[str]) -> str:
+    return run.output(run.program(command))
+
+
+def _delete(inside: list[str], environment: etcdctl.Access, keys: list[str]) -> dict[str, Any]:
+    """Let etcd delete keys at once, as etcdctl's arguments name them; ``inside`` starts etcdctl. Returns the answer."""
+    words = [*inside, "txn", f"--command-timeout={DELETE_S}s", "--write-out=json"]
+    requests = "".join(f"del {key}\n" for key in keys)
+    return json.loads(_bounded(words, environment, told=f"\n{requests}\n\n"))  # after conditions, of which there are none
+
+
+def _bounded(command: list[str], env: dict[str, str] | None = None, **words: Any) -> str:
+    """
+    Run a command within the bounds of the sandbox, ``words`` as for ``run.program``; one that is killed there had no memory left
+    (see ``out_of_memory``).
+    """
+    answer = run.program(command, env, within=SLICE, **words)
+    if answer.returncode == -signal.SIGKILL:
+        __context__.setdefault("k8s_sandbox_short", []).append(os.path.basename(command[0]))
+    return run.output(answer)

@@ -1,0 +1,148 @@
+"""Which generations passed a rehearsal, together with which others, and on which data."""
+
+import json
+import os
+import time
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.rows import ApiRow, Components, Row
+from k8s_core.model.config.schema import API, API_CLIENTS
+from k8s_core.node.component import endpoint
+from k8s_core.node.generation import build, difference, disk, store
+from k8s_core.system import files, pillar
+
+STAMPS = "rehearsed.json"
+Stamp = dict[str, Any]  # see ``_stamp_of``
+
+
+def due(components: Components) -> dict[str, str]:
+    """
+    Return the declared generations to rehearse together before any is promoted: {component: digest}.
+
+    These are all that differ from what is live, unless they passed together, on the data that what is live now has written.
+    One that failed its gate is not tried again, so it takes no part. Nothing is due on a node where nothing of it runs yet,
+    nor a controller if there is no API server for it.
+    """
+    if not any(disk.links(row["home"])["live"] for row in components.values()):
+        return {}
+    found = {}
+    for name, row in components.items():
+        changes = difference.differences(row) if row["rehearsal"]["enabled"] else {}
+        if changes and not _failed(row, changes["generation"]["new"]):
+            found[name] = changes["generation"]["new"]
+    if API not in found:
+        found = {name: generation for name, generation in found.items() if not _is_without_api(components[name])}
+    stamps = [_stamp_of(components[name], generation) for name, generation in found.items()]
+    together = all(found.items() <= stamp["generations"].items() for stamp in stamps)
+    return {} if together and all(_still_holds(components, stamp) for stamp in stamps) else found
+
+
+def needed(row: Row, generation: str) -> bool:
+    """
+    Tell whether a prepared generation must pass a rehearsal before it may be promoted.
+
+    generation
+        Its name.
+
+    It need not if nothing of the component is live that a fault could stop, if it is live itself, if it passed before with the
+    others as they are or are declared, on the data that what is live has written, or if it is a controller without an API server.
+    """
+    live = disk.links(row["home"])["live"]
+    if not row["rehearsal"]["enabled"] or not live or live == generation:
+        return False
+    return not _is_without_api(row) and not _still_holds(with_neighbours(row), _stamp_of(row, generation))
+
+
+def with_neighbours(row: Row) -> Components:
+    """Return the configuration's rows of components with this one as it is given."""
+    return {**pillar.components(), row["name"]: row}
+
+
+def sources(components: Components) -> list[Row]:
+    """Return the rows by which the real data can be copied: the API server's, and etcd's if it is managed."""
+    rows = [components[name] for name in (API, "etcd") if name in components]
+    return [row for row in rows if disk.links(row["home"])["live"]]
+
+
+def data_serves(components: Components) -> bool:
+    return any(endpoint.serves(row) for row in sources(components))
+
+
+def live_name(row: Row | ApiRow) -> str:
+    return disk.digest_in(disk.links(row["home"])["live"] or "")
+
+
+def remember(components: Components, generations: dict[str, str], names: list[str], data: str | None) -> None:
+    """Remember that generations passed, with what and on which data; those that are not there any more are forgotten."""
+    stamp = {
+        "passed": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
+        "generations": {name: disk.digest_in(generation) for name, generation in generations.items()},
+        "live": {name: live_name(components[name]) for name in generations},
+        "data": "snapshot" if data else "empty",
+    }
+    for name in names:
+        home = components[name]["home"]
+        there = {disk.digest_in(generation) for generation in os.listdir(os.path.join(home, "generations"))}
+        known = {digest: known for digest, known in _stamps(home).items() if digest in there}
+        try:
+            text = json.dumps({**known, disk.digest_in(generations[name]): stamp}, indent=1)
+            files.write(os.path.join(home, STAMPS), text)
+        except OSError as exc:
+            raise FormulaError(f"{home}/{STAMPS}: {exc.strerror}. Nothing was promoted.") from exc
+
+
+def _is_without_api(row: Row) -> bool:
+    """Tell whether this is a controller that has no API server beside it to be rehearsed with."""
+    return row["name"] in API_CLIENTS and not (row["api"] and live_name(row["api"]))
+
+
+def _stamps(home: str) -> dict[str, Stamp]:
+    found = {digest: stamp for digest, stamp in files.load(os.path.join(home, STAMPS)).items() if isinstance(stamp, dict)}
+    # What an earlier edition of the formula wrote has ``cast`` for ``generations``.
+    return {digest: {"generations": stamp.get("cast", {}), **stamp} for digest, stamp in found.items()}
+
+
+def _stamp_of(row: Row, generation: str) -> Stamp:
+    """
+    Return how a generation passed: ``generations``, the digests of all that took part, ``live``, of those that were live, and
+    ``data``: snapshot or empty.
+    """
+    return _stamps(row["home"]).get(disk.digest_in(generation), {"generations": {}, "live": {}})
+
+
+def _still_holds(components: Components, stamp: Stamp) -> bool:
+    """
+    Tell whether what a stamp says can still be relied on.
+
+    Each that took part must be live, or else declared, without a failed gate, while nothing became live in its place since:
+    that would have written to the data, and the others would meet it. A pass on empty data counts where the pillar asks
+    for no other, while the API server does not serve (what is down is to be repaired), and once it is live and serves them.
+    """
+    if not stamp["generations"] or not all(
+        name in components and _is_as_then(components[name], generation, stamp["live"].get(name))
+        for name, generation in stamp["generations"].items()
+    ):
+        return False
+    asked = next(iter(components.values()))["rehearsal"]["data"]
+    if stamp.get("data") == "snapshot" or asked == "empty":
+        return True
+    if API not in components:
+        return not data_serves(components)
+    return stamp["generations"].get(API) == live_name(components[API]) or not endpoint.serves(components[API])
+
+
+def _is_as_then(row: Row, generation: str, before: str | None) -> bool:
+    live = live_name(row)
+    if live == generation or live != before or _failed(row, generation):
+        return live == generation
+    try:
+        return build.digest(row) == generation
+    except CommandExecutionError:
+        return False
+
+
+def _failed(row: Row, generation: str) -> bool:
+    return generation in store.failures(row["home"])

@@ -1,0 +1,338 @@
+"""The steps of a rehearsal: data, etcd, API server, controllers, checks."""
+
+import math
+import os
+import shutil
+import time
+from collections.abc import Callable
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import messages
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
+from k8s_core.node.component import endpoint, gate, identity, process
+from k8s_core.node.encryption import stored
+from k8s_core.node.etcd import etcdctl, room, snapshot
+from k8s_core.node.etcd.etcdctl import Access
+from k8s_core.node.generation import disk, store
+from k8s_core.node.rehearsal import checks, outside, sandbox, stamps
+from k8s_core.node.rehearsal.checks import Failed
+from k8s_core.system import processes
+from k8s_core.system.loader import __salt__
+
+LEAST_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
+CORRECT = (
+    "Correct the declaration: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
+    "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
+)
+SLOW_S = 12  # a copy of large data takes longer to be ready; until then it is looked why
+
+
+class NoSandbox(FormulaError):
+    """The rehearsal could not be held, and nothing was judged."""
+
+
+def alone(row: Row) -> dict[str, Any]:
+    """
+    Rehearse the declared generation of one component, with the others as they are live.
+
+    Returns and raises what ``perform`` does.
+    """
+    return perform(stamps.with_neighbours(row), [row["name"]])
+
+
+def perform(components: Components, names: list[str]) -> dict[str, Any]:
+    """
+    Rehearse the declared generations of ``names`` together, the other components as they are live.
+
+    components
+        Rows of the configuration's ``components`` (dict): all of this node.
+    names
+        Components (list) whose declared generation is rehearsed; it is prepared first.
+
+    Returns ``seconds`` and ``said``. Raises Failed if a component is at fault, NoSandbox if the machine could not hold it, and
+    CommandExecutionError with any other reason.
+    """
+    generations = _taking_part(components, names)
+    held, data = _hold(components, generations, names, lambda place: _data(components, generations, names, place))
+    stamps.remember(components, generations, names, data)
+    return held
+
+
+def on_snapshot(components: Components, path: str, look: Callable[[Access], None], names: list[str]) -> dict[str, Any]:
+    """
+    Rehearse the live generations of this node on a snapshot of etcd, before a cluster is restored from it.
+
+    components
+        See ``perform``.
+    names
+        Components (list) of which the declared generation takes part, not the live one.
+    path
+        Of the snapshot, which stays as it is.
+    look
+        Is called with the environment in which etcdctl reaches the copy, before anything writes to it.
+
+    Returns and raises what ``perform`` does.
+    """
+    generations = _taking_part(components, names)
+    return _hold(components, generations, list(generations), lambda place: shutil.copy(path, f"{place}/snapshot.db"), look)[0]
+
+
+def _hold(
+    components: Components,
+    generations: dict[str, str],
+    names: list[str],
+    copy: Callable[[str], str | None],
+    look: Callable[[Access], None] | None = None,
+) -> tuple[dict[str, Any], str | None]:
+    """
+    Hold a rehearsal on the data that ``copy`` puts into the sandbox's directory, and clear up. Returns what ``perform`` does, and
+    the path of the data.
+    """
+    tell, asked, started = process.tell, components[names[0]]["rehearsal"], time.monotonic()
+    tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
+    place = _build(_addresses(components), asked["timeout_s"] + asked["window_s"], asked["directory"])
+    deadline = time.monotonic() + asked["timeout_s"]
+    try:
+        data = copy(place)
+        memory_max_mib = asked["memory_max_mib"] or _enough_mib(data)
+        sandbox.bound(memory_max_mib)
+        said = _run(components, generations, names, data, deadline, look)
+    except OSError as exc:  # no room in /run, for instance
+        raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
+    except CommandExecutionError as exc:
+        short = sandbox.out_of_memory()
+        said = NoSandbox(_out_of_memory(short, memory_max_mib)) if short else exc
+        tell(getattr(said, "component", names[0]), "rehearsal", f"failed: {said}", result="failed")
+        raise said from exc
+    finally:
+        sandbox.leave()
+    seconds = round(time.monotonic() - started, 1)
+    tell(", ".join(names), "rehearsal", said, seconds=seconds)
+    return {"seconds": seconds, "said": said}, data
+
+
+def way_out(error: Exception) -> str:
+    """
+    Return the sentences (str) that tell why a rehearsal failed and what leads on. An override is among them only where the
+    machine had no sandbox for it: what failed there by its own fault, or on this cluster's data, would fail beside them, too.
+
+    error
+        What ``perform`` raised.
+    """
+    said = f"{str(error).rstrip('.')}. Nothing was touched."
+    if isinstance(error, Failed):
+        return f"{error.component}: {said} {CORRECT}"
+    return f"{said} {messages.override({'rehearsal': {'enabled': False}})}" if isinstance(error, NoSandbox) else said
+
+
+def data_mib(components: Components) -> int:
+    """Return the size in MiB (int) of the data that a rehearsal would copy to memory; 0 for none, also if etcd does not say."""
+    for row in stamps.sources(components):
+        if row["rehearsal"]["data"] == "empty" or row["rehearsal"]["directory"]:
+            return 0
+        with suppress(CommandExecutionError):
+            if size := snapshot.size_mib(row):
+                return size
+    return 0
+
+
+def _taking_part(components: Components, names: list[str]) -> dict[str, str]:
+    """Return the generation of each component that takes part: {component: name of the generation}."""
+    generations = {}
+    for name in ORDER:
+        if name in names:
+            generations[name] = store.prepare(components[name])
+        elif name in components and (live := disk.links(components[name]["home"])["live"]):
+            generations[name] = live
+    return generations
+
+
+def _addresses(components: Components) -> list[str]:
+    """Return the addresses (list of str) for the sandbox: all of the node, as a component may listen at any of them."""
+    own = [*__salt__["network.ip_addrs"](), *__salt__["network.ip_addrs6"]()]
+    found = {row["address"] for row in components.values()} | set(own)
+    return sorted(address for address in found if not address.lower().startswith("fe80"))
+
+
+def _build(addresses: list[str], patience_s: float, directory: str) -> str:
+    try:
+        return sandbox.build(addresses, patience_s, directory)
+    except OSError as exc:
+        raise NoSandbox(f"{exc.filename or 'the sandbox'}: {exc.strerror}") from exc
+    except CommandExecutionError as exc:
+        raise NoSandbox(str(exc)) from exc
+
+
+def _data(components: Components, generations: dict[str, str], names: list[str], place: str) -> str | None:
+    """
+    Return the path of a copy of the data that the declared API server will read, or None for none.
+
+    A cluster that is down has none to give.
+    """
+    asked, reasons = components[names[0]]["rehearsal"], []
+    if asked["data"] == "empty":
+        return None
+    for row in stamps.sources(components):  # if the API server's identity has ended, a member's own may serve
+        declared = f"{row['home']}/generations/{generations[API]}" if row["name"] == API and API in names else None
+        try:
+            return snapshot.save(row, f"{place}/snapshot.db", asked["max_mib"], directory=declared)
+        except CommandExecutionError as exc:
+            reasons.append(exc)
+    if reasons and stamps.data_serves(components):
+        given = [reason for reason in reasons if not isinstance(reason, snapshot.Unanswered)]
+        once = messages.override({"rehearsal": {"data": "empty"}})
+        raise FormulaError(f"{str(given[0]).rstrip('.')}. {once}" if given else str(reasons[0])) from reasons[0]
+    return None  # nothing serves here: a cluster that is down can always be repaired
+
+
+def _enough_mib(data: str | None) -> int:
+    """Return the MiB of memory that no rehearsal needs on this data (path of a snapshot, or None), its copy included."""
+    return LEAST_MIB + FOR_DATA * math.ceil(os.path.getsize(data) / MIB if data else 0)
+
+
+def _out_of_memory(units: list[str], memory_max_mib: int) -> str:
+    return (
+        f"{', '.join(units)} was killed, as there was no memory left: the rehearsal may use {memory_max_mib} MiB "
+        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 for a number that grows with etcd's data), and must find "
+        "it on this node. Free memory here, or raise it; the generation itself was not judged"
+    )
+
+
+def _run(
+    components: Components,
+    generations: dict[str, str],
+    names: list[str],
+    data: str | None,
+    deadline: float,
+    look: Callable[[Access], None] | None = None,
+) -> str:
+    """Start the generations in its order and ask of each what it has to show; raise Failed with the reason."""
+    rows: Components = {}
+    ready = {}
+    environment = _start_etcd(components, generations, data, deadline, rows)
+    ready["etcd"] = time.monotonic()
+    if look:
+        look(environment)
+    if "kube-apiserver" in generations:
+        leases = _leases(components, generations)
+        live = components["kube-apiserver"]
+        api, revision = _start_apiserver(live, generations["kube-apiserver"], environment, leases, deadline, rows)
+        ready["kube-apiserver"] = time.monotonic()
+        for name in [name for name in API_CLIENTS if name in generations]:
+            rows[name] = {**sandbox.adapt(components[name], generations[name], {}), "api": api}
+            sandbox.start(rows[name])
+        if data:
+            _serves_the_same(components["kube-apiserver"], api)
+        if data and not look:  # in a copy of the present data are the accounts that have tokens now
+            checks.tokens(api, components["kube-apiserver"])
+        checks.apiserver(api, _encrypted(components["kube-apiserver"]), revision)
+        for name in [name for name in API_CLIENTS if name in generations]:
+            _wait(rows[name], deadline)
+            ready[name] = time.monotonic()
+        checks.controllers(api, rows, deadline - time.monotonic())
+    _stay(rows, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
+    others = [name for name in generations if name not in names]
+    beside = f", with {', '.join(others)} as live" if others else ""
+    return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{beside}"
+
+
+def _start_etcd(
+    components: Components, generations: dict[str, str], data: str | None, deadline: float, rows: Components
+) -> Access:
+    """Start the throw-away etcd: from etcd's own generation if it is managed. Return what etcdctl needs to reach it."""
+    if "etcd" not in generations:
+        row = components["kube-apiserver"]
+        sandbox.start_plain_etcd(row, sandbox.restore(row, data, "default"))
+        return etcdctl.access_to(sandbox.ETCD_URL)
+    row = components["etcd"]
+    flags = disk.flags(row["home"], link=f"generations/{generations['etcd']}")
+    member, peer = flags["name"], row["first_start"].get("initial-advertise-peer-urls") or flags["listen-peer-urls"]
+    # A generation of an earlier release of the formula has flags of a first start; those of this one come from the environment.
+    alone = {"initial-cluster": f"{member}={peer}", "initial-cluster-state": "new", "initial-advertise-peer-urls": peer}
+    changed = {**{flag: None for flag in (*row["first_start"], *alone) if flag in flags}, **sandbox.THROW_AWAY}
+    rows["etcd"] = staged = room.with_its_alarms(sandbox.adapt(row, generations["etcd"], changed))
+    sandbox.start(staged, environment=alone, data=sandbox.restore(row, data, member, peer))
+    _wait(staged, deadline)
+    files = [
+        flags[name].replace(row["home"], staged["home"], 1) for name in ("trusted-ca-file", "peer-cert-file", "peer-key-file")
+    ]
+    return etcdctl.access_to(flags["advertise-client-urls"], *files)
+
+
+def _start_apiserver(
+    row: Row, generation: str, environment: Access, leases: list[str], deadline: float, rows: Components
+) -> tuple[Row, int]:
+    """
+    Start the API server against the throw-away etcd and wait until it is ready. Return the row to ask it by, and the revision
+    at which etcd still has what was left out.
+    """
+    declared = disk.flags(row["home"], link=f"generations/{generation}")
+    changed = {
+        "etcd-servers": ",".join(etcdctl.servers(environment)),
+        "etcd-servers-overrides": None,
+        **outside.changed(declared),
+    }
+    staged = outside.shut(sandbox.adapt(row, generation, changed))
+    flags = disk.flags(staged["home"])
+    revision = sandbox.leave_out(environment, row["etcdctl"], schema.prefix(flags), leases)
+    rows["kube-apiserver"] = staged
+    sandbox.start(staged)
+    while True:
+        try:
+            _wait(staged, min(deadline, time.monotonic() + SLOW_S))
+            return staged, revision
+        except Failed:
+            # One that cannot decrypt what is stored is alive and never ready: its answer to a list says why.
+            if not processes.of_unit(staged["unit_name"]).pid:
+                raise
+            checks.kms(staged)
+            if time.monotonic() > deadline:
+                raise
+            if why := checks.unreadable(staged, _encrypted(row), revision):
+                raise Failed(staged["name"], why) from None
+
+
+def _leases(components: Components, generations: dict[str, str]) -> list[str]:
+    """Return the leases that the copy has of who leads the cluster: the generations would wait until they end."""
+    found = [endpoint.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations]
+    return [lease for lease in found if lease]
+
+
+def _encrypted(row: Row) -> list[str]:
+    """Return the resources of the declared and of the live encryption configuration, whose objects must all be readable."""
+    listed = [name for file in row["files"].values() for entry in file.get("encryption") or [] for name in entry["resources"]]
+    listed += stored.resources(row)
+    return [name for name in dict.fromkeys(["secrets", *listed]) if "*" not in name]
+
+
+def _serves_the_same(row: Row, api: Row) -> None:
+    """Raise Failed if the copy of the data, as the API server on the sandbox reads it, is not that of this cluster."""
+    known = identity.remembered(row)
+    found = sandbox.inside(identity.served, api)
+    if "identity" not in row["ignore"] and not identity.same(known, found):
+        raise Failed(row["name"], f"on a copy of the data it serves other data than this cluster's: {found} instead of {known}")
+
+
+def _wait(row: Row, deadline: float) -> None:
+    """Wait until a component passes the gate on the sandbox."""
+    patience = max(1, deadline - time.monotonic())
+    answer = sandbox.inside(gate.wait, row, since=row["since"], timeout_s=patience, consecutive=1, thorough=True)
+    if not answer.ok:
+        raise Failed(row["name"], answer.said)
+
+
+def _stay(rows: Components, names: list[str], until: float) -> None:
+    """Watch the rehearsed components for a while: some faults show only after a component was ready."""
+    while True:
+        for name in names:
+            if not processes.of_unit(rows[name]["unit_name"]).pid:
+                complaint = processes.complaint(rows[name]["unit_name"], since=rows[name]["since"])
+                raise Failed(name, f"was ready and ended again: {complaint or 'its journal does not say why'}")
+        if time.monotonic() > until:
+            return
+        time.sleep(0.3)

@@ -1,0 +1,1 @@
+"""How a node gets from the declaration to a good generation."""

@@ -1,0 +1,222 @@
+"""
+Bring HAProxy and keepalived (``endpoint:managed``) to the generation that the pillar declares, or back to the good one.
+
+Both share one generation: their configurations and units. They hold no data, so there is no rehearsal. Each program checks
+its configuration before it is live.
+"""
+
+import contextlib
+import hashlib
+import json
+import os
+import shutil
+import socket
+import tempfile
+import time
+from typing import Any
+
+import salt.utils.templates
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.rows import Row
+from k8s_core.node.component import process, shared, turn
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.generation import difference, disk, store
+from k8s_core.node.generation.disk import Files
+from k8s_core.system import files, processes, run
+from k8s_core.system.loader import __opts__, __salt__
+
+TEMPLATES = "salt://kubernetes_controller/files/endpoint"
+CHECKS = {"haproxy": ["-c", "-f"], "keepalived": ["--config-test", "--use-file"]}  # in the order in which they start
+SOCKET = "/run/kubernetes-haproxy.sock"
+# If a reload fails, HAProxy goes on with its former configuration, and systemd does not notice. So the gate asks it.
+MARK = "\nglobal\n    stats socket {socket} mode 600 level admin\n    description {digest}\n"
+MOVE_S = 2  # until another node has the address
+FIRST_S, CHANGE_S = 75, 20  # how long the gate waits; shorter if clients may be waiting for the good generation
+
+
+def contents(api: Row, words: dict[str, Any]) -> Files:
+    """
+    Return the files of the declared generation.
+
+    api
+        The row of this node's API server.
+    words
+        The values for the templates (dict).
+
+    Raises FormulaError if a template is missing or cannot be rendered.
+    """
+    saltenv, values = __opts__.get("saltenv") or "base", {**words, "directory": f"{shared.home(api)}/live"}
+    texts = {shared.FACTS: json.dumps({key: words[key] for key in ("address", "port", "peers")}) + "\n"}
+    for name in [name for program in CHECKS for name in (f"{program}.conf", _unit_file(program))]:
+        template = __salt__["cp.get_file_str"](f"{TEMPLATES}/{name}", saltenv=saltenv)
+        if not template:
+            raise FormulaError(f"{TEMPLATES}/{name} is not on the file server. Nothing was changed.")
+        rendered = salt.utils.templates.JINJA(
+            template, from_str=True, to_str=True, opts=dict(__opts__), saltenv=saltenv, **values
+        )
+        if not rendered["result"]:
+            raise FormulaError(f"{TEMPLATES}/{name}: {run.last_line(rendered['data'])}")
+        texts[name] = rendered["data"]
+    texts["haproxy.conf"] += MARK.format(socket=SOCKET, digest=hashlib.sha256(texts["haproxy.conf"].encode()).hexdigest())
+    return {name: disk.File(text, "0600", "root", "root", secret=False) for name, text in texts.items()}
+
+
+def compare(api: Row, wanted: Files) -> dict[str, Any]:
+    """
+    Return what has to change, fit for a state's ``changes``; {} for nothing.
+
+    api, wanted
+        The row of this node's API server, and what ``contents`` returned.
+    """
+    home = shared.home(api)
+    links, live = disk.links(home), disk.read(f"{home}/live")
+    changes: dict[str, Any] = {}
+    if live != wanted or links["live"] != links["good"]:
+        changes["generation"] = {"old": links["good"], "new": disk.digest_of(wanted)}
+    diffs = {name: difference.diff(disk.text_of(live, name), file.text) for name, file in wanted.items() if name != shared.FACTS}
+    if live and any(diffs.values()):
+        changes["files"] = {name: diff for name, diff in diffs.items() if diff}
+    if plans := _plans(home, wanted):
+        changes["process"] = ", ".join(f"{how} {program}" for program, how in plans.items())
+    return changes
+
+
+def refuse(api: Row, wanted: Files) -> None:
+    """
+    Raise FormulaError if a generation failed its gate before, or if a program rejects its configuration.
+
+    api, wanted
+        See ``compare``. A test run passes over a program that is not installed yet.
+    """
+    if reason := store.failures(shared.home(api)).get(disk.digest_of(wanted)):
+        raise FormulaError(
+            f"generation {disk.digest_of(wanted)} failed before and is not tried again: {reason}. Change the declaration, or run "
+            f"`salt {__opts__['id']} k8s_component.retry endpoint`. Nothing was changed."
+        )
+    with tempfile.TemporaryDirectory() as draft:
+        for program in [program for program in CHECKS if shutil.which(program) or not __opts__["test"]]:
+            name = f"{program}.conf"
+            files.write(f"{draft}/{name}", wanted[name].text)
+            done = run.program([program, *CHECKS[program], f"{draft}/{name}"])
+            if done.returncode:
+                lines = [line for line in (done.stderr + done.stdout).splitlines() if not line.startswith("[NOTICE]")]
+                said = " ".join(" ".join(lines).replace(f"{draft}/", "").split())[:500].rstrip(".")
+                raise FormulaError(
+                    f"{program} rejects its configuration: {said}. Correct kubernetes_controller:endpoint, or "
+                    f"{TEMPLATES}/{name}. Nothing was changed."
+                )
+
+
+def change(api: Row, wanted: Files) -> str:
+    """
+    Let both programs run from a generation, under the turn if they serve. Returns what the gate said.
+
+    api, wanted
+        See ``compare``.
+
+    Raises FormulaError if it does not pass its gate, with what runs now, and OSError if it cannot be written.
+    """
+    home = shared.home(api)
+    os.makedirs(f"{home}/generations", mode=0o700, exist_ok=True)
+    name = store.name_for(home, wanted, lambda one: disk.read(f"{home}/generations/{one}"))
+    if not os.path.isdir(f"{home}/generations/{name}"):
+        store.write(home, name, wanted, "root")
+    good = disk.links(home)["good"]
+    former = good if good != name else None
+    served = bool(shared.live(api)) and shared.wait(shared.live(api), api, MOVE_S).ok
+    with turn.holding(api) if served and api["neighbours"] else contextlib.nullcontext():
+        answer = _promote_and_gate(api, name, CHANGE_S if former else FIRST_S, served)
+        if not answer.ok:
+            tried = f"generation {name} did not pass its gate: {answer.said}"
+            back = _go_back(api, name, former, answer, served) if former else "There is no other generation to go back to."
+            raise FormulaError(f"{tried}. {back}")
+        store.promote(home, name, link="good")
+    store.prune(home, api["keep_generations"])
+    return answer.said
+
+
+def _unit_file(program: str) -> str:
+    return f"kubernetes-{program}.service"
+
+
+def _plans(home: str, wanted: Files) -> dict[str, str]:
+    """
+    Return what systemd has to do so that each program runs from a generation: {program: verb}.
+
+    After a run that was cut off, a program may run from the live generation or from the good one. So both are compared.
+    """
+    known = [disk.read(f"{home}/{link}") for link in ("live", "good")]
+    other = {name for name, file in wanted.items() for one in known if disk.text_of(one, name) != file.text}
+    plans = {}
+    for program in CHECKS:
+        present, unit = processes.of_unit(f"kubernetes-{program}"), _unit_file(program)
+        if not present.pid:
+            plans[program] = "start"
+        elif unit in other or files.text(f"{process.UNITS}/{unit}") != disk.text_of(wanted, unit):
+            plans[program] = "restart"
+        elif f"{program}.conf" in other or program == "haproxy" and not _haproxy_has(wanted):
+            plans[program] = "reload"
+        elif not present.enabled:
+            plans[program] = "enable"
+    return plans
+
+
+def _promote_and_gate(api: Row, name: str, timeout_s: float, served: bool) -> Answer:
+    """Let both programs run from a generation, and return what the gate says; an error on the way is a failed gate, too."""
+    home, since = shared.home(api), time.monotonic()
+    wanted = disk.read(f"{home}/generations/{name}")
+    plans = _plans(home, wanted)
+    try:
+        store.promote(home, name)
+        for unit in map(_unit_file, CHECKS):
+            files.write(f"{process.UNITS}/{unit}", disk.text_of(wanted, unit), mode="0644")
+        processes.systemctl("enable", "--quiet", *shared.UNITS)  # which reloads systemd, too
+        for program, how in plans.items():
+            processes.systemctl(how, _unit_file(program))
+        answer = _gate(api, wanted, time.monotonic() + timeout_s, served)
+    except (CommandExecutionError, OSError) as exc:
+        answer = Answer(False, " ".join(str(exc).split()).rstrip("."), blameless=isinstance(exc, OSError))
+    complaints = [] if answer.ok else [said for unit in shared.UNITS if (said := processes.complaint(unit, since))]
+    return answer._replace(said=answer.said + "".join(f" (journal: {said})" for said in complaints))
+
+
+def _gate(api: Row, wanted: Files, deadline: float, served: bool) -> Answer:
+    """
+    Wait until HAProxy has the live configuration and answers, and both programs keep running.
+
+    If the address ``served`` before, it has to answer wherever it is. If not, the node that has it may be repaired next.
+    """
+    while not _haproxy_has(wanted):
+        if time.monotonic() > deadline:
+            return Answer(False, "HAProxy did not take up its configuration")
+        time.sleep(api["gate"]["interval_s"])
+    answer = shared.wait(shared.live(api), api, deadline - time.monotonic(), others=served)
+    before = {unit: processes.of_unit(unit).pid for unit in shared.UNITS}
+    time.sleep(api["gate"]["window_s"] if answer.ok else 0)
+    ended = [unit for unit, pid in before.items() if not pid or processes.of_unit(unit).pid != pid]
+    return Answer(False, f"{' and '.join(ended)} ended again") if answer.ok and ended else answer
+
+
+def _haproxy_has(wanted: Files) -> bool:
+    """Tell whether HAProxy serves with the configuration of a generation (``show info``, in its management guide)."""
+    digest = disk.text_of(wanted, "haproxy.conf").rpartition(" ")[2]
+    try:
+        with socket.socket(socket.AF_UNIX) as connection, connection.makefile(encoding="utf-8", errors="replace") as lines:
+            connection.settimeout(5)
+            connection.connect(SOCKET)
+            connection.sendall(b"show info\n")
+            return f"description: {digest}" in lines
+    except OSError:
+        return False
+
+
+def _go_back(api: Row, failed: str, good: str, answer: Answer, served: bool) -> str:
+    """Put the good generation back, and return a sentence on it. Only if it serves was the other one at fault."""
+    back = _promote_and_gate(api, good, CHANGE_S, served)
+    if not back.ok:
+        return f"Generation {good} is back, but does not serve either: {back.said}"
+    if not answer.blameless:
+        store.remember_failure(shared.home(api), failed, answer.said)
+    return f"Generation {good} is back and serves: {back.said}"

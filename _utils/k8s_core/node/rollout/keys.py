@@ -1,0 +1,43 @@
+"""The keys that controllers use: a node reads their fingerprints from its live generations, and the master collects them."""
+
+import os
+from collections.abc import Mapping
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import suppress
+from k8s_core.model.config.rows import Components
+from k8s_core.model.encryption import configuration
+from k8s_core.system import files
+from k8s_core.system.pki import fingerprints
+from k8s_core.system.pki.fingerprints import InUse
+
+
+def in_use(components: Components) -> InUse:
+    """Return the fingerprints of this node's keys. Files that do not come from the master's directory are left out."""
+    encryption: dict[str, str] = {}
+    trusted: dict[str, set[str]] = {}
+    for row in components.values():
+        for name, file in row["files"].items():
+            text = files.text(os.path.join(row["home"], "live", name))
+            if text and "encryption" in file:
+                encryption |= _secrets(text)
+            for reference in file.get("pki", ()) if text else ():
+                if reference.endswith("-ca.crt") or reference == "service-account.pub":
+                    keys = fingerprints.of_public_keys(text)
+                    trusted[reference] = trusted.get(reference, keys) & keys  # a bundle has other CAs, too
+    return {"encryption": encryption, "trusted": {reference: sorted(keys) for reference, keys in trusted.items()}}
+
+
+def reports(answers: Mapping[str, Any]) -> dict[str, InUse]:
+    """Return what ``in_use`` returned on each minion that reported it, as the field ``keys`` of its answer."""
+    return {node: answer["keys"] for node, answer in answers.items() if isinstance(answer, dict) and "keys" in answer}
+
+
+def _secrets(text: str) -> dict[str, str]:
+    with suppress(CommandExecutionError):  # a damaged file is what the rollout is about to repair
+        providers = [provider for entry in configuration.parse(text, "") for provider in entry["providers"]]
+        keys = [key for provider in providers for options in provider.values() for key in (options or {}).get("keys") or []]
+        return {key["name"]: fingerprints.of_secret(key["secret"]) for key in keys}
+    return {}

@@ -1,0 +1,442 @@
+"""
+Bring a component to the generation that the pillar declares. This is the whole story of a change on a node.
+
+What is refused and what differs is found first. Then each ``Step`` is one function. Each tells the master its name when it
+begins, so the same names are in the output of a rollout, in the tests and in the docs.
+"""
+
+import contextlib
+import enum
+import functools
+import time
+from collections.abc import Iterator
+from typing import Any, Literal, NamedTuple
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, NotYetAvailable, suppress
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Row
+from k8s_core.node.component import adoption, endpoint, gate, identity, process, turn
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.etcd import etcdctl, members, snapshot
+from k8s_core.node.generation import disk, owners, store
+from k8s_core.node.preflight import published, versions
+from k8s_core.node.rehearsal import stamps, steps
+from k8s_core.node.rollout import decision
+from k8s_core.node.rollout.decision import Changes, Plan
+from k8s_core.system import pillar, processes
+from k8s_core.system.loader import __opts__
+from k8s_core.system.run import Companion
+
+CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
+ELECTION_S = 5  # of a new leader of etcd, which seldom takes longer than 2 s
+SILENCE_S = 15  # longer than an election of etcd, and enough for two answers that hang (https.TIMEOUT_S) and a third
+
+
+class Step(str, enum.Enum):
+    """The steps of a change, in their order; the last one only if the gate failed."""
+
+    PREPARE = "prepare"
+    REHEARSE = "rehearse"
+    SNAPSHOT = "snapshot"
+    TURN = "turn"
+    JOIN = "join"
+    PROMOTE = "promote"
+    TAKE_UP = "take_up"
+    GATE = "gate"
+    REMEMBER = "remember"
+    SETTLE = "settle"
+    GO_BACK = "go_back"
+
+
+Result = Literal["new serving", "old serving", "not serving"]
+
+
+class Taken(NamedTuple):
+    """The turn, while something that serves is interrupted."""
+
+    holder: Companion | None  # see ``turn.take``; None if the operator said to ignore it
+
+
+def run(row: Row) -> dict[str, Any]:
+    """Bring one component to its declared generation. Returns ``result``, ``changes`` and ``comment`` as a state does."""
+    foreign = adoption.foreign(row)
+    if foreign:
+        return {"result": False, "comment": foreign}
+    owned, fault = _own(row)
+    if fault:
+        return {"result": False, "comment": f"{row['name']}: {fault}"}
+    answer = {"result": True, "changes": {}, **_run(row, owned)}
+    if owned and answer["result"] and __opts__["test"]:
+        answer["result"] = None
+    return answer | {"changes": {**owned, **answer["changes"]}}
+
+
+def _own(row: Row) -> tuple[Changes, str]:
+    """
+    Give the live generation's files the declared owners and modes, whatever else is declared or refused. No restart is needed.
+
+    Returns them for ``changes``, and what prevented it. Owners change with a promotion. So a promotion that was cut off, whose
+    process may still be the former account's, is completed first.
+    """
+    links = disk.links(row["home"])
+    if links["live"] != links["good"]:
+        return {}, ""
+    try:
+        astray = owners.wrong(row)
+        if astray and not __opts__["test"]:
+            owners.belong(row)
+    except (CommandExecutionError, OSError) as exc:
+        return {}, str(exc)
+    return ({"owners": astray} if astray else {}), ""
+
+
+def _run(row: Row, owned: Changes) -> dict[str, Any]:
+    """Compare, refuse, change; return what is then known of a state's answer."""
+    name = row["name"]
+    try:
+        plan, changes = decision.compare(row)
+    except (CommandExecutionError, OSError) as exc:
+        if __opts__["test"] and isinstance(exc, NotYetAvailable):
+            return {"result": None, "comment": f"Not known yet: {exc}"}
+        return {"result": False, "comment": f"{name}: {exc}"}
+    if plan is None and not owned:
+        return _still_serves(row)
+    plan = plan or Plan("none", "owners")
+    changes = {**changes, "process": str(plan)}
+    before = disk.links(row["home"])["live"]
+    try:
+        _refuse(row, plan, changes)
+        if __opts__["test"] and decision.needs_the_operator(row, plan, changes):
+            return _leave_it_to_the_operator(row, plan, changes, "would be")
+        if __opts__["test"]:
+            return {"result": None, "changes": changes, "comment": f"{name} would change: {plan}."}
+        return _change(row, plan, changes)
+    except (CommandExecutionError, OSError) as exc:
+        moved = disk.links(row["home"])["live"] != before
+        return {"result": False, "changes": changes if moved else {}, "comment": f"{name}: {exc}"}
+
+
+def _change(row: Row, plan: Plan, changes: Changes) -> dict[str, Any]:
+    """Bring the declared generation to the process, under the turn; raise if it does not pass its gate."""
+    before = _facts(row)
+    generation = _prepare(row, plan)
+    _rehearse(row, generation)
+    if decision.needs_the_operator(row, plan, changes):
+        return _leave_it_to_the_operator(row, plan, changes, "is")
+    _snapshot(row, changes)
+    with _turn(row, plan, generation) as taken, _join(row, generation):
+        answer = _promote_and_gate(row, plan, generation)
+        if not answer.ok:
+            raise FormulaError(_go_back(row, generation, plan, answer, before, taken))
+        _remember(row, generation)
+        _settle(row, plan, taken)
+    _report(row, plan, answer, before, "new serving", answer.said)
+    return {"changes": changes, "comment": f"{row['name']} serves after {answer.seconds} s: {answer.said}"}
+
+
+def _promote_and_gate(row: Row, plan: Plan, generation: str) -> Answer:
+    """Let the process run from the generation, and return what the gate says; an error on the way is a failed gate, too."""
+    try:
+        since = _promote(row, generation)
+        _take_up(row, plan, since)
+        answer = _gate(row, plan, since)
+        if answer.ok and row["name"] == "etcd":
+            members.complete(row, functools.partial(_begin, row, Step.JOIN))
+        return answer
+    except Exception as exc:  # noqa: BLE001 (whatever it is, what did not pass its gate must not stay)
+        if disk.links(row["home"])["live"] != generation:
+            raise  # nothing was promoted, and the former process runs
+        return Answer(False, str(exc), blameless=True)
+
+
+def _refuse(row: Row, plan: Plan, changes: Changes) -> None:
+    """Refuse a generation that failed its gate before by its own fault, and a component that is newer than its API server."""
+    # In test mode the API server, which comes first in a whole run, is still the old one. So it is if both wait for the operator.
+    waits = __opts__["test"] or decision.needs_the_operator(row, plan, changes)
+    newer = "release" in changes and not waits and versions.newer_than_api(row)
+    if newer:
+        raise FormulaError(newer)
+    wanted = changes.get("generation", {}).get("new") or ""
+    reason = store.failures(row["home"]).get(disk.digest_in(wanted))
+    if reason:
+        revived = None if __opts__["test"] else _revive(row)
+        raise FormulaError(
+            f"generation {wanted} failed before and is not tried again: {reason}. Change the declaration, or run "
+            f"`salt {__opts__['id']} k8s_component.retry {row['name']}`. "
+            f"{revived.said if revived else 'The good generation keeps running.'}"
+        )
+
+
+def _revive(row: Row) -> Answer | None:
+    """Start the good generation if nothing runs, whatever is declared; return what its gate says, or None if it runs."""
+    present, links = processes.of_unit(row["name"]), disk.links(row["home"])
+    good = links["good"] or links["live"]
+    if present.pid or present.state == "activating" or not good:
+        return None
+    plan = Plan("start", f"unit was {present.state}")
+    since = _promote(row, good)
+    _take_up(row, plan, since)
+    answer = _gate(row, plan, since)
+    serves = "serves" if answer.ok else "does not serve"
+    return answer._replace(said=f"The component was down: generation {good} was started and {serves}: {answer.said}")
+
+
+def _still_serves(row: Row) -> dict[str, Any]:
+    """Answer for a component that is as declared: it must also pass a short gate. A test run asks for a moment only."""
+    patience = ELECTION_S if __opts__["test"] else CATCH_UP_S
+    answer = gate.wait(row, timeout_s=patience, consecutive=1)
+    if answer.ok:
+        if not __opts__["test"]:
+            identity.learn(row)
+            if row["name"] == "kube-apiserver":
+                _publish()
+        return {"comment": f"{row['name']} runs as declared: {answer.said}"}
+    said = f"{row['name']} is as declared but does not serve: {answer.said}"
+    if __opts__["test"] and _waits(row):
+        return {"result": None, "comment": f"{said}. Nor does a component that it needs; a real run would start that one first."}
+    return {"result": False, "comment": said}
+
+
+def _waits(row: Row) -> bool:
+    """Tell whether a component does not serve because something is missing that a real run would have repaired before."""
+    try:
+        if row["name"] == "etcd":
+            return any(map(etcdctl.closed, etcdctl.neighbours(row)))
+        if row["name"] == "kube-apiserver":
+            return row["etcd_managed"] and any(said is not None for said in etcdctl.complaints(row).values())
+        return row["api"] is not None and endpoint.api(row["api"], "/readyz", probe=True)["status"] != 200
+    except Exception:  # noqa: BLE001 (whatever it is, what it needs does not answer)
+        return True
+
+
+def _begin(row: Row, step: Step, said: str = "") -> None:
+    """Tell the master at once that a step begins; the return of a run comes only at its end."""
+    process.tell(row["name"], step.value, said)
+
+
+def _facts(row: Row) -> dict[str, str | None]:
+    return {"generation": disk.links(row["home"])["live"], "release": disk.release(row["home"])}
+
+
+def _report(row: Row, plan: Plan, answer: Answer, before: dict[str, str | None], result: Result, said: str) -> None:
+    """Tell the master how it ended: what from, what to, how long, and how long without serving."""
+    facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(row)}
+    facts |= {"seconds": answer.seconds, "away_s": answer.away_s}
+    process.tell(row["name"], "done" if result == "new serving" else "failed", said, **facts)
+
+
+def _prepare(row: Row, plan: Plan) -> str:
+    """Write the declared generation beside the others; nothing that runs reads it yet."""
+    _begin(row, Step.PREPARE, str(plan))
+    return store.prepare(row)
+
+
+def _rehearse(row: Row, generation: str) -> None:
+    """Rehearse a generation that has not passed yet, with the other components as they are live; raise if it fails."""
+    if not stamps.needed(row, generation):
+        return
+    _begin(row, Step.REHEARSE, generation)
+    try:
+        steps.alone(row)
+    except CommandExecutionError as exc:
+        raise FormulaError(f"the rehearsal failed: {steps.way_out(exc)}") from exc
+
+
+def _leave_it_to_the_operator(row: Row, plan: Plan, changes: Changes, verb: str) -> dict[str, Any]:
+    """Answer for a generation that is ready, if only the operator promotes."""
+    generation = changes.get("generation", {}).get("new", "as live")
+    said = (
+        f"{row['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is manual "
+        f"({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this node alone with "
+        f"{messages.once({'mode': 'automatic'})}."
+    )
+    revived = None if __opts__["test"] else _revive(row)
+    if revived:
+        said = f"{said} {revived.said}"
+        return {"comment": said, "warnings": [said], "changes": {"process": "start"}, "result": revived.ok}
+    return {"comment": said, "warnings": [said]}
+
+
+def _snapshot(row: Row, changes: Changes) -> None:
+    """Keep a verified copy of etcd's data from before another release writes to it."""
+    if "release" in changes and changes["release"]["old"] and row["name"] in ("etcd", "kube-apiserver"):
+        _begin(row, Step.SNAPSHOT, f"of etcd, before {row['name']} {row['release']}")
+        snapshot.keep(row, f"{row['name']}-{row['release']}")
+
+
+@contextlib.contextmanager
+def _join(row: Row, generation: str) -> Iterator[None]:
+    """
+    Let a member of etcd without data join the cluster, as a learner, or found it with all others; raise if it must not start.
+
+    The permission lasts as long as this change, however it ends.
+    """
+    if row["name"] != "etcd":
+        yield
+        return
+    try:
+        tell = functools.partial(_begin, row, Step.JOIN)
+        how = members.allow_first_start(row, f"{row['home']}/generations/{generation}", tell)
+        if how != "data":
+            _begin(row, Step.JOIN, {"join": "the existing members", "found": "all controllers create the cluster"}[how])
+        yield
+    finally:
+        members.forbid_first_start()
+
+
+@contextlib.contextmanager
+def _turn(row: Row, plan: Plan, generation: str) -> Iterator[Taken | None]:
+    """
+    Hold the turn while something that serves is interrupted, and only while all neighbours are ready.
+
+    What does not serve needs neither, so a cluster that is down can always be repaired. Yields None then. An adopted component
+    and its neighbours are asked with the identity of the generation that will replace it. A member that joins holds the turn
+    until it has its vote; it interrupts nobody, and whether the others are well is asked before each change of membership.
+    """
+    directory = f"{row['home']}/generations/{generation}"
+    change = members.to_come(row, directory)
+    staged = directory if plan.adopted or change else None
+    alone = not row["neighbours"] and row["name"] != "etcd"  # etcd may have members that the pillar does not name
+    if not change and (plan.how == "none" or alone or not _serves(row, staged)):
+        yield None
+        return
+    if not change and not row["neighbours"]:
+        turn.neighbours_ready(row, staged)
+        yield None
+        return
+    _begin(row, Step.TURN)
+    with turn.holding(row, staged) as holder:
+        if change in (None, "move"):
+            turn.neighbours_ready(row, staged)
+        if holder and not holder.runs():
+            raise FormulaError(
+                f"the turn was lost while waiting (is this node cut off from etcd?); nothing was touched. {etcdctl.must_answer()}"
+            )
+        yield Taken(holder)
+
+
+def _serves(row: Row, staged: str | None) -> bool:
+    """Tell whether there is something to protect: a component that runs and is silent for a moment is asked again."""
+    if staged:
+        return endpoint.foreign_serves(row, staged)
+    return endpoint.serves(row, patience_s=SILENCE_S)
+
+
+def _promote(row: Row, generation: str) -> float:
+    """
+    Let ``live`` lead to the generation, and give its account what it writes to. Returns the time (of ``time.monotonic``) that the
+    new process must have started after.
+    """
+    _begin(row, Step.PROMOTE, generation)
+    home = row["home"]
+    since = disk.promoted_at(home)
+    if disk.links(home)["live"] != generation or since is None:
+        since = time.monotonic()
+        store.promote(home, generation)
+    if process.unit_differs(row):  # whatever runs was started by another unit
+        since = time.monotonic()
+    process.install_unit(row)
+    owners.belong(row)
+    return since
+
+
+def _take_up(row: Row, plan: Plan, since: float) -> None:
+    """Make the process use the live generation: touch the files that it watches, or restart it."""
+    _begin(row, Step.TAKE_UP, str(plan))
+    if plan.how == "reload":
+        store.touch(row["home"])
+    elif plan.starts:
+        present = processes.of_unit(row["name"])
+        if plan == Plan("restart", cut_off=True) and (present.started or 0) > since:
+            return
+        if plan.how == "restart" and row["name"] == "etcd":
+            etcdctl.hand_over(row)
+        processes.restart(row["name"])
+
+
+def _gate(row: Row, plan: Plan, since: float) -> Answer:
+    """Wait until the component serves as declared; after a start or restart, by a process that started after ``since``."""
+    _begin(row, Step.GATE)
+    # A first start has nothing to protect: it need not prove that it is steady.
+    consecutive = 1 if plan == Plan("start") else None
+    tell = functools.partial(_begin, row, Step.GATE)
+    answer = gate.wait(row, since=since if plan.starts else None, consecutive=consecutive, tell=tell)
+    other = identity.differs(row) if answer.ok and plan.starts else None
+    return answer._replace(ok=False, said=other) if other else answer
+
+
+def _go_back(row: Row, generation: str, plan: Plan, answer: Answer, before: dict[str, str | None], taken: Taken | None) -> str:
+    """Put the good generation back and prove that it serves. Returns what was tried, why it failed, and what runs now."""
+    home = row["home"]
+    _begin(row, Step.GO_BACK, answer.said)
+    good = disk.links(home)["good"]
+    tried = f"generation {generation} ({plan}) did not pass its gate in {answer.seconds} s: {answer.said}"
+    if good in (None, generation):
+        _publish()  # it may serve later, and the next run of the others has to know what it accepts
+        return f"{tried}. There is no other generation to go back to."
+    since = None if plan.how == "reload" else time.monotonic()
+    try:
+        _put_back(row, good, since)
+    except (CommandExecutionError, OSError) as exc:
+        said = f"{tried}. Generation {good} could not be put back: {exc}. Repair that and run this again, which puts it back"
+        _report(row, plan, answer, before, "not serving", said)
+        return said
+    back = gate.wait(row, since=since)
+    both = back._replace(seconds=round(answer.seconds + back.seconds, 1), away_s=round(answer.away_s + back.away_s, 1))
+    if not back.ok:
+        said = f"{tried}. Generation {good} is back, but does not serve either: {back.said}"
+        _report(row, plan, both, before, "not serving", said)
+        return said
+    said = f"{tried}. Generation {good} is back and serves: {back.said}"
+    if answer.blameless:
+        said += ". It was not the generation's own fault, so the next run tries it again"
+    elif taken and taken.holder and not taken.holder.runs():
+        said += ". The turn was lost meanwhile (was this node cut off from etcd?), so the next run tries the generation again"
+    else:
+        try:
+            store.remember_failure(home, generation, answer.said)
+        except OSError as exc:
+            said += f". The next run tries the failed one again, as its failure could not be recorded: {exc}"
+    _settle(row, plan, taken)
+    _report(row, plan, both, before, "old serving", said)
+    return said
+
+
+def _put_back(row: Row, good: str, since: float | None) -> None:
+    """Let the process run from the good generation; without ``since`` it only has to read its files again."""
+    store.promote(row["home"], good)
+    process.install_unit(row)
+    try:
+        owners.belong(row)
+    finally:  # it may serve even if something could not be given back
+        if since is None:
+            store.touch(row["home"])
+        else:
+            if row["name"] == "etcd":
+                etcdctl.hand_over(row)
+            processes.restart(row["name"])
+
+
+def _remember(row: Row, generation: str) -> None:
+    """Let ``good`` lead to what passed its gate. Nothing else moves it."""
+    _begin(row, Step.REMEMBER)
+    store.promote(row["home"], generation, link="good")
+    store.prune(row["home"], row["keep_generations"])
+    identity.remember(row)
+    _publish()
+
+
+def _publish() -> None:
+    """Tell the other controllers what this one accepts now. If etcd does not take it, the next run repeats it."""
+    with suppress(CommandExecutionError, OSError):
+        published.publish(pillar.components())
+
+
+def _settle(row: Row, plan: Plan, taken: Taken | None) -> None:
+    """Keep the turn until load balancers, which ask at intervals, use a restarted API server again."""
+    settle_s = row["turn"]["settle_s"]
+    if settle_s and taken and row["name"] == "kube-apiserver" and plan.starts:
+        _begin(row, Step.SETTLE, f"{settle_s} s")
+        time.sleep(settle_s)

@@ -1,0 +1,181 @@
+"""
+Get the file of a release: from a mirror, from the master's file server, or from where it lies on this node already.
+
+A download is bounded in size and time, and ends before the disk is short of room. A login comes from the ``.netrc`` of the
+minion's user and a proxy from its environment, as ``requests`` has it.
+"""
+
+import os
+import shutil
+import time
+from collections.abc import Iterator
+
+import requests
+import salt.utils.http
+import urllib3
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import messages
+from k8s_core.model.config.rows import Download
+from k8s_core.system import checksums
+from k8s_core.system.loader import __opts__, __salt__
+
+MASTER, PLAIN = "salt://", "http://"
+MIB = 1 << 20
+MOST_MIB = 1024  # of one file: the largest that is published has some 100
+SUMS_MIB = 1
+WHOLE = 20  # a whole download may take this many times the limit for one answer
+PIECE = 1 << 16  # bytes that are read at once
+LENGTHS = {64: "sha256", 128: "sha512"}
+UNVERIFIED = "CERTIFICATE_VERIFY_FAILED"
+WAYS = {  # what requests says, and what helps
+    UNVERIFIED: "Put the mirror's CA on each node, and its path into kubernetes_controller:binaries:ca",
+    "401 ": "The mirror requires a login: put it into .netrc in the home of the minion's user on each node, mode 0600",
+    "407 ": "The proxy requires a login: add it to HTTPS_PROXY in the environment of salt-minion",
+}
+
+
+def pin(row: Download) -> tuple[str, str]:
+    """Return algorithm and digest of a row's pinned checksum. Raises FormulaError if it is not one."""
+    text = row["checksum"].strip().lower()
+    digest = text.rpartition(":")[2]
+    algorithm = text.rpartition(":")[0] or LENGTHS.get(len(digest), "")
+    if LENGTHS.get(len(digest)) != algorithm or not set(digest) <= set("0123456789abcdef"):
+        raise FormulaError(f"{row['checksum_key']}: {row['checksum']!r} is not a checksum, expected sha256:HEX or sha512:HEX.")
+    return algorithm, digest
+
+
+def at_hand(row: Download) -> str | None:
+    """Return the path (str) of a row's file that somebody put on this node, if it has the pinned checksum, or None."""
+    path = os.path.join(row["directory"], os.path.basename(row["source"]))
+    if not row["checksum"] or not os.path.isfile(path):
+        return None
+    algorithm, wanted = pin(row)
+    return path if checksums.digests(path, algorithm)[algorithm] == wanted else None
+
+
+def untrusted(row: Download) -> str | None:
+    """
+    Return why a row's file must not be fetched from its mirror (a sentence), or None: over plain http, whoever can exchange the
+    file can exchange the published checksum, too.
+    """
+    if row["checksum"] or not row["sums"].lower().startswith(PLAIN) or "plain-mirror" in row["ignore"]:
+        return None
+    return (
+        f"{row['mirror_key']}: {row['source']} is plain http, and so is its checksum: an attacker in the network could "
+        f"replace both. Use https, or pin the file: {row['checksum_key']}. {messages.override('plain-mirror')}"
+    )
+
+
+def unreachable(row: Download) -> str | None:
+    """
+    Return why nothing of a row's mirror can be fetched (a sentence), or None. Any answer counts, even that there is no such file.
+    """
+    if row["source"].startswith(MASTER):
+        return None
+    try:
+        requests.head(row["source"], timeout=row["timeout_s"], verify=_trusted(row))
+    except requests.RequestException as exc:
+        place = os.path.join(row["directory"], os.path.basename(row["source"]))
+        return (
+            f"{_no_fetch(row, row['source'], exc)}. Without a mirror, serve the files from the master ({row['mirror_key']}: "
+            f"salt://PATH), or put each on the node, such as {place}, and pin it ({row['checksum_key']})."
+        )
+    return None
+
+
+def text(row: Download, url: str) -> str:
+    """Return a small text of the mirror, such as a published checksum. Raises FormulaError."""
+    return b"".join(_parts(row, url, SUMS_MIB)).decode("utf-8", "replace")
+
+
+def fetch(row: Download, path: str) -> None:
+    """
+    Write the file of a row to ``path``: the one on this node if it has the pinned checksum, otherwise the mirror's.
+
+    Raises FormulaError that names the pillar key, and OSError for what this node's disk refuses.
+    """
+    if there := at_hand(row):
+        shutil.copyfile(there, path)
+        return
+    with open(path, "wb") as handle:
+        checked = -MIB
+        for part in _parts(row, row["source"], MOST_MIB):
+            if handle.tell() - checked >= MIB:
+                checked = handle.tell()
+                _refuse_to_fill(row, path)
+            handle.write(part)
+
+
+def _parts(row: Download, url: str, most_mib: int) -> Iterator[bytes]:
+    """Yield what is at ``url``, as it comes."""
+    if url.startswith(MASTER):
+        yield from _of_master(row, url)
+        return
+    until, size = time.monotonic() + WHOLE * row["timeout_s"], 0
+    try:
+        with requests.get(url, stream=True, timeout=row["timeout_s"], verify=_trusted(row)) as answer:
+            answer.raise_for_status()
+            if not url.lower().startswith(PLAIN) and any(one.url.lower().startswith(PLAIN) for one in (*answer.history, answer)):
+                raise FormulaError(f"{row['mirror_key']}: {url} redirects to plain http, which anybody could intercept.")
+            read = getattr(answer.raw, "read1", answer.raw.read)  # Salt 3006 has an urllib3 without the first
+            while part := read(PIECE, decode_content=True):
+                size += len(part)
+                if size > most_mib * MIB:
+                    raise FormulaError(f"{row['mirror_key']}: {url} is larger than {most_mib} MiB; it was not read on.")
+                if time.monotonic() > until:
+                    raise FormulaError(
+                        f"{row['mirror_key']}: {url} is too slow: {size / MIB:.1f} MiB came in {WHOLE * row['timeout_s']} s, "
+                        f"{WHOLE} times kubernetes_controller:binaries:timeout_s."
+                    )
+                yield part
+    except requests.RequestException as exc:
+        raise FormulaError(_no_fetch(row, url, exc)) from exc
+    except urllib3.exceptions.HTTPError as exc:
+        raise FormulaError(f"{row['mirror_key']}: {url} broke off: {exc}") from exc
+
+
+def _of_master(row: Download, url: str) -> Iterator[bytes]:
+    """Yield a file of the master's file server; it goes through the minion's cache, and does not stay there."""
+    saltenv = __opts__.get("saltenv") or "base"
+    path = __salt__["cp.cache_file"](url, saltenv=saltenv)
+    if not path:
+        raise FormulaError(f"{row['mirror_key']}: {url} is not on the master's file server (environment {saltenv}).")
+    with open(path, "rb") as handle:
+        while part := handle.read(PIECE):
+            yield part
+    if path.startswith(f"{__opts__['cachedir']}/"):
+        os.unlink(path)
+
+
+def _refuse_to_fill(row: Download, path: str) -> None:
+    """Raise FormulaError if the disk has less free space than the components need."""
+    free = shutil.disk_usage(os.path.dirname(path)).free // MIB
+    if free < row["min_free_mib"]:
+        raise FormulaError(
+            f"{row['directory']}: {free} MiB free, expected at least {row['min_free_mib']} (kubernetes_controller:rollout:"
+            f"preflight:min_free_mib), so {row['source']} was not fetched. "
+            'Make room there: docs/runbook.md, "A disk is full". '
+            f"{messages.override({'preflight': {'min_free_mib': 0}})}"
+        )
+
+
+def _trusted(row: Download) -> str | bool:
+    """Return the CA file to verify a mirror with: the pillar's, the environment's, or this system's."""
+    if row["ca"] and not os.path.isfile(row["ca"]):
+        raise FormulaError(f"kubernetes_controller:binaries:ca: there is no file {row['ca']} on this node.")
+    known = (row["ca"], *map(os.environ.get, ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")))
+    return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(__opts__) or True
+
+
+def _no_fetch(row: Download, url: str, exc: requests.RequestException) -> str:
+    """Return the sentence for a failed request, with the way out if it is known."""
+    told = str(exc.args[0]) if exc.args else type(exc).__name__
+    way = next((f". {words}" for sign, words in WAYS.items() if sign in told), "")
+    if row["ca"] and UNVERIFIED in told:
+        way = (
+            f". Only the CAs in {row['ca']} count (kubernetes_controller:binaries:ca), for etcd's mirror, too. Add this mirror's "
+            "CA to that file on the nodes; /etc/ssl/certs/ca-certificates.crt has those of public servers"
+        )
+    reason = told.rsplit(": ", 1)[-1].strip("'\")>") if "Max retries" in told else told  # requests nests what it tells
+    return f"{row['mirror_key']}: cannot fetch {url}: {reason}{way}"

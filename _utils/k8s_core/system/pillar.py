@@ -1,0 +1,306 @@
+"""
+Load the configuration from the pillar of this minion or master.
+
+A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated`` finds that, ``forget`` mends it.
+"""
+
+import json
+import os
+import traceback
+from collections.abc import Collection, Mapping
+from typing import Any
+
+import salt.cache
+import salt.pillar
+import salt.utils.minions
+import yaml
+
+from k8s_core.errors import ConfigError, FormulaError
+from k8s_core.model import messages
+from k8s_core.model.config import certificates, clusters, downloads, notes, releases, resolve
+from k8s_core.model.config.kinds import ARCHITECTURES
+from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
+from k8s_core.system import rendering
+from k8s_core.system.loader import __context__, __grains__, __opts__, __pillar__, __salt__
+
+VERSION = "0.2.0"  # of the formula
+DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
+KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
+OUTDATED = (
+    "this salt-master caches pillars (pillar_cache: True), and gave this run an old one of {id}. That copy is deleted now: run "
+    "this again."
+)
+OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."
+
+
+def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> dict[str, Any]:
+    """
+    Return the resolved configuration of this minion, or of the cluster if this runs on the master.
+
+    defaults
+        The content of ``defaults.yaml`` (dict); by default it is read from the file server.
+    fresh
+        Ask the master for the pillar (default False: a run of states has a new one anyway, but what a minion keeps for
+        other functions is as old as its last refresh).
+    pillar
+        The pillar (dict) if it is at hand.
+
+    The answer has a key ``errors`` instead of a configuration when the declaration is not in order, so that a
+    rendering SLS can show the sentences without a traceback.
+    """
+    if pillar is None:
+        pillar = present_pillar() if fresh and __opts__.get("file_client") == "remote" else __pillar__
+    declared = json.dumps([pillar.get(key) for key in KEYS], sort_keys=True, default=str)
+    known = __context__.get("k8s_config", {})
+    if known.get("declared") != declared:  # many SLS of one run ask the same
+        is_outdated = __opts__.get("__role") == "master" and outdated()
+        cfg = {"errors": [OUTDATED.format(id=__opts__["id"])]} if is_outdated else _load(defaults, pillar)
+        known = {"declared": declared, "cfg": cfg}
+        if is_outdated or "errors" not in cfg:  # the cache has the present one now, but this run does not
+            __context__["k8s_config"] = known
+    return known["cfg"]
+
+
+def choose(cluster: str | None) -> None:
+    """
+    Let this command of a runner be about one cluster of the master.
+
+    cluster
+        Its name (default: the only one that there is).
+
+    Raises ConfigError if it is not clear which one is meant.
+    """
+    __context__[clusters.CLUSTER] = cluster
+    try:
+        declared()
+    except ConfigError:
+        raise
+    except Exception:  # noqa: BLE001 (a pillar that cannot be made; whoever needs more of it tells that)
+        return
+
+
+def declared() -> Any:
+    """Return what the pillar of the master's own id declares for the cluster that this command is about. In a runner."""
+    return clusters.declared(of_master(), __context__.get(clusters.CLUSTER))
+
+
+def of_master() -> dict[str, Any]:
+    """Return the pillar of the master's own id; raise ``Unrendered`` with file and line if Salt cannot render it. In a runner."""
+    with rendering.heard() as said:
+        found = __salt__["pillar.show_pillar"](__opts__["id"])
+    if rendering.ERRORS in found:  # Salt itself begins no orchestration then
+        raise rendering.Unrendered(rendering.faults(found, said))
+    return found
+
+
+def unrendered(minion: str) -> list[str]:
+    """
+    Return a sentence with file and line for each thing that keeps Salt from rendering the pillar of a minion. On the master.
+
+    minion
+        Its id.
+    """
+    _, grains, _ = salt.utils.minions.get_minion_data(minion, __opts__)
+    with rendering.heard() as said:
+        found = salt.pillar.get_pillar(__opts__, grains or {}, minion, __opts__.get("saltenv")).compile_pillar()
+    return rendering.faults(found, said)
+
+
+def cluster(pillar: Any) -> dict[str, Any]:
+    """
+    Return the configuration of the cluster. In a runner.
+
+    pillar
+        What ``declared`` returned, or made of that.
+
+    Raises FormulaError with every fault found.
+    """
+    text = __salt__["salt.cmd"]("cp.get_file_str", DEFAULTS)
+    if not text:
+        raise FormulaError(f"{DEFAULTS} is not on the file server: is the formula in its file_roots?")
+    return resolve.resolve(yaml.safe_load(text), pillar)
+
+
+def valid(fresh: bool = False) -> dict[str, Any]:
+    """Return the configuration of this minion (see ``load``); raise ConfigError with every fault if it is not in order."""
+    cfg = load(fresh=fresh)
+    if "errors" in cfg:
+        raise ConfigError(cfg["errors"])
+    return cfg
+
+
+def components(fresh: bool = False) -> Components:
+    """Return the rows of this node's components (see ``load``); {} if the pillar is not in order, which other checks report."""
+    return load(fresh=fresh).get("components", {})
+
+
+def api_server() -> Row:
+    """Return the row of this node's API server; raise FormulaError if none is declared here."""
+    row = components().get("kube-apiserver")
+    if not row:
+        raise FormulaError("no API server of the formula is declared here")
+    return row
+
+
+def masterless() -> dict[str, Any]:
+    """
+    Return the configuration of the cluster, as a master has it, on a controller without a master. It makes the certificates.
+
+    On a minion that has a master the answer has only ``errors``.
+    """
+    if __opts__.get("file_client") == "remote":
+        said = f"{__opts__['id']} has a salt-master, which makes the certificates"
+        return {"errors": [f"{said}: on the master, run `salt-run k8s_rollout.deploy`. Nothing was changed."]}
+    cfg = load()
+    return cfg if "errors" in cfg else _load(None, __pillar__, of_cluster=True)
+
+
+def leaving() -> dict[str, Any]:
+    """
+    Return the configuration (see ``load``) of a minion that is no controller any more, as if it still was one. It has the
+    components that are switched off, too: that did not stop them.
+
+    One that is declared is an error, unless the operator says ``rollout:ignore: [declared]``.
+    """
+    declared = __pillar__.get(PILLAR)
+    controllers = declared.get("controllers") if isinstance(declared, dict) else None
+    if not isinstance(controllers, dict) or not controllers:
+        return load()
+    address = controllers.get(__opts__["id"]) or _some_address()
+    declared = {**declared, **_without_lease(declared), "controllers": {**controllers, __opts__["id"]: address}}
+    cfg = load(pillar={PILLAR: {**declared, **_switched_on(declared)}})
+    if "errors" in cfg:  # maybe since what is off is not whole
+        cfg = load(pillar={PILLAR: declared})
+    if "errors" in cfg or not controllers.get(__opts__["id"]) or "declared" in cfg["rollout"]["ignore"]:
+        return cfg
+    said = f"{PILLAR}:controllers: {__opts__['id']} is still declared, so nothing was removed. Remove it there, and roll out."
+    return {"errors": [f"{said} {messages.override('declared')}"]}
+
+
+def _switched_on(declared: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the sections of the components that are switched off, with these switched on."""
+    sections = {key: declared[key] for key in CONTROL_PLANE if isinstance(declared.get(key), dict)}
+    return {key: {**section, "enabled": True} for key, section in sections.items() if section.get("enabled") is False}
+
+
+def _without_lease(declared: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the sections of controller manager and scheduler without a lease: one that leaves takes part in no election."""
+    sections = {key: declared[key] for key in ("controller_manager", "scheduler") if isinstance(declared.get(key), dict)}
+    return {key: {**section, "probe": {**(section.get("probe") or {}), "lease": ""}} for key, section in sections.items()}
+
+
+def present_pillar() -> dict[str, Any]:
+    """
+    Ask the master for the pillar of this minion (or compile that of the master's own id, if this runs there).
+
+    The answer has secrets, so no module that an operator calls returns it.
+    """
+    # Salt 3006 and 3007 ask in a thread of their own, in which the loader's names mean nothing.
+    asked = salt.pillar.get_pillar(dict(__opts__), dict(__grains__), __opts__["id"], __opts__.get("saltenv"))
+    return asked.compile_pillar()
+
+
+def refresh() -> Mapping[str, Any]:
+    """
+    Let the rest of this call have the minion's present pillar, certificates included, and return it. A run of states has it
+    anyway, but what a minion keeps for other functions is as old as its last refresh.
+    """
+    if __opts__.get("file_client") != "remote":
+        return __pillar__
+    present = present_pillar()
+    __pillar__.update(present)
+    return present
+
+
+def forget(nodes: Collection[str]) -> bool:
+    """
+    Empty the master's pillar cache for minions, if it has one (``pillar_cache: True``), and return whether it has.
+
+    nodes
+        Minion ids (list); the master's own id is one, too.
+
+    What the master hands out is part of the pillar: from such a cache nobody would get it before an hour has passed.
+    """
+    if not __opts__.get("pillar_cache"):
+        return False
+    cache = _pillar_cache()
+    for key in cache.list("pillar"):
+        if key.partition(":")[0] in nodes:  # MINION or MINION:PILLARENV
+            cache.flush("pillar", key)
+    return True
+
+
+def outdated() -> bool:
+    """
+    Tell, on the master, whether this run got an outdated pillar from the master's cache.
+
+    The cache is emptied for the master's own id with it, so that the next run has the present one.
+    """
+    if not __opts__.get("pillar_cache"):
+        return False
+    name = __opts__["id"] if not __opts__.get("pillarenv") else f"{__opts__['id']}:{__opts__['pillarenv']}"
+    used = _pillar_cache().fetch("pillar", name)
+    forget([__opts__["id"]])
+    present = present_pillar()
+    return bool(used) and any(used.get(key) != present.get(key) for key in KEYS)
+
+
+def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
+    """Return what ``pillar`` means here, or ``errors``."""
+    if defaults is None:
+        saltenv = __opts__.get("saltenv") or "base"
+        text = __salt__["cp.get_file_str"](DEFAULTS, saltenv=saltenv)
+        if not text:
+            return {
+                "errors": [f"{DEFAULTS} is not on the file server in environment {saltenv}: is the formula in its file_roots?"]
+            }
+        defaults = __salt__["slsutil.deserialize"]("yaml", text)
+    if defaults.get("version") != VERSION:
+        return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
+    node = None if of_cluster or __opts__.get("__role") == "master" else _node()
+    try:
+        if node is None:
+            return resolve.resolve(defaults, clusters.declared(pillar))
+        declared = pillar.get(PILLAR)
+        cfg = resolve.resolve(releases.kept(defaults, declared), declared, node)
+        said = releases.notes(defaults, cfg) + downloads.notes(cfg) + notes.notes(cfg, declared or {}) + certificates.notes(cfg)
+        return {**cfg, "notes": said}
+    except ConfigError as exc:
+        return {"errors": exc.errors}
+    except Exception as exc:  # noqa: BLE001 (a fault of ours; or, outside of an SLS, modules that are older than the defaults)
+        return {"errors": [f"the pillar of {PILLAR} is not understood ({_place(exc)}); {OURS}"]}
+
+
+def _node() -> dict[str, Any]:
+    """Return the facts of this minion, as ``resolve`` takes them."""
+    machine = __grains__.get("cpuarch", "x86_64")
+    return {
+        "id": __opts__["id"],
+        "arch": ARCHITECTURES.get(machine, machine),
+        "interfaces": {name: _addresses(facts) for name, facts in __salt__["network.interfaces"]().items()},
+    }
+
+
+def _some_address() -> str:
+    """Return an address of this minion on the declared interface, or of the loopback."""
+    interface = __pillar__[PILLAR].get("interface", "tap0")
+    return next(iter(_node()["interfaces"].get(interface, [])), "127.0.0.1")
+
+
+def _place(exc: Exception) -> str:
+    """Return what happened and where in the formula, without the value, which may be a secret."""
+    frames = traceback.extract_tb(exc.__traceback__)
+    last = ([frame for frame in frames if "/k8s_" in frame.filename] or frames)[-1]
+    return f"{type(exc).__name__} in {os.path.basename(last.filename)}, {last.name}, line {last.lineno}"
+
+
+def _addresses(facts: Mapping[str, Any]) -> list[str]:
+    """Return the IPv4 and IPv6 addresses in what Salt tells of an interface, the secondary ones last."""
+    entries = [{"type": family, **entry} for family in ("inet", "inet6") for entry in facts.get(family) or []]
+    return [entry["address"] for entry in [*entries, *(facts.get("secondary") or [])] if entry["type"] in ("inet", "inet6")]
+
+
+def _pillar_cache() -> Any:
+    """Return the master's cache of minions' pillars."""
+    return salt.cache.factory(__opts__, driver=__opts__.get("pillar.cache_driver"), expires=__opts__.get("pillar_cache_ttl"))

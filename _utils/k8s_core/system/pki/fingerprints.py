@@ -1,0 +1,106 @@
+"""
+Compare the keys that controllers use with those of the master, or of a backup set. Only fingerprints travel.
+
+A master that was restored from an old backup lacks keys that the cluster got since. It must neither generate others in their
+place, nor write a backup without them.
+"""
+
+import fnmatch
+import glob
+import hashlib
+import os
+from collections.abc import Iterator, Mapping
+from typing import TypedDict
+
+from k8s_core.master.pki import rotation
+from k8s_core.model.config.rows import Pki
+from k8s_core.model.pki import contents, pem
+from k8s_core.system import files
+
+RUNBOOK = 'docs/runbook.md, "The master is older than the cluster"'
+Texts = Mapping[str, str]  # a directory of certificates: {relative path: content}
+
+
+class InUse(TypedDict):
+    """The keys of one controller's live generations."""
+
+    encryption: dict[str, str]  # {name of the key: fingerprint}
+    trusted: dict[str, list[str]]  # {a CA's NAME-ca.crt, or service-account.pub: fingerprints of public keys}
+
+
+Reports = Mapping[str, InUse]  # by minion
+
+
+def of_secret(secret: str) -> str:
+    """Return the fingerprint of an encryption key. The label makes it useless to anyone who knows another hash of that key."""
+    return hashlib.sha256(f"kubernetes_controller encryption key\0{secret.lstrip(contents.BOM).strip()}".encode()).hexdigest()
+
+
+def of_public_keys(text: str) -> set[str]:
+    return {key for block in contents.blocks(text) for key in pem.public_keys(block.text)}
+
+
+def read(directory: str) -> dict[str, str]:
+    """Return the ``Texts`` of a directory of certificates."""
+    paths = glob.glob(f"{glob.escape(directory)}/**", recursive=True)
+    return {os.path.relpath(path, directory): files.text(path) for path in paths if os.path.isfile(path)}
+
+
+def users(reports: Reports, name: str) -> list[str]:
+    """Return the controllers that have an encryption key of this name."""
+    return [node for node, report in reports.items() if name in report["encryption"]]
+
+
+def strangers(texts: Texts, reports: Reports, name: str) -> list[str]:
+    """Return the controllers that have a CA, or a service-account key, which generating ``name`` would replace."""
+    reference = os.path.basename(rotation.paths_of("", name)["public"])
+    known = set() if name == rotation.SERVICE_ACCOUNT else _keys(texts, "authorities/*.crt", "brought/*")
+    return [node for node, report in reports.items() if {*report["trusted"].get(reference, ())} - known]
+
+
+def errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
+    """Return a sentence for each key in use that ``texts`` lacks, or has in another version."""
+    return [*_encryption_errors(pki, texts, reports), *_pair_errors(pki, texts, reports)]
+
+
+def _encryption_errors(pki: Pki, texts: Texts, reports: Reports) -> list[str]:
+    nodes: dict[str, list[str]] = {}
+    for node, report in reports.items():
+        for name, fingerprint in report["encryption"].items():
+            path = secret_path(pki, texts, name, node)
+            if path not in texts:
+                nodes.setdefault(f"{path} is missing, but in use", []).append(node)
+            elif of_secret(texts[path]) != fingerprint:
+                nodes.setdefault(f"{path} differs from the key in use", []).append(node)
+    return [f"{error} on {', '.join(names)}." for error, names in nodes.items()]
+
+
+def secret_path(pki: Pki, texts: Texts, name: str, node: str) -> str:
+    """Return where an encryption key is, or else belongs. The pillar may have changed between managed and brought since."""
+    file = pki["files"].get(name, name)
+    brought = [f"brought/{node}/{file}"] * (f"brought/{node}/{file}" in texts) + [f"brought/{file}"]
+    paths = [f"shared/{name}", *brought] if pki["encryption"]["managed"] else [*brought, f"shared/{name}"]
+    return next((path for path in paths if path in texts), paths[0])
+
+
+def _pair_errors(pki: Pki, texts: Texts, reports: Reports) -> Iterator[str]:
+    present = _keys(texts, "authorities/*.crt", "shared/*.pub", "brought/*")
+    for name in (*pki["authorities"], rotation.SERVICE_ACCOUNT):
+        paths = {role: path.lstrip("/") for role, path in rotation.paths_of("", name).items()}
+        reference, managed = os.path.basename(paths["public"]), name in rotation.managed(pki)
+        file = pki["files"].get(reference, reference)
+        live = {key for report in reports.values() for key in report["trusted"].get(reference, ())}
+        # Nodes lag behind the master during a rotation, after a brought file was replaced, and after they were down.
+        lost = live - present and live - present - _keys(texts, f"*/{reference}", f"*/{file}")
+        paired = _keys(texts, paths["key"]) & _keys(texts, paths["public"], paths["next_public"])
+        if lost or (live and managed and paths["mark"] not in texts and not live & present):
+            path = paths["public"] if managed else f"brought/{file}"
+            yield f"{path} {'differs from the one in use' if path in texts else 'is missing, but in use'} on the controllers."
+        elif managed and paths["public"] in texts and not paired:
+            yield f"{paths['key']} is missing, or not the key of {paths['public']}."
+
+
+def _keys(texts: Texts, *patterns: str) -> set[str]:
+    """Return the public keys in all files that match; ``*`` matches slashes, too."""
+    matching = {texts[path] for pattern in patterns for path in fnmatch.filter(texts, pattern)}
+    return {key for text in matching for key in of_public_keys(text)}
