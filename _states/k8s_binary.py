@@ -36,7 +36,7 @@ def reachable(name: str, rows: list[Download]) -> dict[str, Any]:
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": f"{name}: nothing to download."}
     try:
-        wanted = next((row for row in rows if binaries.missing(row) and not mirror.at_hand(row)), None)
+        wanted = next((row for row in rows if binaries.missing(row, not __opts__["test"]) and not mirror.at_hand(row)), None)
     except CommandExecutionError:  # each row's own state tells
         wanted = None
     if wanted is None:
@@ -77,7 +77,7 @@ def installed(name: str, row: Download) -> dict[str, Any]:
         hindrance = binaries.in_the_way(row)
         if hindrance:
             return ret | {"result": False, "comment": hindrance}
-        reasons, closed = binaries.missing(row), binaries.closed(row)
+        reasons, closed = binaries.missing(row, not __opts__["test"]), binaries.closed(row)
         if not reasons and not closed:
             return ret | {"comment": f"{row['directory']} has what {row['source']} published."}
         if reasons and (refused := mirror.untrusted(row)):

@@ -47,7 +47,7 @@ def applied(name: str, api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
     except (CommandExecutionError, OSError) as exc:
         why = _not_knowable(exc) if __opts__["test"] else ""
         if why:
-            return ret | {"result": None, "comment": f"{what}: not known while {why} ({exc})."}
+            return ret | {"result": None, "unknown": True, "comment": f"{what}: not known while {why} ({exc})."}
         return ret | {"result": False, "changes": {}, "comment": f"{what}: {exc}"}
     return ret | {"comment": f"{what} was applied."}
 
@@ -76,7 +76,7 @@ def cluster_info(name: str, api: ApiRow) -> dict[str, Any]:
             discovery.write(api, kubeconfig)
     except (CommandExecutionError, OSError) as exc:
         if __opts__["test"] and (why := _not_knowable(exc)):
-            return ret | {"result": None, "comment": f"kube-public/cluster-info: not known while {why} ({exc})."}
+            return ret | {"result": None, "unknown": True, "comment": f"kube-public/cluster-info: not known while {why} ({exc})."}
         return ret | {"result": False, "comment": f"kube-public/cluster-info: {exc}"}
     return ret | {
         "result": None if __opts__["test"] else True,

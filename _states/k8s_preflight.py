@@ -59,6 +59,6 @@ def passed(
     if found:
         return ret | {"result": False, "comment": "\n".join([*dict.fromkeys(found), *unknown, "Nothing was touched."])}
     if unknown:
-        return ret | {"result": None, "comment": unknown[0]}
+        return ret | {"result": None, "unknown": True, "comment": unknown[0]}
     said = f"{', '.join(components)}: certificates, files and flags fit together."
     return ret | {"comment": "\n".join([said, *notes, *answer["warnings"], *answer["notes"]])}

@@ -48,7 +48,7 @@ def passed(name: str, components: Components) -> dict[str, Any]:
         answer = steps.perform(components, list(due))
     except (CommandExecutionError, OSError) as exc:
         if __opts__["test"] and isinstance(exc, NotYetAvailable):
-            return ret | {"result": None, "comment": f"Not known yet: {exc}"}
+            return ret | {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
         changed = f"\nWhat differs from what runs: {decision.reasons(components)}." if isinstance(exc, Failed) else ""
         return ret | {"result": False, "comment": f"The rehearsal failed: {steps.way_out(exc)}{changed}"}
     return ret | {"comment": f"{answer['said']}, in {answer['seconds']} s."}

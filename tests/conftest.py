@@ -223,7 +223,9 @@ class Minion:
         ret = self.compiler.call({**low, **copy.deepcopy(arguments)})
         assert "Traceback" not in str(ret["comment"]), ret["comment"]
         told = {key: ret[key] for key in ("result", "changes", "comment")}
-        return SimpleNamespace(**told, warnings=ret.get("warnings", []), pending=ret.get("pending"))
+        return SimpleNamespace(
+            **told, warnings=ret.get("warnings", []), pending=ret.get("pending"), unknown=ret.get("unknown", False)
+        )
 
     def render(self, sls):
         """Return the text that Jinja makes of an SLS, and the data that Salt's YAML renderer makes of that."""

@@ -13,8 +13,9 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.etcd.types import FirstStart
 from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.generation import store
+from k8s_core.node.generation import build, store
 from k8s_core.node.rehearsal.checks import Failed
+from k8s_core.node.rollout import housekeeping
 from k8s_core.system.processes import Process
 from k8s_core.system.run import Companion
 
@@ -250,6 +251,23 @@ def test_nothing_declared_anew_is_no_change_and_a_look_whether_it_serves(schedul
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (True, {})
     assert ret.comment == "kube-scheduler runs as declared: fine"
+
+
+@pytest.mark.parametrize("serves", [True, False])
+def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, serves, tmp_path, monkeypatch):
+    apiserver.run()
+    monkeypatch.setattr(build, "DRAFT", str(tmp_path / "draft"))
+    orphan = tmp_path / "draft-99999999-x"
+    orphan.mkdir()
+    apiserver.systemd.sick = None if serves else "down"
+    apiserver.systemd.published.reset_mock()
+    apiserver.minion.fake("node.component.endpoint.serves", return_value=serves)
+    apiserver.minion.fake("node.component.identity.served", return_value={"kube_system": "uid"})
+    apiserver.minion.fake("node.rehearsal.sandbox.sweep", side_effect=RuntimeError)
+    apiserver.minion.modules.run(housekeeping.run, {apiserver.name: apiserver.row})
+    assert not orphan.exists()
+    assert (apiserver.home / "identity.json").exists() is serves
+    assert apiserver.systemd.published.called is serves
 
 
 def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
@@ -827,7 +845,8 @@ def test_what_is_not_there_yet_is_an_error_for_real_and_unknowable_in_test_mode(
         what = "pillar kubernetes_controller_pki:scheduler.key is missing, kube-scheduler needs it."
     ret = scheduler.try_(testmode, again=False)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
-    assert ret.comment.startswith(("Not known yet: " if testmode else "kube-scheduler: ") + what)
+    assert what in ret.comment
+    assert ret.unknown is testmode
 
 
 def test_what_no_step_before_mends_is_an_error_in_test_mode_too(scheduler, testmode):

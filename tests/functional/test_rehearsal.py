@@ -281,5 +281,5 @@ def test_what_is_missing_fails_for_real_and_is_not_knowable_in_test_mode(node, a
     ret = apply(testmode, node, STATE, NAME, again=False, components=declare(CHANGED))
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     assert "scheduler.key" in ret.comment
-    assert ret.comment.startswith("Not known yet: " if testmode else "The rehearsal failed: ")
+    assert ret.unknown is testmode
     assert stage.started == []

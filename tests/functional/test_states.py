@@ -402,7 +402,7 @@ def test_what_is_missing_fails_for_real_and_is_not_knowable_in_test_mode(node, a
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     for name in ("etcd", "kube-apiserver"):
         assert f"pillar {PKI}:etcd-ca.crt is missing, {name} needs it." in ret.comment
-    assert ret.comment.startswith("Not known yet: ") is testmode
+    assert ret.unknown is testmode
 
 
 def unmanaged(components):

@@ -14,14 +14,13 @@ from k8s_core.model.config.rows import Download, Releases
 from k8s_core.node.generation import disk, owners
 from k8s_core.system import checksums, files, mirror
 from k8s_core.system.checksums import Installed
-from k8s_core.system.loader import __opts__
 
 FETCH = ".fetch-"
 MODE = 0o755
 
 
-def missing(row: Download) -> dict[str, str]:
-    """Return which files of a row of ``downloads`` must be fetched: {file name: reason}; {} if all are in place."""
+def missing(row: Download, update_record: bool = True) -> dict[str, str]:
+    """Return which files must be fetched: {file name: reason}. ``update_record`` saves the next run from hashing a file again."""
     reasons: dict[str, str] = {}
     learned: dict[str, Installed] = {}
     record = checksums.record(row["directory"])
@@ -32,7 +31,7 @@ def missing(row: Download) -> dict[str, str]:
                 reasons[name] = reason
             if known and known != record.get(name):
                 learned[name] = known
-        if learned and not __opts__["test"]:
+        if learned and update_record:
             _remember(row["directory"], learned)
     return reasons
 

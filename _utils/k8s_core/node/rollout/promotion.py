@@ -99,7 +99,7 @@ def _run(row: Row, owned: Changes) -> dict[str, Any]:
         plan, changes = decision.compare(row)
     except (CommandExecutionError, OSError) as exc:
         if __opts__["test"] and isinstance(exc, NotYetAvailable):
-            return {"result": None, "comment": f"Not known yet: {exc}"}
+            return {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
         return {"result": False, "comment": f"{name}: {exc}"}
     if plan is None and not owned:
         return _still_serves(row)
