@@ -1,8 +1,9 @@
-{#- The API server of this node, running the generation that the pillar declares. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The API server of this node, running the generation that the pillar declares. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- elif "kube-apiserver" in cfg.components %}
+{% elif "kube-apiserver" in cfg.components %}
 
 include:
   - kubernetes_controller.prepare
@@ -13,4 +14,4 @@ kube-apiserver runs as declared:
     - component: {{ cfg.components["kube-apiserver"] | json }}
     - require:
       - sls: kubernetes_controller.prepare
-{%- endif %}
+{% endif %}

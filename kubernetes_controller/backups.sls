@@ -1,17 +1,18 @@
-{#- The scheduled backups of this node: a script and a timer of systemd, which need neither master nor minion. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The scheduled backups of this node: a script and a timer of systemd, which need neither master nor minion. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- else %}
-{%- set timer = "kubernetes-backup.timer" %}
-{%- if cfg.backups.schedule %}
-{%- set lacks_age = cfg.backups.recipients and not salt["cmd.which"]("age") %}
-{%- if lacks_age %}
+{% else %}
+{% set timer = "kubernetes-backup.timer" %}
+{% if cfg.backups.schedule %}
+{% set lacks_age = cfg.backups.recipients and not salt["cmd.which"]("age") %}
+{% if lacks_age %}
 
 include:
   - kubernetes_controller.prepare
-{%- endif %}
-{%- for path, text in cfg.scheduled.items() %}
+{% endif %}
+{% for path, text in cfg.scheduled.items() %}
 
 {{ path }} is as declared:
   file.managed:
@@ -22,7 +23,7 @@ include:
     - contents: {{ text | json }}
     - watch_in:
       - service: Backups are taken on schedule
-{%- endfor %}
+{% endfor %}
 
 {{ cfg.conf_dir }}/backup.sh is the formula's:
   file.managed:
@@ -37,16 +38,16 @@ Backups are taken on schedule:
   service.running:
     - name: {{ timer }}
     - enable: True
-    {%- if lacks_age %}
+{% if lacks_age %}
     - require:
       - sls: kubernetes_controller.prepare
-    {%- endif %}
-{%- elif salt["file.file_exists"]("/etc/systemd/system/" ~ timer) %}
-{%- from "kubernetes_controller/macros.jinja" import no_backups %}
-{{- no_backups(cfg.scheduled) }}
-{%- else %}
+{% endif %}
+{% elif salt["file.file_exists"]("/etc/systemd/system/" ~ timer) %}
+{% from "kubernetes_controller/macros.jinja" import no_backups %}
+{{ no_backups(cfg.scheduled) }}
+{% else %}
 
 No backup is declared:
   test.succeed_without_changes: []
-{%- endif %}
-{%- endif %}
+{% endif %}
+{% endif %}

@@ -1,17 +1,18 @@
-{#- The declared releases, beside the others under their release_dir. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The declared releases, beside the others under their release_dir. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- else %}
+{% else %}
 
-{%- for key, rows in cfg.downloads | groupby("mirror_key") %}
+{% for key, rows in cfg.downloads | groupby("mirror_key") %}
 The mirror of {{ key }} answers:
   k8s_binary.reachable:
     - name: {{ key }}
     - rows: {{ rows | json }}
 {% endfor %}
 
-{%- for row in cfg.downloads %}
+{% for row in cfg.downloads %}
 {{ row.name }} is installed as published at {{ row.source }}:
   k8s_binary.installed:
     - name: {{ row.directory }}/{{ row.name }}
@@ -20,14 +21,15 @@ The mirror of {{ key }} answers:
       - k8s_binary: The mirror of {{ row.mirror_key }} answers
 {% endfor %}
 
-{%- for row in cfg.releases %}
+{% for row in cfg.releases %}
 Old releases are removed from {{ row.directory }}:
   k8s_binary.pruned:
     - name: {{ row.directory }}
     - row: {{ row | json }}
     - require:
-    {%- for download in cfg.downloads %} {#- a pattern, as the brackets of an IPv6 address would be one, too #}
+{# A pattern, as the brackets of an IPv6 address would be one, too. #}
+{% for download in cfg.downloads %}
       - k8s_binary: {{ download.name }} is installed as published at *
-    {%- endfor %}
 {% endfor %}
-{%- endif %}
+{% endfor %}
+{% endif %}

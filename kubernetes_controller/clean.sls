@@ -1,49 +1,50 @@
-{#- Takes the formula off a machine that is no controller any more: what runs is stopped and removed, its member leaves etcd. Data
-    and keys are moved aside. Logs, snapshots and accounts stay. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- from "kubernetes_controller/macros.jinja" import no_backups, no_endpoint %}
-{%- if not cfg %}
+#!jinja|yaml
+{# Takes the formula off a machine that is no controller any more: what runs is stopped and removed, its member leaves etcd. Data
+    and keys are moved aside. Logs, snapshots and accounts stay. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/macros.jinja" import no_backups, no_endpoint %}
+{% if not cfg %}
 {{ unready }}
-{%- else %}
-{%- set last = namespace(requisite="") %}
-{%- if "etcd" in cfg.components %}
+{% else %}
+{% set last = namespace(requisite="") %}
+{% if "etcd" in cfg.components %}
 
 The cluster can do without the member of this node:
   k8s_etcd.dispensable:
     - component: {{ cfg.components["etcd"] | json }}
-{%- set last.requisite = "k8s_etcd: The cluster can do without the member of this node" %}
-{%- endif %}
-{%- for name in cfg.components | reverse %}
-{%- if name == "etcd" %}
+{% set last.requisite = "k8s_etcd: The cluster can do without the member of this node" %}
+{% endif %}
+{% for name in cfg.components | reverse %}
+{% if name == "etcd" %}
 
 The member of this node has left etcd:
   k8s_etcd.left:
     - component: {{ cfg.components["etcd"] | json }}
     - require:
       - {{ last.requisite }}
-{%- set last.requisite = "k8s_etcd: The member of this node has left etcd" %}
-{%- endif %}
+{% set last.requisite = "k8s_etcd: The member of this node has left etcd" %}
+{% endif %}
 
 {{ name }} is off this node:
   k8s_component.removed:
     - name: {{ name }}
     - component: {{ cfg.components[name] | json }}
-    {%- if last.requisite %}
+{% if last.requisite %}
     - require:
       - {{ last.requisite }}
-    {%- endif %}
-{%- set last.requisite = "k8s_component: " ~ name ~ " is off this node" %}
-{%- endfor %}
+{% endif %}
+{% set last.requisite = "k8s_component: " ~ name ~ " is off this node" %}
+{% endfor %}
 
 No release is left on this node:
   k8s_binary.removed:
     - rows: {{ cfg.downloads | json }}
     - require:
       - {{ last.requisite }}
-{%- if salt["file.file_exists"]("/etc/systemd/system/kubernetes-backup.timer") %}
-{{- no_backups(cfg.scheduled, after="k8s_binary: No release is left on this node") }}
-{%- endif %}
-{%- if salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
-{{- no_endpoint(cfg.conf_dir, after="k8s_binary: No release is left on this node") }}
-{%- endif %}
-{%- endif %}
+{% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-backup.timer") %}
+{{ no_backups(cfg.scheduled, after="k8s_binary: No release is left on this node") }}
+{% endif %}
+{% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
+{{ no_endpoint(cfg.conf_dir, after="k8s_binary: No release is left on this node") }}
+{% endif %}
+{% endif %}

@@ -1,8 +1,9 @@
-{#- The controller manager of this node, running the generation that the pillar declares. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The controller manager of this node, running the generation that the pillar declares. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- elif "kube-controller-manager" in cfg.components %}
+{% elif "kube-controller-manager" in cfg.components %}
 
 include:
   - kubernetes_controller.prepare
@@ -14,4 +15,4 @@ kube-controller-manager runs as declared:
     - parallel: True
     - require:
       - sls: kubernetes_controller.prepare
-{%- endif %}
+{% endif %}

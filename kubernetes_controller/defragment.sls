@@ -1,10 +1,11 @@
-{#- The member of etcd on this node has given back the room that its data do not use. A full etcd accepts writes again when all have. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The member of etcd on this node has given back the room that its data do not use. A full etcd accepts writes again when all have. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- elif "etcd" in cfg.components %}
+{% elif "etcd" in cfg.components %}
 
 This node's member of etcd is defragmented:
   k8s_etcd.defragmented:
     - component: {{ cfg.components["etcd"] | json }}
-{%- endif %}
+{% endif %}

@@ -1,20 +1,21 @@
-{#- The address of the cluster, which one of the controllers has, and a load balancer on each. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The address of the cluster, which one of the controllers has, and a load balancer on each. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- elif cfg.rollout.mode != "automatic" %}
+{% elif cfg.rollout.mode != "automatic" %}
 
 The address of the cluster waits for a rollout:
   test.succeed_without_changes: []
-{%- elif cfg.endpoint.managed %}
-{#- The orchestration says which addresses nobody has any more, and that all others know this controller by now. #}
-{%- set others = salt["k8s_config.endpoint"](pillar.get("kubernetes_controller_left", [])) %}
-{%- if others.unknown and not pillar.get("kubernetes_controller_known") %}
+{% elif cfg.endpoint.managed %}
+{# The orchestration says which addresses nobody has any more, and that all others know this controller by now. #}
+{% set others = salt["k8s_config.endpoint"](pillar.get("kubernetes_controller_left", [])) %}
+{% if others.unknown and not pillar.get("kubernetes_controller_known") %}
 
 The address of the cluster waits until the other controllers know this one:
   test.succeed_without_changes: []
-{%- else %}
-{%- set words = dict(cfg.endpoint, id=cfg.node.id, controllers=cfg.controllers, peers=others.peers, api_port=cfg.apiserver.port,
+{% else %}
+{% set words = dict(cfg.endpoint, id=cfg.node.id, controllers=cfg.controllers, peers=others.peers, api_port=cfg.apiserver.port,
                      interface=cfg.interface) %}
 
 include:
@@ -34,12 +35,12 @@ The address of the cluster answers:
     - mended_before: True
     - require:
       - k8s_endpoint: HAProxy and keepalived run as declared
-{%- endif %}
-{%- elif salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
-{%- from "kubernetes_controller/macros.jinja" import no_endpoint %}
-{{- no_endpoint(cfg.conf_dir) }}
-{%- else %}
+{% endif %}
+{% elif salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
+{% from "kubernetes_controller/macros.jinja" import no_endpoint %}
+{{ no_endpoint(cfg.conf_dir) }}
+{% else %}
 
 No address of the cluster is declared:
   test.succeed_without_changes: []
-{%- endif %}
+{% endif %}

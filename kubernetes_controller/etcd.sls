@@ -1,8 +1,9 @@
-{#- The etcd member of this node, where etcd:managed is true, running the generation that the pillar declares. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The etcd member of this node, where etcd:managed is true, running the generation that the pillar declares. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- elif "etcd" in cfg.components %}
+{% elif "etcd" in cfg.components %}
 
 include:
   - kubernetes_controller.prepare
@@ -19,4 +20,4 @@ etcd accepts writes:
     - component: {{ cfg.components["etcd"] | json }}
     - require:
       - k8s_component: etcd runs as declared
-{%- endif %}
+{% endif %}

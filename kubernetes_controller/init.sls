@@ -1,8 +1,9 @@
-{#- A whole controller: binaries, accounts, every component in its order, the cluster's objects, links, the shared address, backups, health. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# A whole controller: binaries, accounts, every component in its order, the cluster's objects, links, the shared address, backups, health. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- else %}
+{% else %}
 
 include:
   - kubernetes_controller.binaries
@@ -20,20 +21,20 @@ include:
   - kubernetes_controller.health
 
 extend:
-{%- for name in cfg.components %}
+{% for name in cfg.components %}
   {{ name }} runs as declared:
     k8s_component:
       - require:
         - k8s_rehearsal: This node's generations passed their rehearsal
-      {%- if name in cfg.after %}
+{% if name in cfg.after %}
         - k8s_component: {{ cfg.after[name] }} runs as declared
-      {%- endif %}
-{%- endfor %}
+{% endif %}
+{% endfor %}
   Every component of this controller serves:
     k8s_health:
       - mended_before: True
       - require:
-      {%- for name in cfg.components %}
+{% for name in cfg.components %}
         - k8s_component: {{ name }} runs as declared
-      {%- endfor %}
-{%- endif %}
+{% endfor %}
+{% endif %}

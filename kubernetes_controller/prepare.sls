@@ -1,9 +1,10 @@
-{#- What the components need of this machine: accounts, the directory of their logs, and the distribution's packages for encrypted
-    backups and for an address that the controllers share. An account that is there is left as it is. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# What the components need of this machine: accounts, the directory of their logs, and the distribution's packages for encrypted
+    backups and for an address that the controllers share. An account that is there is left as it is. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- else %}
+{% else %}
 
 include:
   - kubernetes_controller.preflight
@@ -16,8 +17,8 @@ include:
     - require:
       - k8s_preflight: This node passes the preflight
 
-{%- for program in ("haproxy", "keepalived") if cfg.endpoint.managed and cfg.rollout.mode == "automatic" %}
-{%- if not salt["cmd.which"](program) %}
+{% for program in ("haproxy", "keepalived") if cfg.endpoint.managed and cfg.rollout.mode == "automatic" %}
+{% if not salt["cmd.which"](program) %}
 
 {{ program }} does not start as the distribution has it:
   service.masked:
@@ -30,19 +31,19 @@ include:
     - name: {{ program }}
     - require:
       - service: {{ program }} does not start as the distribution has it
-{%- endif %}
-{%- endfor %}
+{% endif %}
+{% endfor %}
 
-{%- if cfg.backups.schedule and cfg.backups.recipients and not salt["cmd.which"]("age") %}
+{% if cfg.backups.schedule and cfg.backups.recipients and not salt["cmd.which"]("age") %}
 
 age is installed here, for backups:recipients:
   pkg.installed:
     - name: age
     - require:
       - k8s_preflight: This node passes the preflight
-{%- endif %}
+{% endif %}
 
-{%- for name, row in cfg.components.items() %}
+{% for name, row in cfg.components.items() %}
 
 {{ name }} has a group:
   group.present:
@@ -51,9 +52,9 @@ age is installed here, for backups:recipients:
     - require:
       - k8s_preflight: This node passes the preflight
 
-{#- A state that is there and skipped would make Salt load every state module that it has, two seconds on each node. -#}
-{%- set missing = not salt["user.info"](row.user) %}
-{%- if missing %}
+{# A state that is there and skipped would make Salt load every state module that it has, two seconds on each node. #}
+{% set missing = not salt["user.info"](row.user) %}
+{% if missing %}
 
 {{ name }} has an account:
   user.present:
@@ -65,6 +66,6 @@ age is installed here, for backups:recipients:
     - createhome: False
     - require:
       - group: {{ name }} has a group
-{%- endif %}
-{%- endfor %}
-{%- endif %}
+{% endif %}
+{% endfor %}
+{% endif %}

@@ -1,8 +1,9 @@
-{#- Whether what is declared for this node works, shown beside what runs; asked before any component is touched. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# Whether what is declared for this node works, shown beside what runs; asked before any component is touched. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- else %}
+{% else %}
 
 include:
   - kubernetes_controller.prepare
@@ -12,4 +13,4 @@ This node's generations passed their rehearsal:
     - components: {{ cfg.components | json }}
     - require:
       - sls: kubernetes_controller.prepare
-{%- endif %}
+{% endif %}

@@ -1,8 +1,9 @@
-{#- The scheduler of this node, running the generation that the pillar declares. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# The scheduler of this node, running the generation that the pillar declares. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- elif "kube-scheduler" in cfg.components %}
+{% elif "kube-scheduler" in cfg.components %}
 
 include:
   - kubernetes_controller.prepare
@@ -14,4 +15,4 @@ kube-scheduler runs as declared:
     - parallel: True
     - require:
       - sls: kubernetes_controller.prepare
-{%- endif %}
+{% endif %}

@@ -1,20 +1,21 @@
-{#- Components that are to run another generation stand still with it, until k8s_component.start: used where all controllers have to
-    change together. Only the orchestration that starts them again says so (orchestrate/exchange.jinja). -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- from "kubernetes_controller/macros.jinja" import refused with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# Components that are to run another generation stand still with it, until k8s_component.start: used where all controllers have to
+    change together. Only the orchestration that starts them again says so (orchestrate/exchange.jinja). #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/macros.jinja" import refused with context %}
+{% if not cfg %}
 {{ unready }}
-{%- elif not pillar.get("kubernetes_controller_together") %}
+{% elif not pillar.get("kubernetes_controller_together") %}
 
 Somebody starts again what stops here:
-{{- refused("This SLS only stops what has changed. It is a step of orchestrations that exchange keys without overlap. To bring a "
+{{ refused("This SLS only stops what has changed. It is a step of orchestrations that exchange keys without overlap. To bring a "
             ~ "change to the controllers, run `salt-run k8s_rollout.deploy`. Nothing was touched.") }}
-{%- else %}
-{%- for name in cfg.components | reverse %}
+{% else %}
+{% for name in cfg.components | reverse %}
 
 {{ name }} is stopped with its next generation:
   k8s_component.switched:
     - name: {{ name }}
     - component: {{ cfg.components[name] | json }}
-{%- endfor %}
-{%- endif %}
+{% endfor %}
+{% endif %}

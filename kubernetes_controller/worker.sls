@@ -1,30 +1,31 @@
-{#- On a worker that is a minion: the files that `salt-run k8s_rollout.worker` made for it, and kubelet and kube-proxy that have
-    read them. A rollout that brings a renewed certificate names its files in `kubernetes_worker_only`. -#}
-{%- from "kubernetes_controller/macros.jinja" import refused with context %}
-{%- set share = pillar.get("kubernetes_worker", {}) %}
-{%- set files = dict(share.items() | selectattr(0, "in", pillar.get("kubernetes_worker_only", share))) %}
-{%- if not files %}
+#!jinja|yaml
+{# On a worker that is a minion: the files that `salt-run k8s_rollout.worker` made for it, and kubelet and kube-proxy that have
+    read them. A rollout that brings a renewed certificate names its files in `kubernetes_worker_only`. #}
+{% from "kubernetes_controller/macros.jinja" import refused with context %}
+{% set share = pillar.get("kubernetes_worker", {}) %}
+{% set files = dict(share.items() | selectattr(0, "in", pillar.get("kubernetes_worker_only", share))) %}
+{% if not files %}
 
 The master has files for this worker:
-{{- refused("Its pillar has none. On the master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
-{%- else %}
-{#- A worker that is served is not led to where nobody answers. Where its present server is silent, too, nothing is lost. #}
-{%- set server, kubeconfig = "https://(\\[.+?\\]|[^:/\\s]+):(\\d+)", "/var/lib/kubelet/kubeconfig" %}
-{%- set present = (salt["file.read"](kubeconfig) if salt["file.file_exists"](kubeconfig) else "") | regex_search(server) %}
-{%- set new = files.get("bootstrap.kubeconfig", "") | regex_search(server) %}
-{%- set answers = [] %}
-{%- for host, port in ((present, new) if present and new and present != new else ()) %}
-{%- do answers.append(salt["network.connect"](host.strip("[]"), port)) %}
-{%- endfor %}
-{%- if answers and answers[0].result and not answers[1].result %}
+{{ refused("Its pillar has none. On the master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
+{% else %}
+{# A worker that is served is not led to where nobody answers. Where its present server is silent, too, nothing is lost. #}
+{% set server, kubeconfig = "https://(\\[.+?\\]|[^:/\\s]+):(\\d+)", "/var/lib/kubelet/kubeconfig" %}
+{% set present = (salt["file.read"](kubeconfig) if salt["file.file_exists"](kubeconfig) else "") | regex_search(server) %}
+{% set new = files.get("bootstrap.kubeconfig", "") | regex_search(server) %}
+{% set answers = [] %}
+{% for host, port in ((present, new) if present and new and present != new else ()) %}
+{% do answers.append(salt["network.connect"](host.strip("[]"), port)) %}
+{% endfor %}
+{% if answers and answers[0].result and not answers[1].result %}
 
 The API servers answer where the new files lead:
-{{- refused("The new files lead to " ~ new | join(":") ~ ", but nobody answers there (" ~ answers[1].comment ~ "). Nothing was touched: "
+{{ refused("The new files lead to " ~ new | join(":") ~ ", but nobody answers there (" ~ answers[1].comment ~ "). Nothing was touched: "
             ~ "this worker stays with " ~ present | join(":") ~ ". If the address is right, let it answer, and run this again. If not, "
             ~ "correct kubernetes_controller:endpoint, and run on the master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}
-{%- else %}
-{%- for name in files %}
-{%- set place = "/etc/systemd/system" if name.endswith(".service") else "/etc/kubernetes" %}
+{% else %}
+{% for name in files %}
+{% set place = "/etc/systemd/system" if name.endswith(".service") else "/etc/kubernetes" %}
 
 {{ place }}/{{ name }} is the one from the master:
   file.managed:
@@ -33,18 +34,19 @@ The API servers answer where the new files lead:
     - mode: "0600"
     - makedirs: True
     - show_changes: False
-{%- endfor %}
-{#- A kubelet keeps what it once made of these files. #}
-{%- set kept = {"pki/kubelet-client-current.pem": "client-ca.crt", "kubeconfig": "bootstrap.kubeconfig"} %}
-{%- for made, source in kept.items() if source in files %}
+{% endfor %}
+{# A kubelet keeps what it once made of these files. #}
+{% set kept = {"pki/kubelet-client-current.pem": "client-ca.crt", "kubeconfig": "bootstrap.kubeconfig"} %}
+{% for made, source in kept.items() if source in files %}
 
 The kubelet makes {{ made }} again:
   file.absent:
     - name: /var/lib/kubelet/{{ made }}
     - onchanges:
       - file: /etc/kubernetes/{{ source }}
-{%- endfor %}
-{%- for name in files | sort(reverse=true) if name.endswith(".service") %} {#- kubelet first #}
+{% endfor %}
+{# The kubelet first. #}
+{% for name in files | sort(reverse=true) if name.endswith(".service") %}
 
 {{ name }} runs with these files:
   service.running:
@@ -54,6 +56,6 @@ The kubelet makes {{ made }} again:
       - file: /etc/*
     - require:
       - file: The kubelet makes *
-{%- endfor %}
-{%- endif %}
-{%- endif %}
+{% endfor %}
+{% endif %}
+{% endif %}
