@@ -1,0 +1,76 @@
+"""A pillar that Salt cannot render is one sentence with file and line. Salt's own compiler reads real files here."""
+
+import pytest
+import salt.config
+
+from k8s_core.system import rendering
+
+BROKEN = {
+    "tab": ("a:\n  token: s3cret\n\tb: 1\n", 3),
+    "open brace": ("a:\n  token: {a: s3cret\n  b: 1\n", 3),
+    "duplicate key": ("a:\n  token: s3cret\n  token: s3cret\n", 3),
+    "jinja syntax": ("token: s3cret\n{% if %}\n", 2),
+    "undefined name": ("token: s3cret\nb: {{ nothing.more }}\n", 2),
+}
+
+
+@pytest.fixture
+def compile_files(tmp_path):
+    def compile_(files, pillarenv=None, **settings):
+        for name, text in {"base/top": "base: {'*': [cluster]}\n", **files}.items():
+            path = tmp_path / f"{name}.sls"
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text(text)
+        opts = {
+            **salt.config.master_config(None),
+            "cachedir": str(tmp_path / "cache"),
+            "extension_modules": str(tmp_path / "ext"),
+            "pillar_roots": {env: [str(tmp_path / env)] for env in ("base", "test")},
+            **settings,
+        }
+        return rendering.compile_pillar(opts, {}, "controller-1", pillarenv=pillarenv)
+
+    return compile_
+
+
+@pytest.mark.parametrize(
+    ("kind", "settings"),
+    [
+        *((kind, {}) for kind in BROKEN),
+        ("tab", {"ext_pillar_first": True}),
+        ("jinja syntax", {"pillar_safe_render_error": False}),
+    ],
+)
+def test_error_has_file_and_line_but_no_text(compile_files, tmp_path, caplog, kind, settings):
+    text, line = BROKEN[kind]
+    caplog.set_level("WARNING")
+    with pytest.raises(rendering.Unrendered) as raised:
+        compile_files({"base/cluster/init": "include: [cluster.eu]\n", "base/cluster/eu": text}, **settings)
+    (error,) = raised.value.errors
+    assert error.startswith(f"{tmp_path}/base/cluster/eu.sls, line {line}: ")
+    assert "s3cret" not in error + caplog.text
+
+
+def test_broken_top_file(compile_files, tmp_path):
+    with pytest.raises(rendering.Unrendered, match=f"^{tmp_path}/base/top.sls, line 3: "):
+        compile_files({"base/top": "base:\n  '*':\n\t- cluster\n"})
+
+
+def test_missing_sls(compile_files):
+    with pytest.raises(rendering.Unrendered, match="'cluster'"):
+        compile_files({})
+
+
+def test_cache_and_earlier_pillar_are_ignored(compile_files):
+    for value in (1, 2):
+        assert compile_files({"base/cluster": f"a: {value}\n"}, pillar_cache=True, pillar={"old": 1}) == {"a": value}
+
+
+def test_pillarenv(compile_files):
+    files = {"base/cluster": "a: base\n", "test/top": "test: {'*': [cluster]}\n", "test/cluster": "b: test\n"}
+    assert compile_files(files, pillarenv="test") == {"b": "test"}
+
+
+def test_minion_reports_no_text():
+    (error,) = rendering.faults({rendering.ERRORS: ["Rendering SLS 'own' failed, render error:\ntoken: s3cret"]}, [])
+    assert "'own'" in error and "s3cret" not in error
