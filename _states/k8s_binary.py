@@ -86,7 +86,7 @@ def installed(name: str, row: Download) -> dict[str, Any]:
         changes |= {file: {"old": reason, "new": row["source"]} for file, reason in reasons.items()}
         if __opts__["test"]:
             if reasons and not row["checksum"]:
-                binaries.published(row)  # it fails if the mirror has no such release
+                mirror.published(row)  # it fails if the mirror has no such release
             said = f"{row['source']} would be fetched." if reasons else f"{', '.join(closed)} would be opened to all."
             return ret | {"result": None, "changes": changes, "comment": said}
         binaries.open_up(row)

@@ -10,7 +10,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import NotYetAvailable
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import __opts__, __pillar__
 from k8s_core.system.pki import kubeconfig
 
 
@@ -66,7 +66,7 @@ def managed(
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
     try:
-        wanted = kubeconfig.from_references(server, cluster, user, authority, certificate, key, embed=embed)
+        wanted = kubeconfig.from_references(server, cluster, user, authority, certificate, key, embed=embed, pillar=__pillar__)
         changes = kubeconfig.differences(name, wanted, mode=mode, user=owner, group=group)
     except (CommandExecutionError, SaltInvocationError, OSError) as exc:
         if __opts__["test"] and mended_before and isinstance(exc, NotYetAvailable):

@@ -1,35 +1,53 @@
-"""The core is built in layers: an area imports from those above it in this list, and never the other way round."""
+"""The folders of the core show where code runs: errors < model < system < node and master, which never import each other."""
 
 import ast
 import graphlib
 from pathlib import Path
 
-AREAS = [
-    "system",
-    "config",
-    "pki",
-    "generation",
-    "etcd",
-    "component",
-    "encryption",
-    "rehearsal",
-    "preflight",
-    "rollout",
-    "backup",
-    "compat",
-]
+import pytest
+
 ROOT = Path(__file__).parents[2]
 CORE = ROOT / "_utils/k8s_core"
+MAY_IMPORT = {
+    "errors": set(),
+    "model": {"errors", "model"},
+    "system": {"errors", "model", "system"},
+    "node": {"errors", "model", "system", "node"},
+    "master": {"errors", "model", "system", "master"},
+}
 MODULES = {".".join(path.relative_to(CORE).with_suffix("").parts): path for path in sorted(CORE.rglob("*.py"))}
-THIN = [path for kind in ("_modules", "_states", "_runners") for path in sorted((ROOT / kind).glob("*.py"))]
+ENTRY_POINTS = {
+    f"{kind}/{path.stem}": path for kind in ("_modules", "_states", "_runners") for path in sorted((ROOT / kind).glob("*.py"))
+}
+# Controllers do not get master/, so only these may import it. They run on the master or on a masterless machine.
+MASTER_ONLY = {
+    *(f"_modules/k8s_{name}" for name in ("archive", "kept", "orchestration", "rotation")),
+    *(f"_states/k8s_{name}" for name in ("backup", "cluster", "controllers", "pki", "rotation", "sls", "workers")),
+    *(name for name in ENTRY_POINTS if name.startswith("_runners/")),
+}
+# An allow list, so that a new import in model/ is a decision.
+PURE_LIBRARIES = {
+    *("base64", "collections", "copy", "cryptography", "dataclasses", "datetime", "difflib", "enum", "functools", "hashlib"),
+    *("inspect", "ipaddress", "itertools", "json", "k8s_core", "math", "posixpath", "re", "shlex", "typing", "urllib.parse"),
+    *("yaml", "zlib", "posixpath.basename", "posixpath.dirname", "posixpath.normpath", "posixpath.splitext"),
+}
+LOADER_GLOBALS = {f"__{name}__" for name in ("context", "grains", "opts", "pillar", "salt", "states", "utils")}
 
 
-def area(name):
+def layer(name):
     return name.partition(".")[0]
 
 
+def modules_of(*layers):
+    return {name: path for name, path in MODULES.items() if layer(name) in layers}
+
+
+def parse(path):
+    return ast.parse(path.read_text())
+
+
 def imports(tree):
-    """Yield what a file imports: (dotted name, names that are taken from it)."""
+    """Yield (dotted name, imported names) for each import statement."""
     for node in ast.walk(tree):
         if isinstance(node, ast.ImportFrom):
             yield "." * node.level + (node.module or ""), [alias.name for alias in node.names]
@@ -37,49 +55,80 @@ def imports(tree):
             yield from ((alias.name, []) for alias in node.names)
 
 
-def of_core(path):
-    """Return the modules of the core (AREA.MODULE) that a file imports."""
-    found = set()
-    for module, names in imports(ast.parse(path.read_text())):
+def core_imports(path):
+    """Return the modules of the core that a file imports, without the package's name."""
+    modules = set()
+    for module, names in imports(parse(path)):
         package, _, inner = module.partition(".")
         if package == CORE.name:
-            found |= {inner} if inner in MODULES else {f"{inner}.{name}" for name in names}
-    return found
+            modules |= {inner} if inner in MODULES else {f"{inner}.{name}".lstrip(".") for name in names}
+    return modules
 
 
-def test_every_area_has_its_place():
-    assert sorted(path.name for path in CORE.iterdir() if path.is_dir() and path.name != "__pycache__") == sorted(AREAS)
+def identifiers(path):
+    return {node.id for node in ast.walk(parse(path)) if isinstance(node, ast.Name)}
 
 
-def test_an_area_imports_only_from_itself_and_those_before_it():
-    places = {area: number for number, area in enumerate(AREAS)}
-    needed = {(name, other) for name, path in MODULES.items() for other in of_core(path)}
-    assert {(name, other) for name, other in needed if places[area(name)] < places[area(other)]} == set()
+def test_every_module_has_a_layer():
+    assert {layer(name) for name in MODULES} == {*MAY_IMPORT, "__init__"}
 
 
-def test_no_module_needs_itself():
-    graphlib.TopologicalSorter({name: of_core(path) for name, path in MODULES.items()}).prepare()
+@pytest.mark.parametrize("name", MAY_IMPORT)
+def test_layer_imports_only_lower_layers(name):
+    edges = {(module, target) for module, path in modules_of(name).items() for target in core_imports(path)}
+    assert {(module, target) for module, target in edges if layer(target) not in MAY_IMPORT[name]} == set()
 
 
-def test_the_core_imports_nothing_of_what_salt_loads():
-    found = {module.partition(".")[0] for path in MODULES.values() for module, _ in imports(ast.parse(path.read_text()))}
-    assert found.isdisjoint(path.stem for path in THIN)
+def test_model_imports_no_salt_and_no_io():
+    edges = {(name, module) for name, path in modules_of("model").items() for module, _ in imports(parse(path))}
+    assert {(name, module) for name, module in edges if PURE_LIBRARIES.isdisjoint({module, layer(module)})} == set()
 
 
-def test_nothing_of_the_core_is_imported_within_a_function():
-    """It could be of another version of the core than the module that the function stands in."""
+def test_model_calls_no_io():
+    def io_calls(path):
+        attributes = {ast.unparse(node) for node in ast.walk(parse(path)) if isinstance(node, ast.Attribute)}
+        of_paths = {name for name in attributes if name.startswith("posixpath.")} - PURE_LIBRARIES
+        return of_paths | (identifiers(path) & {"open", "print", "input", "__import__"})
+
+    assert {name: calls for name, path in modules_of("model").items() if (calls := io_calls(path))} == {}
+
+
+@pytest.mark.parametrize("name", ["model", "master"])
+def test_no_loader_globals(name):
+    users = [
+        module
+        for module, path in modules_of(name).items()
+        if "system.loader" in core_imports(path) or identifiers(path) & LOADER_GLOBALS
+    ]
+    assert users == []
+
+
+def test_controllers_need_nothing_of_master():
+    """Direct imports suffice: no other layer imports master."""
+    users = {name for name, path in ENTRY_POINTS.items() if "master" in map(layer, core_imports(path))}
+    assert users - MASTER_ONLY == set()
+
+
+def test_no_import_cycles():
+    graphlib.TopologicalSorter({name: core_imports(path) for name, path in MODULES.items()}).prepare()
+
+
+def test_core_imports_no_entry_point():
+    packages = {layer(module) for path in MODULES.values() for module, _ in imports(parse(path))}
+    assert packages.isdisjoint(path.stem for path in ENTRY_POINTS.values())
+
+
+def test_no_late_imports():
+    """After a sync, an import within a function could load another version of the core than the one that runs."""
     late = []
-    for path in [*MODULES.values(), *THIN]:
-        functions = [node for node in ast.walk(ast.parse(path.read_text())) if isinstance(node, (ast.FunctionDef, ast.Lambda))]
+    for path in [*MODULES.values(), *ENTRY_POINTS.values()]:
+        functions = [node for node in ast.walk(parse(path)) if isinstance(node, (ast.FunctionDef, ast.Lambda))]
         late += [(path, module) for function in functions for module, _ in imports(function)]
     assert [(path, module) for path, module in late if module.startswith((".", CORE.name))] == []
 
 
-def test_what_salt_loads_renews_the_core_before_it_imports_from_it():
-    for path in THIN:
-        lines = [
-            line
-            for line in path.read_text().splitlines()
-            if line.startswith((f"import {CORE.name}", f"from {CORE.name}", CORE.name))
-        ]
+def test_entry_points_renew_before_importing():
+    prefixes = (f"import {CORE.name}", f"from {CORE.name}", CORE.name)
+    for path in ENTRY_POINTS.values():
+        lines = [line for line in path.read_text().splitlines() if line.startswith(prefixes)]
         assert lines[:2] in ([], [f"import {CORE.name}", f"{CORE.name}.renew(__file__)"]), path

@@ -50,7 +50,7 @@ def test_an_operator_who_has_a_kubeconfig_is_not_led_to_a_name_without_an_addres
         path = Path(cfg["admin"]["kubeconfig"])
         path.parent.mkdir(parents=True)
         path.write_text(core["system.pki.kubeconfig.render"](present, "c", "me", *parts))
-    said = core["system.pki.kubeconfig.estranged"](cfg)
+    said = core["master.pki.admin.unresolvable_endpoint_error"](cfg)
     assert said.startswith("kubernetes_controller:endpoint:host: k8s.invalid has no address on this master (") is refused
     assert bool(said) is refused
 
@@ -70,7 +70,7 @@ def test_references_are_paths_or_pillar_keys(node, material, tmp_path):
     path = tmp_path / "ca.crt"
     path.write_text(material["kubernetes-ca.crt"])
     keys = [f"kubernetes_controller_pki:admin.{kind}" for kind in ("crt", "key")]
-    text = node.core["system.pki.kubeconfig.from_references"](SERVER, "c", "me", str(path), *keys)
+    text = node.core["system.pki.kubeconfig.from_references"](SERVER, "c", "me", str(path), *keys, pillar=node.opts["pillar"])
     expected = [material[name] for name in ("kubernetes-ca.crt", "admin.crt", "admin.key")]
     assert text == node.core["system.pki.kubeconfig.render"](SERVER, "c", "me", *expected)
 
@@ -86,7 +86,9 @@ def test_references_are_paths_or_pillar_keys(node, material, tmp_path):
 )
 def test_a_missing_reference_is_named(node, references, embed, says):
     with pytest.raises(CommandExecutionError, match=says):
-        node.core["system.pki.kubeconfig.from_references"](SERVER, "c", "me", *references, embed=embed)
+        node.core["system.pki.kubeconfig.from_references"](
+            SERVER, "c", "me", *references, embed=embed, pillar=node.opts["pillar"]
+        )
 
 
 def test_differences_name_what_changed_and_show_no_secret(core, parts, material, tmp_path):

@@ -11,7 +11,6 @@ from k8s_core.errors import FormulaError
 from k8s_core.model.config import downloads
 from k8s_core.model.config.rows import Config, Download
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.node.component import binaries
 from k8s_core.system import checksums, mirror, run
 
 # Who signs the files of dl.k8s.io: https://kubernetes.io/docs/tasks/administer-cluster/verify-signed-artifacts/
@@ -78,7 +77,7 @@ def _learned(row: Download, cosign: str | None) -> tuple[str, str]:
         return f"sha256:{_verified(row, cosign)}", f"verified by cosign: {SIGNER}"
     if refused := mirror.untrusted(row):
         raise FormulaError(refused)
-    algorithm, digest = binaries.published(row)
+    algorithm, digest = mirror.published(row)
     why = "its releases have no signature" if row["members"] else "cosign was not used"
     return f"{algorithm}:{digest}", f"not verified, as {why}: published by the mirror"
 

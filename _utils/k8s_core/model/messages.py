@@ -5,8 +5,6 @@ import json
 from collections.abc import Collection, Iterable
 from typing import Any
 
-from k8s_core.system.loader import __opts__
-
 
 def hint(word: str, known: Iterable[str]) -> str:
     """Return what ``nearest`` does, but "" if the word is like nothing that is known."""
@@ -31,9 +29,9 @@ def some(names: Collection[str], at_most: int) -> str:
     return ", ".join([*names][:at_most]) + (f" and {len(names) - at_most} more" if len(names) > at_most else "")
 
 
-def make_pki() -> str:
+def make_pki(masterless: bool) -> str:
     """Return the sentence that tells this node's operator how the declared certificates are made."""
-    if __opts__.get("file_client") == "local":
+    if masterless:
         return "Run `salt-call --local state.apply kubernetes_controller.certificates`."
     return "On the master, run `salt-run state.orchestrate kubernetes_controller.orchestrate.pki`."
 

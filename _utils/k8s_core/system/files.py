@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from k8s_core.errors import suppress
+from k8s_core.model.paths import holds
 
 SCRATCH = ".new-"
 OF_PROCESS = re.compile(r"-(\d+)-\w+$")  # how the name of what a process writes ends until it is whole
@@ -127,16 +128,6 @@ def aside(directory: str, label: str) -> str:
     """
     place = os.path.realpath(directory)
     return os.path.join(place, label) if os.path.ismount(place) else f"{place}.{label}"
-
-
-def holds(path: str, other: str) -> bool:
-    """
-    Tell whether a path is another one or lies above it.
-
-    path, other
-        Absolute paths in their plain form; nothing need be there.
-    """
-    return other == path or other.startswith(f"{path}/")
 
 
 def load(path: str) -> dict[str, Any]:

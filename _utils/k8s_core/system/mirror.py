@@ -89,6 +89,21 @@ def text(row: Download, url: str) -> str:
     return b"".join(_parts(row, url, SUMS_MIB)).decode("utf-8", "replace")
 
 
+def published(row: Download) -> tuple[str, str]:
+    """
+    Return algorithm and digest that the mirror publishes for the file of a row: a bare digest, or lines ``DIGEST  NAME``.
+
+    Raises FormulaError if it publishes none.
+    """
+    sums = text(row, row["sums"])
+    wanted = os.path.basename(row["source"])
+    for line in sums.splitlines():
+        digest, _, name = line.strip().partition(" ")
+        if LENGTHS.get(len(digest)) and name.strip().lstrip("*") in ("", wanted):
+            return LENGTHS[len(digest)], digest.lower()
+    raise FormulaError(f"{row['sums']}: has no checksum for {wanted}. Pin one in {row['checksum_key']}.")
+
+
 def fetch(row: Download, path: str) -> None:
     """
     Write the file of a row to ``path``: the one on this node if it has the pinned checksum, otherwise the mirror's.
@@ -165,7 +180,7 @@ def _trusted(row: Download) -> str | bool:
     if row["ca"] and not os.path.isfile(row["ca"]):
         raise FormulaError(f"kubernetes_controller:binaries:ca: there is no file {row['ca']} on this node.")
     known = (row["ca"], *map(os.environ.get, ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")))
-    return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(__opts__) or True
+    return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(__opts__.value()) or True
 
 
 def _no_fetch(row: Download, url: str, exc: requests.RequestException) -> str:

@@ -1,64 +1,31 @@
 """
 Irreplaceable files on the master: an archive of former versions, and restore.
 
-A former version is in ``kept/STAMP/`` of the directory of certificates, under its old path (STAMP is the time in UTC). Only the
-operator deletes it; of the operator's kubeconfig the latest versions stay. A file that the pillar no longer declares is in
-``kept/withdrawn/`` (``-2`` and so on, if there is one already). It comes back if it is declared again and still fits.
+``system.pki.kept`` stores the former versions. A file that the pillar no longer declares is in ``kept/withdrawn/`` (``-2`` and
+so on, if there is one already). It comes back if it is declared again and still fits.
 
 ``directory`` is the directory of certificates everywhere.
 """
 
 import base64
-import contextlib
-import datetime
-import fcntl
 import functools
 import glob
 import os
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 
 from salt.exceptions import SaltInvocationError
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.pki import pem
 from k8s_core.system import files
+from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directories, now, read, sweep
 
-KEPT = "kept"
+__all__ = ["keep", "listed", "locked", "now", "sweep"]  # the master uses these through this module, too
+
 WITHDRAWN = ("withdrawn", "withdrawn-2", "withdrawn-3", "withdrawn-4")  # in the place of STAMP: what is no longer declared
 Undo = Callable[[], None]
 RESTORABLE = re.compile(r"(authorities|shared)/[A-Za-z0-9][\w.-]*")
-
-
-def keep(directory: str, path: str, name: str | None = None, stamp: str | None = None, most: int | None = None) -> str:
-    """
-    Keep what ``path`` is at this moment, dated, before it is replaced or removed. Returns where it is kept.
-
-    path
-        The file, below ``directory``.
-    name
-        The path below ``directory`` under which it is kept (default: its own).
-    stamp
-        The moment (default now), so that what one run replaces is in one place.
-    most
-        How many files are kept under that name; the oldest go (default: all stay).
-
-    What is kept under that name with the same content already is not kept twice.
-    """
-    name, text = name or os.path.relpath(path, directory), _read(path)
-    for known in listed(directory, name):
-        if known != path and _read(known) == text:
-            return known
-    stamp = stamp or now()
-    for number in range(1, 1000):
-        target = os.path.join(directory, KEPT, stamp if number == 1 else f"{stamp}-{number}", name)
-        if not os.path.exists(target):
-            break
-    _make_directories(directory, os.path.dirname(target))
-    files.write(target, text)
-    for old in listed(directory, name)[most:] if most else ():
-        os.unlink(old)
-    return target
 
 
 def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | None = None) -> str:
@@ -77,7 +44,7 @@ def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | 
     if target is None:
         target = min((place for place in places if place != spared), key=os.path.getmtime)
         _forgo(directory, path, target, stamp)
-    _make_directories(directory, os.path.dirname(target))
+    make_directories(directory, os.path.dirname(target))
     files.move(path, target)
     os.utime(target)
     return target
@@ -127,17 +94,6 @@ def withdrawn(directory: str, path: str) -> list[str]:
     return sorted(filter(os.path.exists, places), key=os.path.getmtime, reverse=True)
 
 
-def now() -> str:
-    """Return this moment in the form that the names below ``kept/`` have."""
-    return datetime.datetime.now(datetime.timezone.utc).strftime("%Y%m%dT%H%M%SZ")
-
-
-def listed(directory: str, name: str = "**") -> list[str]:
-    """Return the paths of what is kept, the latest first: of one file (``name``, its path below the directory), or of all."""
-    pattern = os.path.join(glob.escape(os.path.join(directory, KEPT)), "*", name if name == "**" else glob.escape(name))
-    return sorted((path for path in glob.glob(pattern, recursive=True) if os.path.isfile(path)), reverse=True)
-
-
 def candidates(directory: str, name: str) -> list[str]:
     """
     Return the files of this master from which a lost one can be restored: they fit what is left of it.
@@ -149,7 +105,7 @@ def candidates(directory: str, name: str) -> list[str]:
     """
     found = listed(directory, name)
     found += sorted(glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name)))))
-    return [path for path in found if _witness(directory, name) and not _misfit(directory, name, _read(path))]
+    return [path for path in found if _witness(directory, name) and not _misfit(directory, name, read(path))]
 
 
 def restore(directory: str, name: str, source: str | None = None, live: Callable[[str], bool | None] | None = None) -> str:
@@ -169,7 +125,7 @@ def restore(directory: str, name: str, source: str | None = None, live: Callable
             f"{path}: this master has no matching copy, neither in {directory}/{KEPT} nor in a minion's share. "
             "Give the path of the file in your backup."
         )
-    text = _read(source)
+    text = read(source)
     misfit = _misfit(directory, name, text, live)
     if misfit:
         raise FormulaError(f"{source}: {misfit}. {path} is as it was.")
@@ -178,44 +134,14 @@ def restore(directory: str, name: str, source: str | None = None, live: Callable
     try:
         with locked(directory):
             if os.path.exists(path):
-                if _read(path) == text:
+                if read(path) == text:
                     return f"{path} is the same as {source}; nothing was changed."
                 keep(directory, path)
-            _make_directories(directory, os.path.dirname(path))
+            make_directories(directory, os.path.dirname(path))
             files.write(path, text)
     except OSError as exc:
         raise FormulaError(f"{exc.filename or path}: {exc.strerror}. {path} was not restored.") from exc
     return f"{path} was restored from {source}."
-
-
-def sweep(directory: str) -> None:
-    """
-    Remove what a write that was cut off has left.
-
-    directory
-        The directory of certificates. No other run may be writing there (``locked``).
-    """
-    for path in glob.glob(os.path.join(glob.escape(directory), "**", f"{files.SCRATCH}*"), recursive=True):
-        os.unlink(path)
-
-
-@contextlib.contextmanager
-def locked(directory: str) -> Iterator[None]:
-    """
-    A context in which no other run changes the files of the directory of certificates.
-
-    directory
-        The directory. Nothing is locked if it does not exist yet.
-    """
-    if not os.path.isdir(directory):
-        yield
-        return
-    handle = os.open(os.path.join(directory, ".lock"), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
-    try:
-        fcntl.flock(handle, fcntl.LOCK_EX)
-        yield
-    finally:
-        os.close(handle)
 
 
 def _take_back(directory: str, path: str, former: str) -> None:
@@ -235,23 +161,6 @@ def _withdrawn_to(directory: str, path: str, place: str) -> str:
 def _forgo(directory: str, path: str, former: str, stamp: str | None) -> None:
     keep(directory, former, name=os.path.relpath(path, directory), stamp=stamp)
     os.unlink(former)
-
-
-def _make_directories(directory: str, path: str) -> None:
-    missing = []
-    while path != directory and not os.path.isdir(path):
-        missing.append(path)
-        path = os.path.dirname(path)
-    for one in reversed(missing):
-        os.mkdir(one, 0o700)
-
-
-def _read(path: str) -> str:
-    try:
-        with open(path, **files.EXACTLY) as handle:
-            return handle.read()
-    except OSError as exc:
-        raise FormulaError(f"{path}: {exc.strerror}") from exc
 
 
 def _witness(directory: str, name: str) -> str | None:
@@ -275,12 +184,12 @@ def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | N
             return "not an encryption key (base64)"
         if live and (in_use := live(text)) is not None:
             return None if in_use else "another key than the controllers use under this name"
-        return f"another key than {witness}" if witness and _read(witness).strip() != text.strip() else None
+        return f"another key than {witness}" if witness and read(witness).strip() != text.strip() else None
     if name.endswith(".key") and (problem := pem.key_problem(text)):
         return problem
     found = list(dict.fromkeys(pem.public_keys(text)))
     if len(found) != 1:
         return f"expected one key or certificate, found {len(found)}"
-    if witness and found != pem.public_keys(_read(witness))[:1]:
+    if witness and found != pem.public_keys(read(witness))[:1]:
         return f"it does not belong to {witness}"
     return None

@@ -6,7 +6,7 @@ The rules are those of Kubernetes for its own signers
 do everything gets a certificate.
 """
 
-from typing import Any, TypedDict, cast
+from typing import Any, cast
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
@@ -14,25 +14,12 @@ from cryptography.x509.oid import NameOID
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki.workers import NODE as NAME  # one rule for all objects without a namespace
 from k8s_core.model.config.rows import Pki
+from k8s_core.model.pki.csr import CLIENT, KUBELET, SERVING, USAGE, Request
 from k8s_core.system.pki import issue
 
-CLIENT = "kubernetes.io/kube-apiserver-client"
-KUBELET, SERVING = f"{CLIENT}-kubelet", "kubernetes.io/kubelet-serving"
-USAGE = {CLIENT: "clientAuth", KUBELET: "clientAuth", SERVING: "serverAuth"}  # of all signers that are served here
 ALWAYS = {"digital signature", "key encipherment"}  # which a request may leave out
 NODES, EVERYTHING = "system:nodes", "system:masters"
 DAY_S = 24 * 3600
-
-
-class Request(TypedDict):
-    """A request, as a controller tells it."""
-
-    name: str
-    signer: str
-    user: str  # who made it
-    usages: list[str]
-    expires_s: int | None  # after how many seconds the certificate is to end
-    request: str  # PEM
 
 
 def shaped(found: Any) -> list[Request]:

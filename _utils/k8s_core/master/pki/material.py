@@ -19,12 +19,12 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.pki import archive, links, rotation, workers
 from k8s_core.model import messages
+from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
 from k8s_core.system.pki import fingerprints, founding, issue
-from k8s_core.system.pki.founding import Mark
 
 END = "-----END CERTIFICATE-----\n"
 ANOTHER_KEY = "it does not belong to the key"

@@ -17,17 +17,18 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive
 from k8s_core.model.config.rows import Pki
 from k8s_core.model.pki import pem
+from k8s_core.model.pki.pairs import SERVICE_ACCOUNT, Paths, managed, paths_of
 from k8s_core.system import files
 from k8s_core.system.pki import issue
 
+__all__ = ["SERVICE_ACCOUNT", "managed", "paths_of"]  # the master uses these through this module, too
+
 STEPS = ("trust", "sign", "drop")
-SERVICE_ACCOUNT = "service-account"
 SAID = {
     "trust": "all trust the next one, too; the present one signs",
     "sign": "the new one signs; all still trust the former one",
     "drop": "nobody trusts the former one any more",
 }
-Paths = dict[str, str]  # {role: path} of the files of a pair and of its rotation
 Moves = Iterator[tuple[str, str, Callable[[], object]]]  # path, why, and the action
 
 
@@ -77,12 +78,6 @@ def plan(
     steps = STEPS[first - 1 : _number(until)] if until else (*STEPS[first - 1 :], "end")
     begins, waited = any(not mark["step"] for mark in marks), all("waited" in mark or mark["step"] == "drop" for mark in marks)
     return {"names": names, "steps": list(steps), "begins": begins, "waited": waited, "fault": ""}
-
-
-def managed(pki: Pki) -> list[str]:
-    """Return the names of what can be rotated: the CAs that the master made, and ``service-account`` if it made that key."""
-    names = [name for name, row in pki["authorities"].items() if row["managed"] and row.get("enabled", True)]
-    return names + [SERVICE_ACCOUNT] * bool(pki["service_account"]["managed"])
 
 
 def status(directory: str) -> dict[str, str]:
@@ -413,22 +408,6 @@ def _lost(path: str) -> FormulaError:
     return FormulaError(
         f"{path} is lost, and a rotation needs it. Restore it from a backup, or from its kept versions (docs/files.md)."
     )
-
-
-def paths_of(directory: str, name: str) -> Paths:
-    if name == SERVICE_ACCOUNT:
-        base, half = f"{directory}/shared/{name}", "pub"
-    else:
-        base, half = f"{directory}/authorities/{name}-ca", "crt"
-    return {
-        "key": f"{base}.key",
-        "public": f"{base}.{half}",
-        "next_key": f"{base}.next.key",
-        "next_public": f"{base}.next.{half}",
-        "former": f"{base}.former.{half}",
-        "cross": f"{base}.cross.{half}",
-        "mark": f"{base}.rotation",
-    }
 
 
 def _under_way(directory: str) -> list[str]:

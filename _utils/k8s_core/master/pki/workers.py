@@ -17,9 +17,10 @@ from cryptography import x509
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, rotation
+from k8s_core.model import net
 from k8s_core.model.config import placeholders
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
-from k8s_core.system import files, net
+from k8s_core.system import files
 from k8s_core.system.pki import issue
 
 KEY = "kubernetes_worker"  # of the pillar that file_tree makes of the share

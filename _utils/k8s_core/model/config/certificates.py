@@ -6,18 +6,17 @@ the merged configuration everywhere.
 """
 
 import os
+import posixpath
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
-import salt.utils.network
-
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config import placeholders
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 
-MARK = "cluster.json"  # which says that the cluster exists (system/pki/founding.py)
+MARK = "cluster.json"  # which says that the cluster exists (model/bootstrap.py)
 NAME = re.compile(r"(\*\.)?\w([\w.-]*\w)?")  # DNS has no underscore, but programs take it
 SIGNER_KEY = "signer-ca.key"  # the only key of a CA that controllers can have
 LONGEST_NAME = 64  # of a subject: ub-common-name of X.520
@@ -90,7 +89,7 @@ def kinds(cfg: Config) -> dict[str, list[str]]:
 
 
 def _kind(cfg: Config, reference: str, uses: list[str]) -> str:
-    base, suffix = os.path.splitext(reference)
+    base, suffix = posixpath.splitext(reference)
     authority = _authority(cfg, reference)
     if reference in encryption_keys(cfg["encryption"]):
         return SECRET
@@ -130,7 +129,7 @@ def rows(cfg: Config) -> list[Certificate]:
                 "name": name,
                 "minion": minion,
                 "days_valid": row.get("days_valid", pki["days_valid"]),
-                "sans": [f"{'IP' if salt.utils.network.is_ip(san) else 'DNS'}:{san}" for san in sans],
+                "sans": [f"{'IP' if net.is_ip(san) else 'DNS'}:{san}" for san in sans],
                 "path": f"{directory}/{file_name(cfg, name + '.crt')}",
                 "key": f"{directory}/{file_name(cfg, name + '.key')}",
             }
@@ -173,12 +172,12 @@ def _share(pki: Mapping[str, Any], minion: str) -> str:
 
 def _delivery(cfg: Config, reference: str, minion: str | None, target: str) -> Delivery:
     """Return the row of a file that the master made, or that the operator brought: for this minion, or for all."""
-    directory, name = cfg["pki"]["directory"], os.path.basename(target)
+    directory, name = cfg["pki"]["directory"], posixpath.basename(target)
     row: Delivery = {"minion": minion, "name": name, "target": target, "sources": []}
     if _authority(cfg, reference).get("managed"):
-        base, ending = os.path.splitext(f"{directory}/authorities/{reference}")
+        base, ending = posixpath.splitext(f"{directory}/authorities/{reference}")
     elif _is_managed_secret(cfg, reference):
-        base, ending = os.path.splitext(f"{directory}/shared/{reference}")
+        base, ending = posixpath.splitext(f"{directory}/shared/{reference}")
     else:
         return {**row, "sources": [f"{directory}/brought/{minion}/{name}", f"{directory}/brought/{name}"]}
     if ending in (".crt", ".pub"):
@@ -204,11 +203,11 @@ def switched_off(cfg: Config) -> dict[str, str]:
     return {key: cfg[key].get("conf_dir", cfg["conf_dir"]) for key in CONTROL_PLANE if not runs(cfg, key)}
 
 
-def notes(cfg: Config) -> list[str]:
+def notes(cfg: Config, exists: Callable[[str], bool] = os.path.lexists) -> list[str]:
     """Return a sentence for each component that the formula started here, and that goes on although it is switched off."""
     found = []
     for key, home in switched_off(cfg).items():
-        if os.path.lexists(f"{home}/live"):
+        if exists(f"{home}/live"):
             name, switch = CONTROL_PLANE[key], f"{PILLAR}:{key}:{'managed' if key == 'etcd' else 'enabled'}"
             found.append(
                 f"{switch} is false, but this node still has the {name} that the formula installed ({home}). Nothing renews its "

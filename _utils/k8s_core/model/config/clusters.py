@@ -9,8 +9,6 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from salt.utils import dictupdate
-
 from k8s_core.errors import ConfigError
 from k8s_core.model.config.schema import PILLAR, PREFIX, listed
 
@@ -62,7 +60,7 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
         ])  # fmt: skip
     if faults := [*_common(name, named)]:
         raise ConfigError(faults)
-    return dictupdate.update(copy.deepcopy(named[name]), copy.deepcopy(once or {}), merge_lists=False)
+    return _merged(named[name], once or {})
 
 
 def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
@@ -75,8 +73,17 @@ def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
             raise ConfigError([f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."])
         places = {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
         one = own.get(PILLAR) if isinstance(own, dict) else None
-        found[name] = dictupdate.update(places, copy.deepcopy(one), merge_lists=False) if isinstance(one, dict) else {}
+        found[name] = _merged(places, one) if isinstance(one, dict) else {}
     return found
+
+
+def _merged(base: Mapping[str, Any], override: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge as Salt merges pillars: dictionaries recursively, anything else is replaced. Returns a copy."""
+    merged = copy.deepcopy({**base, **override})
+    for key, value in override.items():
+        if isinstance(value, dict) and isinstance(base.get(key), dict):
+            merged[key] = _merged(base[key], value)
+    return merged
 
 
 def _unknown(name: str, known: list[str]) -> str:

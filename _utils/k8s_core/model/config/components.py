@@ -6,7 +6,7 @@ from typing import Any
 from k8s_core.model.config import certificates, consistency, election, flags, placeholders, work
 from k8s_core.model.config.rows import ApiRow, Common, Components, Config, Row, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, listed
-from k8s_core.system.files import holds
+from k8s_core.model.paths import holds
 
 # What a member of etcd without data reads at its first start (node/etcd/members.py writes it).
 FIRST_START_FILE = "/run/kubernetes-controller-first-start.env"

@@ -10,13 +10,11 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-import salt.utils.network
-
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config import downloads, kinds
 from k8s_core.model.config.rows import Components, Config, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
-from k8s_core.system import files, net
+from k8s_core.model.paths import holds
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
 # Options of a unit that decide on a process's variables, and those that etcd reads.
@@ -70,7 +68,7 @@ def _controllers(cfg: Config) -> Iterator[str]:
                 f"{PILLAR}:controllers:{minion}: not the id of a minion. Directories and members of etcd are named after it: no "
                 "slash, space, comma or =."
             )
-        if isinstance(address, str) and salt.utils.network.is_ip(address):
+        if isinstance(address, str) and net.is_ip(address):
             if address in seen:
                 yield f"{PILLAR}:controllers:{minion}: {address} belongs to {seen[address]} already."
             seen[address] = minion
@@ -88,7 +86,7 @@ def _controllers(cfg: Config) -> Iterator[str]:
 
 def _is_local(address: str) -> bool:
     """Tell whether an IP address means the machine that uses it."""
-    return salt.utils.network.is_ip(address) and (ipaddress.ip_address(address).is_loopback or address in net.WILDCARDS)
+    return net.is_ip(address) and (ipaddress.ip_address(address).is_loopback or address in net.WILDCARDS)
 
 
 def _endpoint(cfg: Config) -> Iterator[str]:
@@ -329,7 +327,7 @@ def _authentication(key: str, settings: Settings, files: Mapping[str, Any]) -> I
 def _families(settings: Settings, address: str) -> Iterator[str]:
     """Check that the first range of Services is of the IP family at which API servers are asked: otherwise none would start."""
     first, own = str(settings.get("service-cluster-ip-range", "")).split(",")[0], settings.get("advertise-address", address)
-    if first and salt.utils.network.is_ip(own) and ipaddress.ip_network(first).version != ipaddress.ip_address(own).version:
+    if first and net.is_ip(own) and ipaddress.ip_network(first).version != ipaddress.ip_address(own).version:
         example = "fd01::/112" if ":" in own else "10.32.0.0/16"
         yield (
             f"{PILLAR}:cluster:service_cidr: {first} comes first, and API servers have addresses of the other IP family ({own}): "
@@ -407,8 +405,8 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
             path for other in components.values() if (other["user"], other["group"]) != account for path in other["directories"]
         ]
         for directory in row["directories"]:
-            taken = [path for path in (*homes, *places, *others) if files.holds(directory, path)]
-            taken += [path for path in (*inner, *others) if files.holds(path, directory)]
+            taken = [path for path in (*homes, *places, *others) if holds(directory, path)]
+            taken += [path for path in (*inner, *others) if holds(path, directory)]
             if SHARED.fullmatch(directory) or taken:
                 said = f"{taken[0]} has another owner" if taken else "it belongs to the whole system"
                 faults.append(

@@ -1,6 +1,7 @@
 """The files that a node fetches (source, checksum, and the links that lead to them), and the releases that it keeps."""
 
 import os
+from collections.abc import Callable
 
 from k8s_core.model import messages
 from k8s_core.model.config.kinds import ARCHITECTURES
@@ -39,19 +40,21 @@ def releases(cfg: Config) -> list[Releases]:
     ]
 
 
-def notes(cfg: Config) -> list[str]:
+def notes(cfg: Config, exists: Callable[[str], bool] = os.path.exists) -> list[str]:
     """
     Return a sentence if this node lacks files that no pinned checksum vouches for; none once they are there.
 
     cfg
         The configuration of a node.
+    exists
+        Tells whether this node has a path.
     """
     unpinned = [
         row["name"]
         for row in cfg["downloads"]
         if not row["checksum"]
         and not row["source"].startswith("salt://")
-        and not os.path.exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")
+        and not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")
     ]
     if not unpinned:
         return []

@@ -13,9 +13,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 from typing import Any
 
-import salt.utils.network
-
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 
 Check = Callable[[Any, str], list[str]]
 
@@ -213,7 +211,7 @@ node_file = Kind("an absolute path", lambda value: not value or value.startswith
 api_url = Kind("an https URL, such as https://10.8.0.101:6443", lambda value: not value or value.startswith("https://"), IS_NOT)
 host = Kind(
     "a name or an address",
-    lambda value: not value or salt.utils.network.is_ip(value) or re.fullmatch(FILE_NAME, value),
+    lambda value: not value or net.is_ip(value) or re.fullmatch(FILE_NAME, value),
     f"{IS_NOT}; the port is kubernetes_controller:endpoint:port",
 )
 
@@ -250,7 +248,7 @@ def mirror(value: str, here: str) -> list[str]:
 
 def address(value: Any, here: str) -> list[str]:
     """An IP address, in the one form that can be compared."""
-    if not isinstance(value, str) or not salt.utils.network.is_ip(value):
+    if not isinstance(value, str) or not net.is_ip(value):
         return [f"{here}: {outline(value)} is not an IP address."]
     plain = str(ipaddress.ip_address(value))
     return [] if value == plain else [f"{here}: write {value} as {plain}."]

@@ -6,9 +6,8 @@ import re
 from collections.abc import Mapping
 from typing import Any
 
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Config
-from k8s_core.system import net
 
 WORD = re.compile(r"\{([a-z_]+)\}")
 LITERAL = re.compile(r"\{(\{[a-z_]+\})\}|" + WORD.pattern)  # {{id}}, which stands for {id} itself

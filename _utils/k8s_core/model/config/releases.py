@@ -1,7 +1,7 @@
 """The releases that this formula supports, and the one that counts if the pillar names none: the one that runs."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from k8s_core.model.config.schema import PILLAR
@@ -37,7 +37,7 @@ def unsaid(pillar: Mapping[str, Any]) -> list[str]:
     return [key for key, section in (("release", pillar), ("etcd:release", etcd)) if not (section or {}).get("release")]
 
 
-def kept(defaults: dict[str, Any], pillar: Any) -> dict[str, Any]:
+def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str] = files.text) -> dict[str, Any]:
     """
     Return the defaults with the releases that are live on this node, so that a newer formula upgrades nothing by itself.
 
@@ -45,12 +45,14 @@ def kept(defaults: dict[str, Any], pillar: Any) -> dict[str, Any]:
         The content of ``defaults.yaml``.
     pillar
         The pillar key ``kubernetes_controller``. What it names itself counts, whatever is live.
+    read
+        Returns the content of a file of this node, or "".
     """
     if not isinstance(pillar, dict) or not isinstance(pillar.get("etcd", {}), dict):
         return defaults
     for key in unsaid(pillar):
         homes = [_home(defaults, pillar, section) for section in HOMES[key]]
-        live = next(filter(None, (of_start(files.text(f"{home}/live/start")) for home in homes)), None)
+        live = next(filter(None, (of_start(read(f"{home}/live/start")) for home in homes)), None)
         if live:
             defaults = {
                 **defaults,

@@ -7,11 +7,10 @@ Plain functions without I/O. Everything else in the formula reads only what ``re
 from typing import Any
 
 from k8s_core.errors import ConfigError
+from k8s_core.model import net
 from k8s_core.model.config import certificates, components, consistency, downloads, merge, releases, schedule
 from k8s_core.model.config.rows import Components, Config
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.system import net
-from k8s_core.system.loader import __opts__
 
 # The order of a roll over nodes that serve: API servers first (Kubernetes' version-skew policy).
 PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller_manager", "scheduler"]]
@@ -19,7 +18,9 @@ PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller
 AFTER = {"kube-apiserver": "etcd", "kube-controller-manager": "kube-apiserver", "kube-scheduler": "kube-apiserver"}
 
 
-def resolve(defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None = None) -> dict[str, Any]:
+def resolve(
+    defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None = None, master_id: str | None = None
+) -> dict[str, Any]:
     """
     Return the configuration that ``pillar`` over ``defaults`` means for ``node``.
 
@@ -30,13 +31,16 @@ def resolve(defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None =
     node
         Facts of a minion: ``id`` (str), ``arch`` (str, as in dl.k8s.io's paths), ``interfaces`` (dict of name to
         list of addresses). Without it the answer is the cluster's: no components, but the certificates to make.
+    master_id
+        The master's own minion id, for the error about a missing pillar.
 
     Returns the merged dictionary with ``components`` and ``downloads`` beside it, or for the cluster
     with the rows that the master makes (``pki:certificates``) and hands to each minion (``pki:deliveries``).
     Raises ConfigError with every fault found.
     """
     if not isinstance(pillar, dict) or not pillar:
-        whose = f"minion {node['id']}" if node else f"the master's own minion id, {__opts__['id']}"
+        master = "the master's own minion id" + (f", {master_id}" if master_id else "")
+        whose = f"minion {node['id']}" if node else master
         fault = (
             f"Pillar has no key `{PILLAR}` for {whose}. Add it, with `controllers` at least (see pillar.example), to a pillar SLS"
         )

@@ -1,10 +1,10 @@
 """The files of scheduled backups: a timer of systemd, its service, and to whom backups are encrypted."""
 
-import os
+import posixpath
 
+from k8s_core.model import net
 from k8s_core.model.config.flags import as_text
 from k8s_core.model.config.rows import Config
-from k8s_core.system import net
 
 UNIT = "/etc/systemd/system/kubernetes-backup"
 DELAY_S = 900  # each controller looks so much later than the one before it whether there is a new backup
@@ -46,7 +46,7 @@ def files(cfg: Config, minion: str) -> dict[str, str]:
 
 def key(turn: str) -> str:
     """Return the key in etcd that tells of the last backup, beside that of the turn."""
-    return f"{os.path.dirname(turn)}/backup"
+    return f"{posixpath.dirname(turn)}/backup"
 
 
 def _quoted(text: str) -> str:

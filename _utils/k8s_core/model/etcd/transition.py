@@ -7,8 +7,8 @@ A member that neither the pillar nor the mark of the cluster knows is a stranger
 from collections.abc import Collection, Mapping
 from typing import Any, Literal, NamedTuple
 
+from k8s_core.model import net
 from k8s_core.model.etcd.types import Answers, Member, State, Survey
-from k8s_core.system import net
 
 GONE = (State.REFUSES, State.SILENT)  # nobody listens there; whoever listens may be a member that is slow
 Known = Mapping[str, Collection[str]]  # the controllers that the cluster had: addresses, and ids of members, by minion

@@ -10,7 +10,6 @@ from typing import Any
 from cryptography.hazmat.primitives.serialization import Encoding
 from salt.exceptions import SaltInvocationError
 
-from k8s_core.master.pki import archive
 from k8s_core.model import messages
 from k8s_core.model.config import consistency, merge
 from k8s_core.model.config.rows import Row
@@ -19,7 +18,7 @@ from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import build, disk, store
 from k8s_core.node.preflight import accepted
 from k8s_core.system import files, pillar, processes
-from k8s_core.system.pki import expiry
+from k8s_core.system.pki import expiry, kept
 
 
 def component(row: Row | str) -> Row:
@@ -87,7 +86,7 @@ def sweep_drafts() -> list[str]:
 
 
 def sweep_archive(directory: str) -> int:
-    return len(_removed(f"{glob.escape(directory)}/**/{files.SCRATCH}*", lambda: archive.sweep(directory)))
+    return len(_removed(f"{glob.escape(directory)}/**/{files.SCRATCH}*", lambda: kept.sweep(directory)))
 
 
 def _removed(pattern: str, remove: Callable[[], None]) -> list[str]:

@@ -191,7 +191,7 @@ def install(row: Download) -> list[str]:
     """
     with _told(row["directory"]):
         owners.make(row["directory"])
-        algorithm, wanted = mirror.pin(row) if row["checksum"] else published(row)
+        algorithm, wanted = mirror.pin(row) if row["checksum"] else mirror.published(row)
         with tempfile.TemporaryDirectory(prefix=f"{FETCH}{os.getpid()}-", dir=row["directory"]) as scratch:
             fetched = os.path.join(scratch, os.path.basename(row["source"]))
             mirror.fetch(row, fetched)
@@ -204,24 +204,6 @@ def install(row: Download) -> list[str]:
             if not row["members"]:
                 return _place(row, {row["name"]: fetched}, sums)
             return _place(row, _extract(row, fetched, scratch), sums)
-
-
-def published(row: Download) -> tuple[str, str]:
-    """
-    Return algorithm and digest that the mirror publishes for the file of a row: a bare digest, or lines ``DIGEST  NAME``.
-
-    row
-        See ``install``.
-
-    Raises FormulaError if it publishes none.
-    """
-    text = mirror.text(row, row["sums"])
-    wanted = os.path.basename(row["source"])
-    for line in text.splitlines():
-        digest, _, name = line.strip().partition(" ")
-        if mirror.LENGTHS.get(len(digest)) and name.strip().lstrip("*") in ("", wanted):
-            return mirror.LENGTHS[len(digest)], digest.lower()
-    raise FormulaError(f"{row['sums']}: has no checksum for {wanted}. Pin one in {row['checksum_key']}.")
 
 
 @contextlib.contextmanager

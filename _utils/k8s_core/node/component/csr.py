@@ -5,8 +5,8 @@ import json
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.pki.csr import USAGE, Request
 from k8s_core.model.config.rows import ApiRow
+from k8s_core.model.pki.csr import USAGE, Request
 from k8s_core.node.component import endpoint, objects
 
 REQUESTS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"

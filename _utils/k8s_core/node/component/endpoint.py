@@ -10,12 +10,13 @@ from typing import Any, NamedTuple, cast
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import net
 from k8s_core.model.config import election, schema
 from k8s_core.model.config.rows import ApiRow, ProbedRow, Row, Settings
 from k8s_core.model.pki import pem
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import disk
-from k8s_core.system import https, net, processes
+from k8s_core.system import https, processes
 
 # The API server believes the names that its own front proxy certificate presents (requestheader flags), so the
 # formula needs no credentials beyond those that the API server has.

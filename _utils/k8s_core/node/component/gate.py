@@ -15,12 +15,13 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
+from k8s_core.model import net
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.config.schema import API
 from k8s_core.node.component import endpoint, identity, process, space
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.generation import disk
-from k8s_core.system import https, net, processes
+from k8s_core.system import https, processes
 
 FULL_LOOK_S = 2
 TELL_S = 15

@@ -5,10 +5,10 @@ import time
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Row
 from k8s_core.node.component.endpoint import Answer
-from k8s_core.system import files, https, link, net, processes
+from k8s_core.system import files, https, link, processes
 from k8s_core.system.pki import founding
 
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")

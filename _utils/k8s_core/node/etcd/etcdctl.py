@@ -17,11 +17,12 @@ from cryptography.x509.oid import NameOID
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import net
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.etcd.types import State
 from k8s_core.model.pki import pem
 from k8s_core.node.generation import disk
-from k8s_core.system import files, https, net, run
+from k8s_core.system import files, https, run
 from k8s_core.system.pki import founding
 
 TIMEOUT_S, MOMENT_S, AGAIN_S = 3, 0.3, 60

@@ -8,12 +8,11 @@ import posixpath
 from collections.abc import Collection
 from typing import Any
 
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Row, Settings
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, addresses
 from k8s_core.model.etcd.types import Answers, FirstStart, Look, Me, Member, State, Survey
-from k8s_core.system import net
 from k8s_core.system.pki import founding
 
 FOUNDING_S = 900  # members without data may found a cluster for this long after the master allowed it

@@ -15,10 +15,10 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Row
 from k8s_core.node.etcd import etcdctl
-from k8s_core.system import files, net, run
+from k8s_core.system import files, run
 
 MIB = 1 << 20
 DRAFT, PLACE = "snapshot.db", ".snapshot-"  # while it is written: its name, and how that of its directory begins

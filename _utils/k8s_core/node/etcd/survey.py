@@ -7,11 +7,11 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model import net
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd.types import Answers, Look, Member, State, Survey
 from k8s_core.node.etcd import etcdctl, membership
 from k8s_core.node.etcd.etcdctl import Access
-from k8s_core.system import net
 
 LOOKS = 3  # at data that could not be compared at once
 

@@ -211,7 +211,8 @@ def _material(row: Row, reference: str) -> str:
     if text is None:
         renamed = f" ({reference} by kubernetes_controller:pki:files)" if name != reference else ""
         raise NotYetAvailable(
-            f"pillar {row['pki']['pillar']}:{name}{renamed} is missing, {row['name']} needs it. {messages.make_pki()} If "
+            f"pillar {row['pki']['pillar']}:{name}{renamed} is missing, {row['name']} needs it. "
+            f"{messages.make_pki(masterless=__opts__.get('file_client') == 'local')} If "
             f"it is a file of your own, first put it into {row['pki']['directory']}/brought/ (docs/files.md)."
         )
     return public_part(reference, text).strip() + "\n"  # one file of the share may be both a certificate and its key

@@ -22,6 +22,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Row
+from k8s_core.model.paths import holds
 from k8s_core.node.generation import build, disk
 from k8s_core.system import files
 
@@ -181,7 +182,7 @@ def _generation(row: Row, name: str) -> Iterator[Astray]:
 def _beside(home: str, directories: Iterable[str]) -> Iterator[Astray]:
     """Yield what else lies in a home that is about to be passable for all, and is not closed to others by itself."""
     for entry in sorted(os.scandir(home), key=lambda entry: entry.name):
-        if entry.is_symlink() or entry.name == "generations" or any(files.holds(entry.path, path) for path in directories):
+        if entry.is_symlink() or entry.name == "generations" or any(holds(entry.path, path) for path in directories):
             continue
         there = entry.stat(follow_symlinks=False)
         mode = modes.S_IMODE(there.st_mode)
@@ -225,7 +226,7 @@ def _below(directory: str, owner: Account, needed: list[str], most: int | None) 
             continue
         if not modes.S_ISDIR(there.st_mode) and not (modes.S_ISREG(there.st_mode) and there.st_nlink == 1):
             continue
-        if there.st_uid == 0 != wanted[0] and not any(files.holds(one, path) for one in needed):
+        if there.st_uid == 0 != wanted[0] and not any(holds(one, path) for one in needed):
             continue
         mode, least = modes.S_IMODE(there.st_mode), 0o700 if modes.S_ISDIR(there.st_mode) else 0o600
         if (there.st_uid, there.st_gid) != wanted or mode & least != least:

@@ -9,7 +9,7 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import NotYetAvailable, suppress
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.encryption import configuration
@@ -21,7 +21,7 @@ from k8s_core.node.generation import build, coming, disk
 from k8s_core.node.preflight import accepted, clients, host, peers, published, trust, units, versions
 from k8s_core.node.preflight.trust import Key
 from k8s_core.node.rehearsal import outside, stamps
-from k8s_core.system import files, net
+from k8s_core.system import files
 from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import founding, kubeconfig
 

@@ -8,13 +8,13 @@ import os
 import re
 from collections.abc import Collection
 
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.pki import pem
 from k8s_core.node.component import adoption, endpoint
 from k8s_core.node.generation import disk
-from k8s_core.system import files, net
+from k8s_core.system import files
 from k8s_core.system.loader import __opts__
 
 KINDS = ("issuers", "audiences", "service-cidr", "pod-cidr")  # also what rollout:ignore calls them

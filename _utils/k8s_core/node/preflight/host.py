@@ -8,12 +8,13 @@ import urllib.parse
 from collections.abc import Collection
 
 from k8s_core.errors import suppress
-from k8s_core.model import messages
+from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.paths import holds
 from k8s_core.node.component import space
 from k8s_core.node.generation import disk
 from k8s_core.node.rehearsal import steps
-from k8s_core.system import files, net, processes
+from k8s_core.system import files, processes
 
 FOR_DATA = 2  # of each MiB of etcd's data a rehearsal takes 1.1 for the copy, which may have half of what is available
 
@@ -27,7 +28,7 @@ def unfit(components: Components) -> list[str]:
     written = {path for row in components.values() for path in (row["home"], *row["directories"])}
     found = []
     for point, unit in _unmounted().items():
-        if lost := sorted(path for path in started | written if files.holds(point, path)):
+        if lost := sorted(path for path in started | written if holds(point, path)):
             found.append(
                 f"{point}: is not mounted ({unit}), and {', '.join(lost)} belongs there. New files would go to the disk below "
                 f"it, and existing ones would not be found. Mount it: `systemctl start {unit}`."
@@ -51,7 +52,7 @@ def unfit(components: Components) -> list[str]:
     volatile, logs = _in_memory(), {row["log_dir"] for row in components.values()}
     for path in sorted(written):
         point = _mount_point(path)
-        if point in volatile and not any(files.holds(log, path) for log in logs):
+        if point in volatile and not any(holds(log, path) for log in logs):
             found.append(f"{path}: {point} is in memory, so its files are lost when the machine restarts. Choose another place.")
     return found + _out_of_reach(components)
 

@@ -6,8 +6,9 @@ import re
 from k8s_core.model import messages
 from k8s_core.model.config import consistency, schema
 from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.paths import holds
 from k8s_core.node.generation import script
-from k8s_core.system import files, processes, run
+from k8s_core.system import processes, run
 
 FOR_ALL = "service.d"  # drop-ins of every service: a rehearsal's has them, too
 WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file or directory to write to
@@ -76,7 +77,7 @@ def unwritable(row: Row) -> list[str]:
     places = [*WRITABLE, *(str(path).lstrip("-+") for path in schema.listed(service.get("ReadWritePaths", [])))]
     for flag in WRITTEN:
         path = str(row["settings"].get(flag, ""))
-        if not path.startswith("/") or any(files.holds(place, path) for place in places) or _is_open(path):
+        if not path.startswith("/") or any(holds(place, path) for place in places) or _is_open(path):
             continue
         above = path if flag.endswith("-dir") else os.path.dirname(path)
         own = f"{above}/{row['name']}" if consistency.SHARED.fullmatch(above) else above

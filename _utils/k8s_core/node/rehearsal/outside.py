@@ -17,6 +17,7 @@ import yaml
 from k8s_core.errors import suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.paths import holds
 from k8s_core.node.component import endpoint
 from k8s_core.node.generation import disk
 from k8s_core.system import files, https
@@ -145,7 +146,7 @@ def _admit_images(api: Row, path: str) -> None:
 
 def _rewrite(api: Row, path: str, document: dict[str, Any]) -> None:
     """Replace a file of the copy, and keep its owner and mode; a file outside of the copy stays as it is."""
-    if files.holds(api["home"], path):
+    if holds(api["home"], path):
         with open(path, "r+", encoding="utf-8") as handle:
             handle.truncate()
             handle.write(yaml.safe_dump(document))

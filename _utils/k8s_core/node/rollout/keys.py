@@ -9,9 +9,9 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import suppress
 from k8s_core.model.config.rows import Components
 from k8s_core.model.encryption import configuration
+from k8s_core.model.pki.pairs import InUse
 from k8s_core.system import files
 from k8s_core.system.pki import fingerprints
-from k8s_core.system.pki.fingerprints import InUse
 
 
 def in_use(components: Components) -> InUse:

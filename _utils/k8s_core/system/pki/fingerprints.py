@@ -10,22 +10,14 @@ import glob
 import hashlib
 import os
 from collections.abc import Iterator, Mapping
-from typing import TypedDict
 
-from k8s_core.master.pki import rotation
 from k8s_core.model.config.rows import Pki
-from k8s_core.model.pki import contents, pem
+from k8s_core.model.pki import contents, pairs, pem
+from k8s_core.model.pki.pairs import InUse
 from k8s_core.system import files
 
 RUNBOOK = 'docs/runbook.md, "The master is older than the cluster"'
 Texts = Mapping[str, str]  # a directory of certificates: {relative path: content}
-
-
-class InUse(TypedDict):
-    """The keys of one controller's live generations."""
-
-    encryption: dict[str, str]  # {name of the key: fingerprint}
-    trusted: dict[str, list[str]]  # {a CA's NAME-ca.crt, or service-account.pub: fingerprints of public keys}
 
 
 Reports = Mapping[str, InUse]  # by minion
@@ -53,8 +45,8 @@ def users(reports: Reports, name: str) -> list[str]:
 
 def strangers(texts: Texts, reports: Reports, name: str) -> list[str]:
     """Return the controllers that have a CA, or a service-account key, which generating ``name`` would replace."""
-    reference = os.path.basename(rotation.paths_of("", name)["public"])
-    known = set() if name == rotation.SERVICE_ACCOUNT else _keys(texts, "authorities/*.crt", "brought/*")
+    reference = os.path.basename(pairs.paths_of("", name)["public"])
+    known = set() if name == pairs.SERVICE_ACCOUNT else _keys(texts, "authorities/*.crt", "brought/*")
     return [node for node, report in reports.items() if {*report["trusted"].get(reference, ())} - known]
 
 
@@ -85,9 +77,9 @@ def secret_path(pki: Pki, texts: Texts, name: str, node: str) -> str:
 
 def _pair_errors(pki: Pki, texts: Texts, reports: Reports) -> Iterator[str]:
     present = _keys(texts, "authorities/*.crt", "shared/*.pub", "brought/*")
-    for name in (*pki["authorities"], rotation.SERVICE_ACCOUNT):
-        paths = {role: path.lstrip("/") for role, path in rotation.paths_of("", name).items()}
-        reference, managed = os.path.basename(paths["public"]), name in rotation.managed(pki)
+    for name in (*pki["authorities"], pairs.SERVICE_ACCOUNT):
+        paths = {role: path.lstrip("/") for role, path in pairs.paths_of("", name).items()}
+        reference, managed = os.path.basename(paths["public"]), name in pairs.managed(pki)
         file = pki["files"].get(reference, reference)
         live = {key for report in reports.values() for key in report["trusted"].get(reference, ())}
         # Nodes lag behind the master during a rotation, after a brought file was replaced, and after they were down.

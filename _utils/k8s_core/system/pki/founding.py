@@ -1,28 +1,40 @@
-"""
-The mark that a cluster exists: since when, who founded it, and whose data it has. A cluster is founded once.
+"""Read and write the mark that a cluster exists (``model.bootstrap``)."""
 
-The master keeps the mark with the certificates and hands it out with them; nodes keep it beside etcd's generations. With a mark,
-no member founds an empty cluster in place of the existing one. etcd derives the ids of a cluster from names and URLs, so the ids
-of an empty cluster can be those of the former one.
-"""
-
-import datetime
 import functools
-import json
 import os
-import time
-from collections.abc import Callable, Mapping
-from typing import Any
+from collections.abc import Callable
 
-from k8s_core.model.config import certificates
+from k8s_core.model.bootstrap import (
+    FILE,
+    FOUNDED,
+    FOUNDING,
+    PLACES,
+    Mark,
+    expecting,
+    is_new_place,
+    moment,
+    parsed,
+    restored,
+    text_of,
+    traces,
+)
 from k8s_core.model.config.rows import Row
 from k8s_core.system import files
 from k8s_core.system.loader import __opts__, __pillar__
 
-Mark = dict[str, Any]  # as ``mark`` describes it
-FILE = certificates.MARK
-FOUNDED, FOUNDING = "founded", "founding"
-PLACES = ("nodes", "coming")  # only the master knows when these are complete
+__all__ = [
+    "FILE",
+    "FOUNDED",
+    "FOUNDING",
+    "PLACES",
+    "expecting",
+    "is_new_place",
+    "moment",
+    "parsed",
+    "restored",
+    "text_of",
+    "traces",
+]
 
 
 def mark(row: Row) -> Mark:
@@ -45,20 +57,6 @@ def mark(row: Row) -> Mark:
     since = (known if known.get("state") == FOUNDED else told).get("since")
     known = {key: value for key, value in known.items() if not told or key not in PLACES}
     return {**known, **told, "state": FOUNDED, "since": since}
-
-
-def traces(mark: Mark) -> dict[str, list[str]]:
-    """
-    Return the addresses and ids of members of each controller that the cluster has, had, or was about to get: {minion: list}.
-
-    mark
-        What ``mark`` returned.
-    """
-    found: dict[str, list[str]] = {}
-    for key in (*PLACES, "members"):
-        for minion, trace in (mark.get(key) or {}).items():
-            found.setdefault(minion, []).append(trace)
-    return found
 
 
 def newcomers(row: Row) -> list[str]:
@@ -92,34 +90,12 @@ def former_address(row: Row, minion: str) -> str | None:
     return (mark(row).get("nodes") or {}).get(minion)
 
 
-def is_new_place(mark: Mark, address: str) -> bool:
-    """Tell whether the cluster had no controller at an address when its last rollout had ended; False if that is not known."""
-    had = mark.get("nodes") or {}
-    return bool(had) and address not in had.values()
-
-
 def all_moved(row: Row) -> bool:
     """
     Tell whether all of several controllers have other addresses than at the end of the last rollout. ``row`` is as for ``mark``.
     """
     had, declared = mark(row).get("nodes") or {}, _declared(row)
     return len(had) > 1 and bool({*had} & {*declared}) and not {*had.values()} & {*declared.values()}
-
-
-def expecting(present: Mark, controllers: Mapping[str, str]) -> Mark:
-    """
-    Return the mark (dict) of a cluster that exists, with those controllers as ``coming`` that it does not have yet.
-
-    present
-        The mark.
-    controllers
-        {minion: address} of all that the pillar declares.
-
-    So it is known what a rollout left half done, even if the pillar has changed again.
-    """
-    nodes, coming = present.get("nodes"), present.get("coming") or {}
-    new = {minion: address for minion, address in controllers.items() if nodes and nodes.get(minion) != address}
-    return {**present, "coming": {**coming, **new}} if {**coming, **new} != coming else present
 
 
 def hand_out(path: str, text: str) -> Callable[[], None] | None:
@@ -159,37 +135,6 @@ def renumber(row: Row) -> None:
     wanted = restored(known, _declared(row))
     if known and known != wanted:
         files.write(_kept(row), text_of(wanted))
-
-
-def restored(mark: Mark, controllers: Mapping[str, str]) -> Mark:
-    """
-    Return the mark (dict) of a cluster whose members have all got other data: only the declared controllers have a member, and
-    its id is not known yet. Plain function.
-
-    mark
-        The mark before. It may be that of another cluster, which runs on, and of which this one is a copy.
-    controllers
-        {minion: address} of all that the pillar declares. One that moved has yet to be rolled out at its new address.
-    """
-    lasting = {key: value for key, value in mark.items() if key != "etcd_cluster"}
-    return {**lasting, "members": {}, "nodes": {**controllers, **(mark.get("nodes") or {})}}
-
-
-def moment(seconds: float | None = None) -> dict[str, Any]:
-    moment = int(time.time() if seconds is None else seconds)
-    return {"since": datetime.datetime.fromtimestamp(moment, datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ"), "at": moment}
-
-
-def parsed(text: str | None) -> Mark:
-    try:
-        found = json.loads(text or "")
-    except (ValueError, TypeError):
-        return {}
-    return found if isinstance(found, dict) and found.get("state") in (FOUNDED, FOUNDING) else {}
-
-
-def text_of(mark: Mark) -> str:
-    return json.dumps(mark, sort_keys=True) + "\n"
 
 
 def _declared(row: Row) -> dict[str, str]:

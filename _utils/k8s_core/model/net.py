@@ -1,7 +1,6 @@
 """Addresses and URLs."""
 
 import ipaddress
-import socket
 import urllib.parse
 
 WILDCARDS = ("0.0.0.0", "::", "")  # noqa: S104 (compared with, not bound)
@@ -30,10 +29,9 @@ def place(url: str) -> tuple[str | None, int | None]:
     return host(url), urllib.parse.urlsplit(url).port
 
 
-def unresolved(url: str) -> str:
-    """Return why the host of a URL has no address for this machine ("" if it has one), such as ``Name or service not known``."""
+def is_ip(text: str) -> bool:
     try:
-        socket.getaddrinfo(host(url), None)
-    except (OSError, UnicodeError) as exc:
-        return getattr(exc, "strerror", None) or str(exc)
-    return ""
+        ipaddress.ip_address(text)
+    except ValueError:
+        return False
+    return True

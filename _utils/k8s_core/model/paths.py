@@ -1,0 +1,11 @@
+"""Paths as text: nothing here touches the file system."""
+
+
+def holds(path: str, other: str) -> bool:
+    """
+    Tell whether a path is another one or lies above it.
+
+    path, other
+        Absolute paths in their plain form; nothing need be there.
+    """
+    return other == path or other.startswith(f"{path}/")

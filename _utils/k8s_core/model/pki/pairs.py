@@ -1,0 +1,37 @@
+"""The key pairs that can be rotated (CAs, and the service-account key): their names and files, and which a controller uses."""
+
+from typing import TypedDict
+
+from k8s_core.model.config.rows import Pki
+
+SERVICE_ACCOUNT = "service-account"
+Paths = dict[str, str]  # {role: path} of the files of a pair and of its rotation
+
+
+class InUse(TypedDict):
+    """The keys of one controller's live generations."""
+
+    encryption: dict[str, str]  # {name of the key: fingerprint}
+    trusted: dict[str, list[str]]  # {a CA's NAME-ca.crt, or service-account.pub: fingerprints of public keys}
+
+
+def managed(pki: Pki) -> list[str]:
+    """Return the names of what can be rotated: the CAs that the master made, and ``service-account`` if it made that key."""
+    names = [name for name, row in pki["authorities"].items() if row["managed"] and row.get("enabled", True)]
+    return names + [SERVICE_ACCOUNT] * bool(pki["service_account"]["managed"])
+
+
+def paths_of(directory: str, name: str) -> Paths:
+    if name == SERVICE_ACCOUNT:
+        base, half = f"{directory}/shared/{name}", "pub"
+    else:
+        base, half = f"{directory}/authorities/{name}-ca", "crt"
+    return {
+        "key": f"{base}.key",
+        "public": f"{base}.{half}",
+        "next_key": f"{base}.next.key",
+        "next_public": f"{base}.next.{half}",
+        "former": f"{base}.former.{half}",
+        "cross": f"{base}.cross.{half}",
+        "mark": f"{base}.rotation",
+    }

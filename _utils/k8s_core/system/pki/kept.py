@@ -1,0 +1,107 @@
+"""
+Former versions of irreplaceable files, in ``kept/STAMP/`` of the directory of certificates (STAMP is the time in UTC).
+
+Each is under its old path. Only the operator deletes one; of the operator's kubeconfig the latest versions stay. ``directory`` is
+the directory of certificates everywhere.
+"""
+
+import contextlib
+import datetime
+import fcntl
+import glob
+import os
+from collections.abc import Iterator
+
+from k8s_core.errors import FormulaError
+from k8s_core.system import files
+
+KEPT = "kept"
+
+
+def keep(directory: str, path: str, name: str | None = None, stamp: str | None = None, most: int | None = None) -> str:
+    """
+    Keep what ``path`` is at this moment, dated, before it is replaced or removed. Returns where it is kept.
+
+    path
+        The file, below ``directory``.
+    name
+        The path below ``directory`` under which it is kept (default: its own).
+    stamp
+        The moment (default now), so that what one run replaces is in one place.
+    most
+        How many files are kept under that name; the oldest go (default: all stay).
+
+    What is kept under that name with the same content already is not kept twice.
+    """
+    name, text = name or os.path.relpath(path, directory), read(path)
+    for known in listed(directory, name):
+        if known != path and read(known) == text:
+            return known
+    stamp = stamp or now()
+    for number in range(1, 1000):
+        target = os.path.join(directory, KEPT, stamp if number == 1 else f"{stamp}-{number}", name)
+        if not os.path.exists(target):
+            break
+    make_directories(directory, os.path.dirname(target))
+    files.write(target, text)
+    for old in listed(directory, name)[most:] if most else ():
+        os.unlink(old)
+    return target
+
+
+def now() -> str:
+    """Return this moment in the form that the names below ``kept/`` have."""
+    return datetime.datetime.now(datetime.timezone.utc).strftime("%Y%m%dT%H%M%SZ")
+
+
+def listed(directory: str, name: str = "**") -> list[str]:
+    """Return the paths of what is kept, the latest first: of one file (``name``, its path below the directory), or of all."""
+    pattern = os.path.join(glob.escape(os.path.join(directory, KEPT)), "*", name if name == "**" else glob.escape(name))
+    return sorted((path for path in glob.glob(pattern, recursive=True) if os.path.isfile(path)), reverse=True)
+
+
+def sweep(directory: str) -> None:
+    """
+    Remove what a write that was cut off has left.
+
+    directory
+        The directory of certificates. No other run may be writing there (``locked``).
+    """
+    for path in glob.glob(os.path.join(glob.escape(directory), "**", f"{files.SCRATCH}*"), recursive=True):
+        os.unlink(path)
+
+
+@contextlib.contextmanager
+def locked(directory: str) -> Iterator[None]:
+    """
+    A context in which no other run changes the files of the directory of certificates.
+
+    directory
+        The directory. Nothing is locked if it does not exist yet.
+    """
+    if not os.path.isdir(directory):
+        yield
+        return
+    handle = os.open(os.path.join(directory, ".lock"), os.O_WRONLY | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    try:
+        fcntl.flock(handle, fcntl.LOCK_EX)
+        yield
+    finally:
+        os.close(handle)
+
+
+def make_directories(directory: str, path: str) -> None:
+    missing = []
+    while path != directory and not os.path.isdir(path):
+        missing.append(path)
+        path = os.path.dirname(path)
+    for one in reversed(missing):
+        os.mkdir(one, 0o700)
+
+
+def read(path: str) -> str:
+    try:
+        with open(path, **files.EXACTLY) as handle:
+            return handle.read()
+    except OSError as exc:
+        raise FormulaError(f"{path}: {exc.strerror}") from exc
