@@ -44,7 +44,7 @@ def found(cfg: Config, architectures: Iterable[str], cosign: str | None) -> Iter
     CommandExecutionError if a signature is not right, or if anybody on the way could have answered.
     """
     for arch in sorted(architectures):
-        for row in downloads.rows({**cfg, "node": {"arch": arch}}):
+        for row in downloads.rows(cfg, arch, {}):
             section = "etcd" if row["members"] else "binaries"
             is_said = section == "binaries" or "etcd:release" not in cfg["unsaid"]
             if is_said and not row["source"].startswith(mirror.MASTER):

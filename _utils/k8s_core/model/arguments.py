@@ -15,6 +15,7 @@ from typing import Annotated, Any
 
 from k8s_core.errors import ConfigError
 from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.sections import Declared
 
 Parser = Callable[[Any], Any]
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
@@ -22,11 +23,7 @@ DATE = re.compile(
     r"(\d{4})(?:[-/]?(\d\d)(?:[-/]?(\d\d)(?:[T ](\d\d)(?::?(\d\d)(?::?(\d\d))?)?(?:Z|([+-]\d\d):?(\d\d))?)?)?)?", re.ASCII
 )
 # The keys of defaults.yaml, for an override that lacks the key above them.
-SECTIONS = {
-    *("release", "controllers", "interface", "cluster", "endpoint", "conf_dir", "bin_dir", "release_dir", "log_dir", "binaries"),
-    *("rollout", "backups", "apiserver", "controller_manager", "scheduler", "etcd", "unit", "encryption", "pki", "admin"),
-    *("worker", "objects"),
-}
+SECTIONS = Declared.__annotations__.keys() - {"unsaid"}
 
 
 def boolean(value: object) -> bool:

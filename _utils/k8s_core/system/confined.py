@@ -5,6 +5,7 @@ It calls the C library, as no program does the same: `mount` of util-linux 2.38 
 complaint and leaves all writable, and `setpriv` and `unshare` hide no sockets. Python can enter a namespace since 3.12 only.
 """
 
+import contextlib
 import contextvars
 import ctypes
 import errno
@@ -19,9 +20,9 @@ import struct
 import subprocess
 import threading
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypedDict, TypeVar
+from typing import Any, ParamSpec, TypedDict, TypeVar, cast
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError
 from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Account, CutOff, Failed, finish
 
 TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy node
@@ -122,7 +123,7 @@ def in_network(namespace: str, function: Callable[P, T], *args: P.args, **kwargs
     thread.join()
     if "error" in answer:
         raise answer["error"]
-    return answer["value"]
+    return cast(T, answer["value"])
 
 
 class MountAttributes(ctypes.Structure):
@@ -149,10 +150,10 @@ def _asked(command: list[str]) -> str:
 def _step_back(account: Account | None = None) -> None:
     """
     Give this process, between fork and exec, the rights of the account, and less of processors, memory and disks than what
-    serves.
+    serves. Nothing may be logged from here on: the log would become part of the program's output.
     """
     for name, value in {"oom_score_adj": FIRST_TO_GO, "autogroup": NICE}.items():
-        with suppress(OSError), open(f"/proc/self/{name}", "w", encoding="ascii") as handle:
+        with contextlib.suppress(OSError), open(f"/proc/self/{name}", "w", encoding="ascii") as handle:
             handle.write(str(value))
     os.nice(NICE)
     for kind, most in LIMITS.items():
@@ -195,7 +196,7 @@ def _alone(writable: str | None, sockets: set[str], account: Account) -> None:
     for path in filter(os.path.isdir, COMMANDS):
         _checked(LIBC.mount(b"none", os.fsencode(path), b"tmpfs", READ_ONLY, None), "mount")
     for path in sockets:
-        with suppress(FileNotFoundError):  # covered already, or gone
+        with contextlib.suppress(FileNotFoundError):  # covered already, or gone
             _bind("/dev/null", path)
     if writable:
         _bind(writable, writable)

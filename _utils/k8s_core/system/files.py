@@ -187,9 +187,9 @@ def access_advice(denied: str, directory: str) -> str:
     return f"As root, run `{command} {directory}`"
 
 
-def _name(look_up: Callable[[int], Any], number: int) -> str:
+def _name(look_up: Callable[[int], pwd.struct_passwd | grp.struct_group], number: int) -> str:
     try:
-        return look_up(number)[0]
+        return str(look_up(number)[0])
     except KeyError:
         return str(number)
 

@@ -17,7 +17,7 @@ ATTEMPTS = 3  # a request or its reply may be lost
 
 def route(address: str) -> dict[str, Any]:
     """Return the kernel's route to an address (``dev``, ``prefsrc``, ``gateway``). Raises run.Failed if there is none."""
-    return json.loads(run.output(run.program(["ip", "-json", "route", "get", address])))[0]
+    return dict(json.loads(run.output(run.program(["ip", "-json", "route", "get", address])))[0])
 
 
 def interface_of(address: str) -> str | None:

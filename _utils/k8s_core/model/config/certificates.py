@@ -12,9 +12,17 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import messages, net
-from k8s_core.model.config import placeholders
-from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
+from k8s_core.model.config import placeholders, schema
+from k8s_core.model.config.rows import AnyConfig, Certificate, Delivery, Pki
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
+from k8s_core.model.config.sections import (
+    Authority,
+    ComponentKey,
+    Declared,
+    DeclaredCertificate,
+    PkiSettings,
+    Shared,
+)
 
 MARK = "cluster.json"  # which says that the cluster exists (model/bootstrap.py)
 NAME = re.compile(r"(\*\.)?\w([\w.-]*\w)?")  # DNS has no underscore, but programs take it
@@ -27,23 +35,23 @@ KEY_NAME = re.compile(r"key(s|file|pair)?($|[-_.])")  # not keycloak-ca.pem
 CERTIFICATE_NAME = re.compile(r"\.(crt|cert?)$|(^|[-_.])(cas?|cafile|certs?|certfile|certificates?)($|[-_.])")  # file or flag
 
 
-def runs(cfg: Config, key: str) -> bool:
+def runs(cfg: Shared, key: ComponentKey) -> bool:
     """Tell whether controllers run the component that the pillar calls ``key``, such as ``controller_manager``."""
     return cfg["etcd"]["managed"] if key == "etcd" else cfg[key]["enabled"]
 
 
-def signs(cfg: Config) -> bool:
+def signs(cfg: AnyConfig) -> bool:
     """Tell whether the controller managers sign CertificateSigningRequests, so that they need the signer's key."""
     signer = cfg["pki"]["authorities"]["signer"]
     return signer["enabled"] and signer["key_on_nodes"]
 
 
-def file_name(cfg: Config, reference: str) -> str:
+def file_name(cfg: AnyConfig, reference: str) -> str:
     """Return the name that material has as a file."""
     return cfg["pki"]["files"].get(reference, reference)
 
 
-def of_row(cfg: Config, row: Mapping[str, Any]) -> list[str]:
+def of_row(cfg: AnyConfig, row: Mapping[str, Any]) -> list[str]:
     """Return the names of material that a row of a component's ``files`` refers to, without what the signer does not give."""
     if "pki" in row:
         names = [*listed(row["pki"]), *listed(row.get("fits", []))]
@@ -62,13 +70,13 @@ def encryption_keys(resources: Iterable[Mapping[str, Any]]) -> Iterator[str]:
                 yield from (options or {}).get("keys", [])
 
 
-def used(cfg: Config) -> set[str]:
+def used(cfg: AnyConfig) -> set[str]:
     """Return the names of all material that components refer to."""
     rows = [row for key in CONTROL_PLANE if runs(cfg, key) for row in cfg[key]["files"].values()]
     return {name for row in rows for name in of_row(cfg, row)}
 
 
-def kinds(cfg: Config) -> dict[str, list[str]]:
+def kinds(cfg: Declared) -> dict[str, list[str]]:
     """
     Return what each file of the shares is used as: {name of the file: kinds}. ``pki:files`` can give one file several uses.
 
@@ -88,7 +96,7 @@ def kinds(cfg: Config) -> dict[str, list[str]]:
     return {name: [] if "" in found else sorted({*found}) for name, found in result.items()}
 
 
-def _kind(cfg: Config, reference: str, uses: list[str]) -> str:
+def _kind(cfg: Declared, reference: str, uses: list[str]) -> str:
     base, suffix = posixpath.splitext(reference)
     authority = _authority(cfg, reference)
     if reference in encryption_keys(cfg["encryption"]):
@@ -104,7 +112,7 @@ def _kind(cfg: Config, reference: str, uses: list[str]) -> str:
     return CERTIFICATE if suffix == ".crt" or (named and not needs_key) else ""
 
 
-def made(cfg: Config) -> dict[str, dict[str, Any]]:
+def made(cfg: Declared) -> dict[str, DeclaredCertificate]:
     """Return the rows of the pillar's ``pki:certificates`` that the master makes: the CA is managed, and something uses them."""
     wanted = used(cfg)
     return {
@@ -114,7 +122,7 @@ def made(cfg: Config) -> dict[str, dict[str, Any]]:
     }
 
 
-def rows(cfg: Config) -> list[Certificate]:
+def rows(cfg: Declared) -> list[Certificate]:
     """Return a row for each certificate that the master makes: those of each controller, and its own (``minion`` is None)."""
     pki, found, certificates = cfg["pki"], [], made(cfg)
     for minion in (*cfg["controllers"], None):
@@ -137,7 +145,7 @@ def rows(cfg: Config) -> list[Certificate]:
     return found
 
 
-def deliveries(cfg: Config) -> list[Delivery]:
+def deliveries(cfg: Declared) -> list[Delivery]:
     """
     Return a row for each file that is copied to a controller's share: CAs and shared keys that the master made, what was brought,
     and the mark that the cluster exists.
@@ -159,18 +167,18 @@ def deliveries(cfg: Config) -> list[Delivery]:
     return [{**row, "kinds": by_name.get(row["name"], []) if row["minion"] else [AUTHORITY]} for row in found]
 
 
-def by_hand(cfg: Config) -> list[str]:
+def by_hand(cfg: AnyConfig) -> list[str]:
     """Return the names of the files that the operator himself puts into a minion's share, for rows with ``pillar:``."""
     asked = [row.get("pillar", "") for key in CONTROL_PLANE for row in cfg[key]["files"].values()]
     return sorted({name for place, _, name in (one.partition(":") for one in asked) if place == cfg["pki"]["pillar"]})
 
 
-def _share(pki: Mapping[str, Any], minion: str) -> str:
+def _share(pki: PkiSettings, minion: str) -> str:
     """Return the directory from which the file_tree external pillar hands ``minion`` its files."""
     return f"{pki['directory']}/hosts/{minion}/{pki['pillar']}"
 
 
-def _delivery(cfg: Config, reference: str, minion: str | None, target: str) -> Delivery:
+def _delivery(cfg: AnyConfig, reference: str, minion: str | None, target: str) -> Delivery:
     """Return the row of a file that the master made, or that the operator brought: for this minion, or for all."""
     directory, name = cfg["pki"]["directory"], posixpath.basename(target)
     row: Delivery = {"minion": minion, "name": name, "target": target, "sources": []}
@@ -185,25 +193,25 @@ def _delivery(cfg: Config, reference: str, minion: str | None, target: str) -> D
     return {**row, "sources": [f"{base}{ending}"]}
 
 
-def _authority(cfg: Config, reference: str) -> dict[str, Any]:
+def _authority(cfg: AnyConfig, reference: str) -> Authority:
     """Return the row of the CA whose certificate or key this is; an empty one if it is neither."""
     authority = re.fullmatch(r"(.+)-ca\.(crt|key)", reference)
     return cfg["pki"]["authorities"].get(authority[1], {}) if authority else {}
 
 
-def _is_managed_secret(cfg: Config, reference: str) -> bool:
+def _is_managed_secret(cfg: AnyConfig, reference: str) -> bool:
     """Tell whether this is a key that the master makes once for all controllers."""
     if reference in ("service-account.key", "service-account.pub"):
         return cfg["pki"]["service_account"]["managed"]
     return reference in encryption_keys(cfg["encryption"]) and cfg["pki"]["encryption"]["managed"]
 
 
-def switched_off(cfg: Config) -> dict[str, str]:
+def switched_off(cfg: Shared) -> dict[ComponentKey, str]:
     """Return where the generations of each component are that the pillar switches off: {its key: path}."""
-    return {key: cfg[key].get("conf_dir", cfg["conf_dir"]) for key in CONTROL_PLANE if not runs(cfg, key)}
+    return {key: home for key, home in schema.homes(cfg).items() if not runs(cfg, key)}
 
 
-def notes(cfg: Config, exists: Callable[[str], bool] = os.path.lexists) -> list[str]:
+def notes(cfg: AnyConfig, exists: Callable[[str], bool] = os.path.lexists) -> list[str]:
     """Return a sentence for each component that the formula started here, and that goes on although it is switched off."""
     found = []
     for key, home in switched_off(cfg).items():
@@ -217,7 +225,7 @@ def notes(cfg: Config, exists: Callable[[str], bool] = os.path.lexists) -> list[
     return found
 
 
-def misnamed(cfg: Config) -> list[str]:
+def misnamed(cfg: Declared) -> list[str]:
     """Find names of certificate material that mean nothing, or two things: in ``pki:files`` and in ``encryption``."""
     pki, keys = cfg["pki"], set(encryption_keys(cfg["encryption"]))
     known = {f"{name}.{part}" for name in pki["certificates"] for part in ("crt", "key")}

@@ -3,9 +3,17 @@
 from collections.abc import Mapping
 from typing import Any
 
-from k8s_core.model.config import certificates, consistency, election, flags, placeholders, work
-from k8s_core.model.config.rows import ApiRow, Common, Components, Config, Row, Settings
+from k8s_core.model.config import certificates, consistency, election, flags, placeholders, schema, work
+from k8s_core.model.config.rows import ApiRow, Common, Components, InRehearsal, Row, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, listed
+from k8s_core.model.config.sections import (
+    ComponentKey,
+    ComponentName,
+    Declared,
+    File,
+    Probe,
+    Unit,
+)
 from k8s_core.model.paths import holds
 
 # What a member of etcd without data reads at its first start (node/etcd/members.py writes it).
@@ -16,7 +24,7 @@ FIRST_START = ("initial-advertise-peer-urls", "initial-cluster", "initial-cluste
 NEVER_EMPTY = {"Environment": "ETCD_INITIAL_CLUSTER_STATE=existing", "EnvironmentFile": f"-{FIRST_START_FILE}"}
 
 
-def rows(cfg: Config, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
+def rows(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
     """
     Return the row of each component that ``minion`` runs, by name, and a sentence for each fault that only these rows show.
 
@@ -36,7 +44,7 @@ def rows(cfg: Config, minion: str, defaults: Mapping[str, Any]) -> tuple[Compone
     return components, faults + consistency.of_directories(components, places)
 
 
-def _common(cfg: Config, minion: str) -> Common:
+def _common(cfg: Declared, minion: str) -> Common:
     """Return what the rows of all components of a node have in common."""
     rollout, pki, etcd, address = cfg["rollout"], cfg["pki"], cfg["etcd"], cfg["controllers"][minion]
     api: ApiRow = {"name": "kube-apiserver", "home": cfg["conf_dir"], "address": address, "port": cfg["apiserver"]["port"]}
@@ -64,12 +72,12 @@ def _common(cfg: Config, minion: str) -> Common:
 
 
 def _row(
-    cfg: Config, key: str, name: str, words: Mapping[str, Any], common: Common, defaults: Mapping[str, Any]
+    cfg: Declared, key: ComponentKey, name: ComponentName, words: Mapping[str, Any], common: Common, defaults: Mapping[str, Any]
 ) -> tuple[Row, list[str]]:
     """Return the row of a component, and its faults. ``defaults`` is the content of ``defaults.yaml``."""
     own = defaults[key]
     declared, owner, here = cfg[key], cfg["etcd"] if key == "etcd" else cfg, f"{PILLAR}:{key}"
-    home, port = declared.get("conf_dir", cfg["conf_dir"]), declared["client_port" if key == "etcd" else "port"]
+    home, port = schema.homes(cfg)[key], cfg["etcd"]["client_port"] if key == "etcd" else cfg[key]["port"]
     words = {**words, "live": f"{home}/live", "port": port, "user": declared["user"], "group": declared["group"]}
     files, unit = _files(cfg, key, words), _unit(cfg["unit"], declared["unit"], words)
     settings, faults = flags.of_settings(declared["settings"], words, f"{here}:settings")
@@ -92,6 +100,7 @@ def _row(
     unit["Service"]["InaccessiblePaths"] = _closed(cfg, needed, settings, kept)
     row: Row = {
         **common,
+        **InRehearsal(),  # empty; mypy wants to see optional keys
         "name": name,
         "key": key,
         "home": home,
@@ -116,7 +125,7 @@ def _row(
     return row, faults + strange + work.faults(row, len(cfg["controllers"]))
 
 
-def _files(cfg: Config, key: str, words: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[str, File]:
     """Return the file rows of a component with placeholders filled in, without those of which nothing is handed out."""
     files = {}
     for name, declared in cfg[key]["files"].items():
@@ -128,14 +137,14 @@ def _files(cfg: Config, key: str, words: Mapping[str, Any]) -> dict[str, dict[st
         if "kubeconfig" in row:
             row["kubeconfig"]["authority"] = listed(row["kubeconfig"]["authority"])
         if row.pop("config", None):
-            row["yaml"] = placeholders.fill(cfg[key]["config"], words)
+            row["yaml"] = placeholders.fill(cfg["scheduler"]["config"], words)
         if "encryption" in row:
             row["encryption"] = cfg["encryption"]
         files[name] = row
     return files
 
 
-def _unit(common: Mapping[str, Any], own: Mapping[str, Any], words: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
+def _unit(common: Mapping[str, Any], own: Mapping[str, Any], words: Mapping[str, Any]) -> Unit:
     """Return the systemd unit as a dictionary of sections; the component's own options replace the common ones."""
     unit = {section: {**common.get(section, {}), **own.get(section, {})} for section in SECTIONS}
     return {
@@ -144,7 +153,7 @@ def _unit(common: Mapping[str, Any], own: Mapping[str, Any], words: Mapping[str,
     }
 
 
-def _own_options(cfg: Config, key: str, defaults: Mapping[str, Any]) -> dict[str, str]:
+def _own_options(cfg: Declared, key: ComponentKey, defaults: Mapping[str, Any]) -> dict[str, str]:
     """Return the place in the pillar of each unit option that the operator set himself: {SECTION:OPTION: place}."""
     found: dict[str, str] = {}
     for place, declared, known in (
@@ -157,7 +166,7 @@ def _own_options(cfg: Config, key: str, defaults: Mapping[str, Any]) -> dict[str
     return found
 
 
-def _closed(cfg: Config, own: list[str], settings: Settings, declared: Any) -> list[str]:
+def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) -> list[str]:
     """
     Return the ``InaccessiblePaths`` of a unit: the directories of the other components, except those that its flags name.
 
@@ -167,7 +176,7 @@ def _closed(cfg: Config, own: list[str], settings: Settings, declared: Any) -> l
         What the unit has for this option.
     """
     values = "\n".join(part for value in settings.values() for part in listed(value))
-    homes = [cfg[key].get("conf_dir", cfg["conf_dir"]) for key in CONTROL_PLANE]
+    homes = schema.homes(cfg).values()
     others = [path for path in (*homes, cfg["etcd"]["data_dir"]) if not any(holds(path, one) for one in own)]
     return [*listed(declared), *(f"-{path}" for path in others if f"{path}/" not in values)]
 
@@ -191,9 +200,7 @@ def _directories(declared: Mapping[str, str], words: Mapping[str, Any], here: st
     return filled, faults
 
 
-def _probe(
-    probe: dict[str, Any], name: str, settings: Settings, files: Mapping[str, dict[str, Any]], live: str
-) -> dict[str, Any]:
+def _probe(probe: Probe, name: str, settings: Settings, files: Mapping[str, File], live: str) -> Probe:
     """Return what the gate asks. If the operator names no lease, it is that of the flags and the configuration."""
     if probe.get("lease") != "{lease}":
         return probe

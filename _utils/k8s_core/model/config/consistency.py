@@ -11,9 +11,12 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model import messages, net
-from k8s_core.model.config import downloads, kinds
-from k8s_core.model.config.rows import Components, Config, Settings
+from k8s_core.model.config import downloads, kinds, schema
+from k8s_core.model.config.rows import Components, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
+from k8s_core.model.config.sections import (
+    Declared,
+)
 from k8s_core.model.paths import holds
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
@@ -46,7 +49,7 @@ SHARED = re.compile(
 # -- keys with each other ---------------------------------------------------------------------------------------------
 
 
-def of_keys(cfg: Config) -> list[str]:
+def of_keys(cfg: Declared) -> list[str]:
     """
     Compare the keys of the pillar with each other.
 
@@ -57,7 +60,7 @@ def of_keys(cfg: Config) -> list[str]:
     return [fault for check in checks for fault in check(cfg)]
 
 
-def _controllers(cfg: Config) -> Iterator[str]:
+def _controllers(cfg: Declared) -> Iterator[str]:
     """Check that there is a controller, and that each has an address of its own."""
     if not cfg["controllers"]:
         yield f"{PILLAR}:controllers: empty. List each controller as `minion-id: address`."
@@ -89,7 +92,7 @@ def _is_local(address: str) -> bool:
     return net.is_ip(address) and (ipaddress.ip_address(address).is_loopback or address in net.WILDCARDS)
 
 
-def _endpoint(cfg: Config) -> Iterator[str]:
+def _endpoint(cfg: Declared) -> Iterator[str]:
     """Check that the shared address belongs to no controller, and that the controllers have something to serve there."""
     here, managed, address = f"{PILLAR}:endpoint", cfg["endpoint"]["managed"], cfg["endpoint"]["address"]
     if managed and not address:
@@ -105,22 +108,20 @@ def _endpoint(cfg: Config) -> Iterator[str]:
         yield f"{here}:managed: the controllers run no API server ({PILLAR}:apiserver:enabled). Set it to false."
 
 
-def _places(cfg: Config) -> Iterator[str]:
+def _places(cfg: Declared) -> Iterator[str]:
     """Check that each component, each kind of release and the certificates have their own places."""
     homes: dict[str, list[str]] = {}
-    for key in CONTROL_PLANE:
-        homes.setdefault(cfg[key].get("conf_dir", cfg["conf_dir"]), []).append(key)
+    for component, home in schema.homes(cfg).items():
+        homes.setdefault(home, []).append(component)
     for home, keys in homes.items():
         if len(keys) > 1:
             yield f"{PILLAR}: {' and '.join(keys)} have the same conf_dir {home}; each needs its own."
     if cfg["pki"]["pillar"] in (PILLAR, f"{PILLAR}_clusters"):
         yield f"{PILLAR}:pki:pillar: {cfg['pki']['pillar']} has what you declare. Choose another key for the certificates."
     own = {"pki:directory": cfg["pki"]["directory"], "rollout:record_dir": cfg["rollout"]["record_dir"]}
-    own |= {f"backups:{key}": cfg["backups"][key] for key in ("directory", "sets")}
+    own |= {"backups:directory": cfg["backups"]["directory"], "backups:sets": cfg["backups"]["sets"]}
     own["rollout:snapshots:directory"] = cfg["rollout"]["snapshots"]["directory"]
-    own |= {
-        f"{'' if key == 'apiserver' else f'{key}:'}conf_dir": cfg[key].get("conf_dir", cfg["conf_dir"]) for key in CONTROL_PLANE
-    }
+    own |= {f"{'' if key == 'apiserver' else f'{key}:'}conf_dir": home for key, home in schema.homes(cfg).items()}
     for key, directory in own.items():
         if SHARED.fullmatch(directory):
             yield f"{PILLAR}:{key}: {directory} belongs to the whole system, and others would lose access. Name one of its own."
@@ -128,47 +129,44 @@ def _places(cfg: Config) -> Iterator[str]:
         yield f"{PILLAR}:etcd:release_dir: {cfg['release_dir']} is {PILLAR}:release_dir already; each needs its own."
 
 
-def _ports(cfg: Config) -> Iterator[str]:
+def _ports(cfg: Declared) -> Iterator[str]:
     """Check that no two components listen on the same address and port."""
     ports: dict[int, dict[str, str]] = {}
-    for key in ("endpoint", *CONTROL_PLANE):
-        for name, address, port in _listens(cfg, key):
-            others = ports.setdefault(port, {})
-            for other, elsewhere in others.items():
-                if address == elsewhere or {address, elsewhere} & set(net.WILDCARDS):
-                    yield f"{PILLAR}: {other} and {name} are the same port {port} of one address; each needs its own."
-            others[name] = address
+    for name, address, port in _listeners(cfg):
+        others = ports.setdefault(port, {})
+        for other, elsewhere in others.items():
+            if address == elsewhere or {address, elsewhere} & set(net.WILDCARDS):
+                yield f"{PILLAR}: {other} and {name} are the same port {port} of one address; each needs its own."
+        others[name] = address
 
 
-def _listens(cfg: Config, key: str) -> Iterator[tuple[str, str, int]]:
+def _listeners(cfg: Declared) -> Iterator[tuple[str, str, int]]:
     """Yield key, address and number of each port that a component is to listen at, unless its flags say otherwise."""
-    if key == "endpoint":
-        if cfg[key]["address"]:
-            yield "endpoint:port", cfg[key]["address"], cfg[key]["port"]
-        return
-    settings = cfg[key]["settings"]
-    if key == "etcd":
-        for name, flag in (("client_port", "listen-client-urls"), ("peer_port", "listen-peer-urls")):
-            if cfg["etcd"]["managed"] and settings.get(flag) == f"{{etcd_{name.removesuffix('_port')}_url}}":
-                yield f"etcd:{name}", "{address}", cfg["etcd"][name]
-    elif cfg[key]["enabled"] and settings.get("secure-port") == "{port}":
-        yield f"{key}:port", str(settings.get("bind-address", "")), cfg[key]["port"]
+    endpoint, etcd = cfg["endpoint"], cfg["etcd"]
+    if endpoint["address"]:
+        yield "endpoint:port", endpoint["address"], endpoint["port"]
+    for kind, port in (("client", etcd["client_port"]), ("peer", etcd["peer_port"])):
+        if etcd["managed"] and etcd["settings"].get(f"listen-{kind}-urls") == f"{{etcd_{kind}_url}}":
+            yield f"etcd:{kind}_port", "{address}", port
+    for key in CONTROL_PLANE:
+        if key != "etcd" and cfg[key]["enabled"] and cfg[key]["settings"].get("secure-port") == "{port}":
+            yield f"{key}:port", str(cfg[key]["settings"].get("bind-address", "")), cfg[key]["port"]
 
 
-def _etcd_servers(cfg: Config) -> Iterator[str]:
+def _etcd_servers(cfg: Declared) -> Iterator[str]:
     """Check that the servers of an external etcd are declared."""
     if not cfg["etcd"]["managed"] and not cfg["etcd"]["servers"]:
         yield f"{PILLAR}:etcd:servers: empty. Name the URLs of an etcd cluster, or set {PILLAR}:etcd:managed to true."
 
 
-def _key_size(cfg: Config) -> Iterator[str]:
+def _key_size(cfg: Declared) -> Iterator[str]:
     """Check that the algorithm has keys of this size."""
     size, sizes = cfg["pki"]["key_size_bits"], KEY_SIZES_BITS.get(cfg["pki"]["algorithm"])
     if sizes and size not in sizes:
         yield f"{PILLAR}:pki:key_size_bits: {size}, expected one of {', '.join(map(str, sizes))}."
 
 
-def _signer(cfg: Config) -> Iterator[str]:
+def _signer(cfg: Declared) -> Iterator[str]:
     """Check that no certificate needs a disabled CA, and that the master has the key with which it is to sign."""
     signer = cfg["pki"]["authorities"]["signer"]
     enabled = signer["enabled"]
@@ -182,7 +180,7 @@ def _signer(cfg: Config) -> Iterator[str]:
             yield f"{PILLAR}:pki:certificates:{name}:authority: signer is switched off ({PILLAR}:pki:authorities:signer:enabled)."
 
 
-def _config_files(cfg: Config) -> Iterator[str]:
+def _config_files(cfg: Declared) -> Iterator[str]:
     """Check that only components with the key ``config`` have a file with its content."""
     for key in CONTROL_PLANE:
         for name, row in cfg[key]["files"].items():
@@ -191,7 +189,7 @@ def _config_files(cfg: Config) -> Iterator[str]:
                 yield f"{here}: {key} has no key `config`, only the scheduler has; write the content as yaml."
 
 
-def _etcd_variables(cfg: Config) -> Iterator[str]:
+def _etcd_variables(cfg: Declared) -> Iterator[str]:
     """Check that etcd's unit sets no variables that a member without data would start with."""
     if not cfg["etcd"]["managed"]:
         return
@@ -212,10 +210,13 @@ def _etcd_variables(cfg: Config) -> Iterator[str]:
             )
 
 
-def _pins(cfg: Config) -> Iterator[str]:
+def _pins(cfg: Declared) -> Iterator[str]:
     """Check that each pinned checksum belongs to a file that is fetched; any other would have no effect."""
-    for section, names in (("binaries", cfg["binaries"]["names"]), ("etcd", downloads.etcd_archives(cfg))):
-        for name in cfg[section]["checksums"]:
+    for section, names, pins in (
+        ("binaries", cfg["binaries"]["names"], cfg["binaries"]["checksums"]),
+        ("etcd", downloads.etcd_archives(cfg), cfg["etcd"]["checksums"]),
+    ):
+        for name in pins:
             if name not in names:
                 yield f"{PILLAR}:{section}:checksums:{name}: no download has this name{messages.nearest(name, names)}."
 
@@ -223,7 +224,7 @@ def _pins(cfg: Config) -> Iterator[str]:
 # -- the pillar with the node -----------------------------------------------------------------------------------------
 
 
-def of_node(cfg: Config, node: Mapping[str, Any]) -> list[str]:
+def of_node(cfg: Declared, node: Mapping[str, Any]) -> list[str]:
     """
     Compare the pillar with the node that it is for.
 
@@ -265,9 +266,9 @@ def of_flags(key: str, settings: Settings, files: Mapping[str, Any], words: Mapp
     words
         Values of its placeholders.
     """
-    own = {"etcd": _of_etcd, "apiserver": _families}.get(key, lambda *_: iter(()))
+    check = {"etcd": _of_etcd, "apiserver": _families}.get(key)
     return [
-        *own(settings, words["address"]),
+        *(check(settings, words["address"]) if check else []),
         *_governed(key, settings, words),
         *_authentication(key, settings, files),
         *_dangling(key, settings, files, words["live"]),

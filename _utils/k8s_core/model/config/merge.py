@@ -1,17 +1,18 @@
 """Lay the pillar over ``defaults.yaml``, and find in the same walk what ``schema.TABLE`` does not allow."""
 
 import copy
-from typing import Any
+from typing import Any, cast
 
 from k8s_core.model import messages
 from k8s_core.model.config import consistency
 from k8s_core.model.config.kinds import Number, Table, outline
 from k8s_core.model.config.schema import PILLAR, TABLE
+from k8s_core.model.config.sections import Declared
 
 TYPES = {dict: "a dictionary", bool: "true or false", int: "a whole number", float: "a number", str: "a string", list: "a list"}
 
 
-def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[dict[str, Any], list[str]]:
+def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, list[str]]:
     """
     Return ``pillar`` over ``defaults``, and a sentence for each fault of it, which names its key.
 
@@ -23,7 +24,8 @@ def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[dict[str, An
     cfg = copy.deepcopy({key: value for key, value in defaults.items() if key != "version"})
     walk = Walk()
     walk.closed(cfg, pillar, TABLE, PILLAR)
-    return cfg, walk.faults + (consistency.of_keys(cfg) if walk.understood else [])
+    merged = cast(Declared, cfg)
+    return merged, walk.faults + (consistency.of_keys(merged) if walk.understood else [])
 
 
 class Walk:

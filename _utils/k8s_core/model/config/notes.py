@@ -6,8 +6,11 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.model.config import flags
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import PILLAR, listed
+from k8s_core.model.config.sections import (
+    Declared,
+    Shared,
+)
 
 # Keys of rollout that overrule a check, or allow what cannot be undone.
 ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "replace")
@@ -18,9 +21,10 @@ AFTER_DELAY_S = 15  # that an API server may take to end requests, once it refus
 START_S = 60  # within which one is ready, also on a busy machine
 
 
-def notes(cfg: Config, pillar: Mapping[str, Any]) -> list[str]:
+def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
     """Return a sentence for each setting that is allowed, but seldom intended. ``pillar`` is what the operator declared."""
-    pods, services = (list(map(ipaddress.ip_network, cfg["cluster"][key].split(","))) for key in ("pod_cidr", "service_cidr"))
+    pods = [ipaddress.ip_network(cidr) for cidr in cfg["cluster"]["pod_cidr"].split(",")]
+    services = [ipaddress.ip_network(cidr) for cidr in cfg["cluster"]["service_cidr"].split(",")]
     own = [(minion, ipaddress.ip_address(address)) for minion, address in cfg["controllers"].items()]
     found = [
         f"{PILLAR}:cluster:{key}: {one} contains {address}, the address of {minion}. If a {what} gets it, too, the cluster "
@@ -55,15 +59,15 @@ def notes(cfg: Config, pillar: Mapping[str, Any]) -> list[str]:
     return found + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
 
 
-def _for_one_run(cfg: Config) -> list[str]:
+def _for_one_run(cfg: Shared) -> list[str]:
     """Return a sentence, as a list, if there are overrides: each switches a check off for as long as it is there."""
-    given = [key for key in ONE_RUN if cfg["rollout"][key] not in (False, [], LASTING)]
+    given = [key for key in ONE_RUN if cfg["rollout"].get(key) not in (False, [], LASTING)]
     return [
         f"{PILLAR}:rollout: {', '.join(given)}: for one run only. If you wrote this into the pillar, remove it again."
     ] * bool(given)
 
 
-def _even(cfg: Config) -> list[str]:
+def _even(cfg: Shared) -> list[str]:
     members = len(cfg["controllers"])
     if not cfg["etcd"]["managed"] or members % 2:
         return []
@@ -75,7 +79,7 @@ def _even(cfg: Config) -> list[str]:
     return [f"{PILLAR}:controllers: {members} members of etcd {harm}. Use {members + 1}."]
 
 
-def _killed(cfg: Config) -> list[str]:
+def _killed(cfg: Shared) -> list[str]:
     """Return a sentence, as a list, if nobody waits until an API server has stopped that still serves load balancers."""
     api, key = cfg["apiserver"], "shutdown-delay-duration"
     delay = DURATION.fullmatch(str(api["settings"].get(key, "")))
@@ -96,7 +100,7 @@ def _killed(cfg: Config) -> list[str]:
     ] * bool(short)
 
 
-def _replaced(cfg: Config) -> list[str]:
+def _replaced(cfg: Shared) -> list[str]:
     """Return a sentence for each list of the operator's that replaces the formula's and leaves out what most clusters need."""
     found = []
     plugins = (flags.as_text(cfg["apiserver"]["settings"].get("enable-admission-plugins")) or "").split(",")
@@ -116,7 +120,7 @@ def _replaced(cfg: Config) -> list[str]:
     return found
 
 
-def _unused(cfg: Config, pillar: Mapping[str, Any]) -> list[str]:
+def _unused(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
     """Return a sentence for each thing that the operator declared, and that nothing uses since something else is switched off."""
     api, scheduler, etcd = cfg["apiserver"], cfg["scheduler"], pillar.get("etcd") or {}
     encrypts = api["settings"].get("encryption-provider-config") and any("encryption" in row for row in api["files"].values())

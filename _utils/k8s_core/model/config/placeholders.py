@@ -7,20 +7,22 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.model import messages, net
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.sections import (
+    Shared,
+)
 
 WORD = re.compile(r"\{([a-z_]+)\}")
 LITERAL = re.compile(r"\{(\{[a-z_]+\})\}|" + WORD.pattern)  # {{id}}, which stands for {id} itself
 
 
-def values(cfg: Config, minion: str | None) -> dict[str, Any]:
+def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
     """
     Return what the placeholders mean on a controller, by name. Those of a component come to them (``components``).
 
     minion
         Id of the controller; None: the master.
     """
-    address = cfg["controllers"].get(minion, "")
+    address = cfg["controllers"].get(minion or "", "")
     services = ipaddress.ip_network(cfg["cluster"]["service_cidr"].split(",")[0])
     words = {
         "id": minion or "",

@@ -4,13 +4,18 @@ The configuration: what the pillar over ``defaults.yaml`` means for one node, or
 Plain functions without I/O. Everything else in the formula reads only what ``resolve`` returns.
 """
 
-from typing import Any
+from typing import Any, cast, overload
 
 from k8s_core.errors import ConfigError
 from k8s_core.model import net
 from k8s_core.model.config import certificates, components, consistency, downloads, merge, releases, schedule
-from k8s_core.model.config.rows import Components, Config
+from k8s_core.model.config.rows import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
 from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.sections import (
+    Declared,
+    PkiSettings,
+    Shared,
+)
 
 # The order of a roll over nodes that serve: API servers first (Kubernetes' version-skew policy).
 PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller_manager", "scheduler"]]
@@ -18,9 +23,13 @@ PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller
 AFTER = {"kube-apiserver": "etcd", "kube-controller-manager": "kube-apiserver", "kube-scheduler": "kube-apiserver"}
 
 
+@overload
+def resolve(defaults: dict[str, Any], pillar: Any, node: None = None, master_id: str | None = None) -> Config: ...
+@overload
+def resolve(defaults: dict[str, Any], pillar: Any, node: dict[str, Any], master_id: str | None = None) -> NodeConfig: ...
 def resolve(
     defaults: dict[str, Any], pillar: Any, node: dict[str, Any] | None = None, master_id: str | None = None
-) -> dict[str, Any]:
+) -> Config | NodeConfig:
     """
     Return the configuration that ``pillar`` over ``defaults`` means for ``node``.
 
@@ -65,33 +74,38 @@ def _refuse(faults: list[str]) -> None:
         raise ConfigError(faults)
 
 
-def _of_node(cfg: dict[str, Any], node: dict[str, Any], rows: Components) -> dict[str, Any]:
+def _of_node(cfg: Declared, node: dict[str, Any], rows: Components) -> NodeConfig:
     """Add to the configuration what a node does with it."""
-    cfg["node"] = {**node, "address": cfg["controllers"][node["id"]]}
-    cfg["components"] = rows
-    cfg["after"] = {name: AFTER[name] for name in rows if AFTER.get(name) in rows}
-    cfg["downloads"] = downloads.rows(cfg)
-    cfg["releases"] = downloads.releases(cfg)
-    cfg["scheduled"] = schedule.files(cfg, node["id"])
-    return cfg
+    return {
+        **cfg,
+        **NodeNotes(),  # empty; mypy wants to see optional keys
+        "node": cast(Node, {**node, "address": cfg["controllers"][node["id"]]}),
+        "components": rows,
+        "after": {name: AFTER[name] for name in rows if AFTER.get(name) in rows},
+        "downloads": downloads.rows(cfg, node["arch"], rows),
+        "releases": downloads.releases(cfg),
+        "scheduled": schedule.files(cfg, node["id"]),
+    }
 
 
-def _of_cluster(cfg: dict[str, Any]) -> dict[str, Any]:
+def _of_cluster(cfg: Declared) -> Config:
     """Add to the configuration what the master does with it; it runs no component."""
-    cfg["node"], cfg["components"] = None, {}
-    cfg["phases"] = [["etcd"]] * cfg["etcd"]["managed"] + PHASES
-    cfg["admin"] = _admin(cfg)
-    cfg["pki"] |= {
+    settings: PkiSettings = cfg["pki"]
+    pki: Pki = {
+        **settings,
+        **PkiRun(),
         "encryption_keys": sorted(set(certificates.encryption_keys(cfg["encryption"]))),
         "by_hand": certificates.by_hand(cfg),
         "deliveries": certificates.deliveries(cfg),
         "certificates": certificates.rows(cfg),
     }
-    _refuse(certificates.faults(cfg["pki"]))
-    return cfg
+    _refuse(certificates.faults(pki))
+    shared: Shared = cfg
+    phases = [["etcd"]] * cfg["etcd"]["managed"] + PHASES
+    return {**shared, "node": None, "components": {}, "phases": phases, "admin": _admin(cfg), "pki": pki}
 
 
-def _admin(cfg: Config) -> dict[str, Any]:
+def _admin(cfg: Declared) -> Admin:
     """Return where the operator's kubeconfig goes and what it is made of, on the master."""
     pki, admin, endpoint = cfg["pki"], cfg["admin"], cfg["endpoint"]
     made = pki["authorities"]["kubernetes"]["managed"]

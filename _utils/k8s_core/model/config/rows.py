@@ -1,9 +1,10 @@
-"""The rows that the configuration consists of, as types: what each key holds."""
+"""What ``resolve`` makes of the pillar, as types: the configuration of the cluster, that of a node, and their rows."""
 
-from collections.abc import Mapping
 from typing import Any, TypedDict
 
-Config = Mapping[str, Any]  # the pillar over the defaults, or what ``resolve`` made of it
+from k8s_core.model.config import sections
+from k8s_core.model.config.sections import ComponentKey, ComponentName, File, Mode, Override, Pair, Probe, Unit, Usage
+
 Settings = dict[str, Any]  # flags by name: each a str, and a list of str for the few that Kubernetes repeats
 Components = dict[str, "Row"]  # by name: kube-apiserver, kube-controller-manager, kube-scheduler, etcd
 
@@ -19,7 +20,7 @@ class InRehearsal(TypedDict, total=False):
 class ApiRow(InRehearsal):
     """What it takes to ask a node's own API server."""
 
-    name: str
+    name: ComponentName
     home: str  # directory of its generations
     address: str
     port: int
@@ -28,10 +29,18 @@ class ApiRow(InRehearsal):
 class ProbedRow(ApiRow):
     """What it takes to ask whether a component serves."""
 
-    probe: dict[str, Any]
+    probe: Probe
 
 
-class Common(TypedDict):
+class NodePki(TypedDict):
+    """Where a node finds its certificates."""
+
+    pillar: str
+    files: dict[str, str]
+    directory: str  # on the master
+
+
+class Common(sections.ComponentRollout):
     """What the rows of all components of a node have in common."""
 
     api: ApiRow | None
@@ -39,27 +48,13 @@ class Common(TypedDict):
     etcdctl: str
     neighbours: dict[str, str]  # the other controllers: minion id to address
     log_dir: str
-    pki: dict[str, Any]
-    # From the pillar's ``rollout``.
-    gate: dict[str, Any]
-    adopt: bool
-    found: bool
-    replace: list[str]
-    delete_data: bool
-    drop_encryption_keys: bool
-    mode: str
-    rehearsal: dict[str, Any]
-    turn: dict[str, Any]
-    snapshots: dict[str, Any]
-    ignore: list[str]
-    preflight: dict[str, Any]
-    keep_generations: int
+    pki: NodePki
 
 
 class Row(ProbedRow, Common):
     """A component of a node, a row of the configuration's ``components``: references to secrets, never secrets."""
 
-    key: str  # in the pillar, for instance controller_manager
+    key: ComponentKey
     user: str
     group: str
     release: str
@@ -68,12 +63,20 @@ class Row(ProbedRow, Common):
     binary_managed: bool
     settings: Settings
     joined: list[str]  # flags whose elements the pillar lists, and which are joined: does the binary take that?
-    files: dict[str, dict[str, Any]]  # of a generation, by name
-    pairs: dict[str, dict[str, Any]]  # certificates, with what they must be fit for
+    files: dict[str, File]  # of a generation, by name
+    pairs: dict[str, Pair]  # certificates, with what they must be fit for
     directories: dict[str, str]  # what the component writes to, with modes
-    unit: dict[str, dict[str, Any]]
+    unit: Unit
     own_options: dict[str, str]  # of the unit, that the operator declares: SECTION:OPTION to its place in the pillar
     first_start: Settings  # flags that only a member of etcd without data reads
+
+
+class AwaitedComponent(TypedDict):
+    """The component that must run a release before links lead to it."""
+
+    name: ComponentName
+    home: str
+    release: str
 
 
 class Download(TypedDict):
@@ -95,9 +98,9 @@ class Download(TypedDict):
     ca: str  # file on the node; "" for those that the system trusts
     min_free_mib: int
     adopt: bool
-    ignore: list[str]  # refusals
-    mode: str
-    runs: dict[str, str] | None  # name, home and release of the component that the links wait for
+    ignore: list[Override]
+    mode: Mode
+    runs: AwaitedComponent | None
     links: dict[str, str]  # for people: link to target
 
 
@@ -116,7 +119,7 @@ class Certificate(TypedDict, total=False):
     name: str
     minion: str | None  # None: for the master itself
     authority: str
-    usage: list[str]
+    usage: list[Usage]
     common_name: str
     organization: str  # only if there is one
     sans: list[str]  # IP:… and DNS:…
@@ -136,23 +139,65 @@ class Delivery(TypedDict, total=False):
     kinds: list[str]  # what the file is used as, see ``certificates.kinds``
 
 
-class Pki(TypedDict, total=False):
+class PkiRun(TypedDict, total=False):
+    """What ``Pki`` has during one run only."""
+
+    stamp: str  # its moment, under which it keeps what it replaces
+
+
+class Pki(sections.PkiSettings, PkiRun):
     """What the master makes and hands out: the key ``pki`` of a cluster's configuration."""
 
-    directory: str
-    file_tree: str  # where Salt looks for shares, if not in ``directory``
-    pillar: str
-    files: dict[str, str]  # names that the operator's files have
-    algorithm: str
-    key_size_bits: int
-    days_valid: int
-    days_remaining: int
-    days_warning: int
-    authorities: dict[str, dict[str, Any]]
-    service_account: dict[str, Any]
-    encryption: dict[str, Any]
     certificates: list[Certificate]
     deliveries: list[Delivery]
     encryption_keys: list[str]
     by_hand: list[str]
-    stamp: str  # the moment of a run, under which it keeps what it replaces
+
+
+class Admin(sections.DeclaredAdmin):
+    """The operator's kubeconfig, and the paths of its parts on the master."""
+
+    user: str
+    authority: str
+    certificate: str
+    key: str
+    made: bool  # the master makes the certificate
+
+
+class Config(sections.Shared):
+    """The configuration of the cluster, as the master has it."""
+
+    pki: Pki
+    admin: Admin
+    phases: list[list[str]]  # names of SLS, in the order of a rollout
+    node: None
+    components: Components  # empty
+
+
+class Node(TypedDict):
+    """The facts of a controller."""
+
+    id: str
+    arch: str  # as in the paths of dl.k8s.io
+    interfaces: dict[str, list[str]]  # their addresses
+    address: str  # the declared one
+
+
+class NodeNotes(TypedDict, total=False):
+    """What ``system.pillar`` adds."""
+
+    notes: list[str]
+
+
+class NodeConfig(sections.Declared, NodeNotes):
+    """The configuration of one controller."""
+
+    node: Node
+    components: Components
+    after: dict[str, str]  # by component: the one that must serve before it starts
+    downloads: list[Download]
+    releases: list[Releases]
+    scheduled: dict[str, str]  # the files of scheduled backups, by path
+
+
+AnyConfig = sections.Declared | Config

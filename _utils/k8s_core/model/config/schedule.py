@@ -4,13 +4,15 @@ import posixpath
 
 from k8s_core.model import net
 from k8s_core.model.config.flags import as_text
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.sections import (
+    Shared,
+)
 
 UNIT = "/etc/systemd/system/kubernetes-backup"
 DELAY_S = 900  # each controller looks so much later than the one before it whether there is a new backup
 
 
-def files(cfg: Config, minion: str) -> dict[str, str]:
+def files(cfg: Shared, minion: str) -> dict[str, str]:
     """
     Return the text of each file, by its path.
 

@@ -11,15 +11,16 @@ the same sync. A file would be one more request to the master in each run, and c
 """
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, get_args
 
 from k8s_core.model.config import kinds
 from k8s_core.model.config.kinds import Entry, Number, Table, choice, one_of
+from k8s_core.model.config.sections import ComponentKey, ComponentName, Mode, Override, Shared, Usage
 
 PILLAR = "kubernetes_controller"
 FORMULA = "kubernetes-controller-formula"  # its name for API servers, and what fingerprints are of
 PREFIX = "/registry"  # of kube-apiserver's objects in etcd, if --etcd-prefix says nothing else
-CONTROL_PLANE = {  # the key of each component, and its name, in the order in which they start
+CONTROL_PLANE: dict[ComponentKey, ComponentName] = {  # the key of each component, and its name, in the order in which they start
     "etcd": "etcd",
     "apiserver": "kube-apiserver",
     "controller_manager": "kube-controller-manager",
@@ -62,7 +63,7 @@ PAIR = Entry(
     {
         "key": kinds.text,
         "authority": kinds.text,
-        "usage": one_of("serverAuth", "clientAuth"),
+        "usage": one_of(*get_args(Usage)),
         "sans": kinds.texts,
     }
 )
@@ -120,14 +121,8 @@ TABLE: Mapping[str, Any] = {
         "timeout_s": Number("seconds", positive=True),
     },
     "rollout": {
-        "mode": choice("automatic", "manual", "renewals"),
-        "ignore": kinds.refusals(
-            *("turn", "neighbours", "skew", "downgrade", "etcd", "overlap", "etcd-ports", "members", "identity"),
-            *("release", "drop-ins"),
-            *("issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names"),
-            *("endpoint", "plain-mirror", "holders", "source-address"),
-            *("declared", "quorum"),
-        ),
+        "mode": choice(*get_args(Mode)),
+        "ignore": kinds.refusals(*get_args(Override)),
         "replace": kinds.texts,
         "keep_generations": Number(positive=True),
         "keep_releases": Number(),
@@ -205,6 +200,11 @@ TABLE: Mapping[str, Any] = {
 def listed(value: Any) -> list[Any]:
     """Return a value that may stand alone or in a list as a list."""
     return value if isinstance(value, list) else [value]
+
+
+def homes(cfg: Shared) -> dict[ComponentKey, str]:
+    """Return the directory of each component's generations, also of one that is switched off."""
+    return {key: cfg["conf_dir"] if key == "apiserver" else cfg[key]["conf_dir"] for key in CONTROL_PLANE}
 
 
 def prefix(flags: Mapping[str, Any]) -> str:

@@ -24,8 +24,8 @@ def faults(row: Row, controllers: int) -> list[str]:
     controllers
         How many controllers run it.
     """
-    found = {API: _authorizers, MANAGER: _controllers}.get(row["name"], lambda row: iter(()))
-    return [*found(row), *(_leaderless(row) if controllers > 1 else [])]
+    check = {API: _authorizers, MANAGER: _controllers}.get(row["name"])
+    return [*(check(row) if check else []), *(_leaderless(row) if controllers > 1 else [])]
 
 
 def _authorizers(row: Row) -> Iterator[str]:

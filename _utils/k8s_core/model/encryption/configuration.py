@@ -11,13 +11,14 @@ import yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.kinds import PROVIDERS
+from k8s_core.model.config.sections import EncryptionRule
 
 PLAIN = ["identity", ""]
 RESOURCE = re.compile(r"[a-z0-9*.-]{1,253}")
 Pair = list[str]  # a kind of provider, and the name of a key (of a provider without keys: its options)
 Pairs = dict[str, list[Pair]]  # by resource; the first one writes
 Identity = tuple[str, str, str]  # kind, name and version of what encrypts
-Entry = dict[str, Any]  # of the ``resources`` of an EncryptionConfiguration
+Entry = EncryptionRule  # of the ``resources`` of an EncryptionConfiguration
 
 
 def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str] = ()) -> dict[str, Any]:
@@ -150,7 +151,7 @@ def parse(text: str, where: str) -> list[Entry]:
     Raises FormulaError that names the place and the line if it is something else, and quotes nothing.
     """
     try:
-        entries = yaml.safe_load(text)["resources"]
+        entries: list[Entry] = yaml.safe_load(text)["resources"]
         for entry in entries:
             options = [one for provider in entry["providers"] for one in provider.values() if one]
             keys = [key for one in options for key in one.get("keys") or []]

@@ -12,6 +12,7 @@ from k8s_core.model.etcd.types import Answers, Member, State, Survey
 
 GONE = (State.REFUSES, State.SILENT)  # nobody listens there; whoever listens may be a member that is slow
 Known = Mapping[str, Collection[str]]  # the controllers that the cluster had: addresses, and ids of members, by minion
+How = Literal["remove", "move", "vote", "add", "release"]
 COPY = (
     "this may be a copy of a cluster that runs on. To make it a cluster of its own: `salt-run k8s_rollout.restore FILE`. To "
     "replace all controllers of one cluster, leave one of them declared until the others have joined."
@@ -26,7 +27,7 @@ class Change(NamedTuple):
     ``move`` tells the others its new address.
     """
 
-    how: Literal["remove", "move", "vote", "add", "release"]
+    how: How
     minion: str
     member: str  # its id; "" for one that is not there yet
     why: str
@@ -49,7 +50,7 @@ def changes(controllers: Mapping[str, str], found: Survey, known: Known, lost: C
     found
         What ``survey`` returned.
     known
-        What the mark of the cluster knows (``founding.traces``).
+        What the mark of the cluster knows (``bootstrap.traces``).
     lost
         Minions whose members have lost their data for good: another member takes the place of each.
 

@@ -2,7 +2,9 @@
 
 import enum
 from collections.abc import Collection, Mapping, Sequence
-from typing import Any, NamedTuple, TypedDict
+from typing import Any, Literal, NamedTuple, TypedDict
+
+from k8s_core.model.config.sections import Override
 
 
 class State(str, enum.Enum):
@@ -59,14 +61,14 @@ class Me(TypedDict):
     known: Mapping[str, Collection[str]]
     blank: bool
     replace: list[str]
-    ignore: list[str]
+    ignore: list[Override]
 
 
 class FirstStart(NamedTuple):
     """How a member without data may start: why not, or ``new`` or ``existing`` with which members, after which changes."""
 
     refusal: str | None = None
-    state: str | None = None
+    state: Literal["new", "existing"] | None = None
     initial_cluster: str = ""
     before: Sequence[Any] = ()  # of ``transition.Change``
     passing: bool = False  # the refusal may pass by itself

@@ -2,9 +2,15 @@
 
 from typing import TypedDict
 
+from k8s_core.model.config.sections import Usage
+
 CLIENT = "kubernetes.io/kube-apiserver-client"
 KUBELET, SERVING = f"{CLIENT}-kubelet", "kubernetes.io/kubelet-serving"
-USAGE = {CLIENT: "clientAuth", KUBELET: "clientAuth", SERVING: "serverAuth"}  # of all signers that are served here
+USAGE: dict[str, Usage] = {
+    CLIENT: "clientAuth",
+    KUBELET: "clientAuth",
+    SERVING: "serverAuth",
+}  # of all signers that are served here
 
 
 class Request(TypedDict):

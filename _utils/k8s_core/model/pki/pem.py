@@ -10,6 +10,7 @@ from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
+from cryptography.x509.oid import ExtendedKeyUsageOID
 
 from k8s_core.errors import FormulaError
 
@@ -18,7 +19,7 @@ BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----.*?-----END [A-Z ]+-----", re.S)
 FIRST = re.compile(r"^-----BEGIN (?:X509 )?CERTIFICATE-----", re.M)
 UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm)  # of a curve that cryptography does not know, too
 STAND_IN = "# stands for one that is yet to be made; names: "  # the first line of such a text
-USAGES = {"serverAuth": x509.ExtendedKeyUsageOID.SERVER_AUTH, "clientAuth": x509.ExtendedKeyUsageOID.CLIENT_AUTH}
+USAGES = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH, "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
 
 
 def describe(text: str) -> str:
@@ -356,7 +357,7 @@ def _usage_problems(leaf: x509.Certificate, usage: str) -> list[str]:
         allowed = leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
     except x509.ExtensionNotFound:
         return []
-    if USAGES[usage] in allowed or x509.ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in allowed:
+    if USAGES[usage] in allowed or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in allowed:
         return []
     return [f"its extended key usage does not include {usage}"]
 

@@ -14,6 +14,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.rows import Certificate, Pki
+from k8s_core.model.config.sections import KeyType, Usage
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
 
@@ -122,7 +123,7 @@ def leaf(
     authority: str,
     subject: x509.Name,
     public_key: Any,
-    usage: list[str],
+    usage: list[Usage],
     days_valid: float,
     names: x509.SubjectAlternativeName | None,
 ) -> str:
@@ -164,7 +165,7 @@ def names(row: Certificate) -> list[str]:
     return [f"{'IP' if isinstance(one, x509.IPAddress) else 'DNS'}:{one.value}" for one in general_names(row)]
 
 
-def new_key(pki: Pki) -> str:
+def new_key(pki: KeyType) -> str:
     key: Private
     if pki["algorithm"] == "ec":
         key = ec.generate_private_key(CURVES[pki["key_size_bits"]])

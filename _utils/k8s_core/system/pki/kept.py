@@ -102,6 +102,6 @@ def make_directories(directory: str, path: str) -> None:
 def read(path: str) -> str:
     try:
         with open(path, **files.EXACTLY) as handle:
-            return handle.read()
+            return str(handle.read())
     except OSError as exc:
         raise FormulaError(f"{path}: {exc.strerror}") from exc
