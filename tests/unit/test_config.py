@@ -89,7 +89,7 @@ def test_all_faults_are_told_at_once(resolve):
 @pytest.mark.parametrize("pillar", [None, {}, "text", []])
 def test_without_a_pillar_it_is_said_who_lacks_it(core, defaults, node, who, pillar):
     with pytest.raises(CommandExecutionError) as raised:
-        core["model.config.resolve.resolve"](defaults, pillar, node)
+        core["model.config.resolve.resolve"](defaults, pillar, node, master_id="controller-1")
     assert f"Pillar has no key `kubernetes_controller` for {who}." in str(raised.value)
     assert "pillar.example" in str(raised.value)
 

@@ -7,7 +7,6 @@ import typing
 from pathlib import Path
 
 import pytest
-import yaml
 
 from k8s_core.model.config import rows, sections
 
@@ -43,11 +42,6 @@ def mismatches(value, annotation, path=""):
         items = value.items() if origin is dict else enumerate(value)
         return [place for key, item in items for place in mismatches(item, parameters[-1], f"{path}:{key}")]
     return [] if type(value) is annotation or (annotation is float and type(value) is int) else [path]
-
-
-@pytest.fixture
-def defaults():
-    return yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text())
 
 
 def test_defaults_match_their_type(defaults):
