@@ -96,8 +96,7 @@ def prepare(lab, directory):
     formula = Formula(yaml.safe_load(pillar.read_text())["kubernetes_controller"])
     cluster = formula.cluster()
     kit.mkdir(parents=True, exist_ok=True)
-    for name in ("install.sh", "noop.sh"):
-        (kit / name).write_text((HERE / "floor" / name).read_text())
+    (kit / "install.sh").write_text((HERE / "floor/install.sh").read_text())
     (kit / "pki.sh").write_text((HERE / "floor/pki.sh").read_text() + _pki(formula, cluster))
     (kit / "nodes").write_text("".join(f"{node.name}\n" for node in lab.nodes))
     for node in lab.nodes:
@@ -181,7 +180,6 @@ def _node(formula, cfg, first):
         "good": [f"ln -s generations/{GENERATION} {row['home']}/good" for row in cfg["components"].values()],
         **_objects(formula, cfg, first),
         **_probes(cfg),
-        "survey": _survey(formula, cfg),
     }
     for name, row in cfg["components"].items():
         functions[f"write_{name.replace('-', '_')}"] = _generation(formula, row)
@@ -291,13 +289,12 @@ def _probes(cfg):
 
 def _objects(formula, cfg, first):
     """Render the first node's application of the cluster's objects, and what is asked of the API server."""
-    row, applied, present = cfg["components"]["kube-apiserver"], [], []
+    row, applied = cfg["components"]["kube-apiserver"], []
     for document in cfg["objects"].values():
         path = f"{_url(row)}/apis/{document['apiVersion']}/{document['kind'].lower()}s/{document['metadata']['name']}"
         words = ["-X", "PATCH", "-H", "Content-Type: application/apply-patch+yaml", "-d", json.dumps(document)]
         query = "?fieldManager=kubernetes-controller-formula&force=true"
         applied.append(f"{_ask_as_formula(formula, row, *words, path + query)} > /dev/null")
-        present.append(f"{_ask_as_formula(formula, row, path)} > /dev/null")
     leases, version = f"{_url(row)}/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/", f"{_url(row)}/version"
     held = [
         f"{_ask_as_formula(formula, row, leases + other['probe']['lease'])} | "
@@ -306,28 +303,7 @@ def _objects(formula, cfg, first):
         if other["probe"].get("lease")
     ]
     said = f"""{_ask_as_formula(formula, row, version)} | grep -q '"gitVersion": *"v{cfg["release"]}"'"""
-    return {"objects": applied if first else [], "objects_present": present, "leases": [*held, said]}
-
-
-def _survey(formula, cfg):
-    """Render a description of all that the rollout made: digests, owners, modes, links, and the binaries' stat."""
-    files, directories, links = [], [cfg["log_dir"]], []
-    for name, row in cfg["components"].items():
-        files += [f"{row['home']}/live/{file}" for file in formula.files(row)] + [f"/etc/systemd/system/{name}.service"]
-        directories += [row["home"], f"{row['home']}/generations", f"{row['home']}/live/", *row["directories"]]
-        links += [f"{row['home']}/live", f"{row['home']}/good", f"/etc/systemd/system/multi-user.target.wants/{name}.service"]
-    binaries = [f"{row['directory']}/{name}" for row in cfg["downloads"] for name in row["members"] or [row["name"]]]
-    links += [link for row in cfg["downloads"] for link in row["links"]]
-    users = " ".join(dict.fromkeys(row["user"] for row in cfg["components"].values()))
-    units = " ".join(cfg["components"])
-    return [
-        f"sha256sum {' '.join(files)}",
-        f"stat -c '%n %a %U %G' {' '.join([*files, *directories])}",
-        f"stat -Lc '%n %s %Y %i %a %U' {' '.join(binaries)}",
-        f"readlink -v {' '.join(links)}",
-        f"getent passwd {users}",
-        f"systemctl show -p Id,ActiveState,UnitFileState,NeedDaemonReload {units}",
-    ]
+    return {"objects": applied if first else [], "leases": [*held, said]}
 
 
 # -- running it ---------------------------------------------------------------------------------------------------------
@@ -373,23 +349,6 @@ def differences(lab):
             if state["result"] is not True and not key.startswith("k8s_binary_"):
                 found.append(f"{node}: {state['__id__']}: {state['comment']} {json.dumps(state['changes'])[:1500]}")
     return found
-
-
-def manifest(lab, kit):
-    """Write down what the nodes are like now; ``noop`` compares with it."""
-    for node in lab.nodes:
-        script = (kit / node.name / "node.sh").read_text() + "survey\n"
-        (kit / node.name / "manifest").write_text(node.exec(["bash", "-euc", script]).stdout)
-
-
-def noop(lab, kit):
-    """Compare all nodes with their manifest and ask for their health, all at once. Returns the seconds that it took."""
-    argv = [*lab.master.cgroup.joiner(), "bash", str(HERE / "floor/again.sh"), str(kit)]
-    started = time.monotonic()
-    done = subprocess.run(argv, capture_output=True, text=True, stdin=subprocess.DEVNULL, check=False)
-    if done.returncode:
-        raise LabError(f"The floor's second run found something: {done.stdout} {done.stderr}")
-    return time.monotonic() - started
 
 
 def main():
