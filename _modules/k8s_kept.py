@@ -8,7 +8,6 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.master.pki import archive
-from k8s_core.node.compat import functions
 from k8s_core.system import files
 
 
@@ -116,7 +115,7 @@ def sweep(directory: str) -> int:
 
         salt-run salt.cmd k8s_kept.sweep /srv/kubernetes_controller/pki
     """
-    return functions.sweep_archive(directory)
+    return archive.sweep(directory)
 
 
 def locked(directory: str) -> AbstractContextManager[None]:

@@ -2,8 +2,6 @@
 The rotation of CAs and of the service-account key, on the master.
 """
 
-from typing import Any
-
 import k8s_core
 
 k8s_core.renew(__file__)
@@ -28,7 +26,7 @@ def status(directory: str) -> dict[str, str]:
     return rotation.status(directory)
 
 
-def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> dict[str, Any]:
+def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> rotation.Plan:
     """The steps of a rotation that are left, for the orchestration; see ``k8s_core.master.pki.rotation.plan``."""
     return rotation.plan(pki, authority, until, overlap)
 
@@ -36,7 +34,7 @@ def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None =
 # Aliases that keep callers of release 0.1.0 working.
 
 
-def said(name: str, step: str) -> str:
+def said(name: str, step: rotation.Step) -> str:
     """
     Describe ``step`` (trust, sign, drop or end) of the rotation of ``name``, a CA or service-account.
 

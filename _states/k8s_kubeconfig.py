@@ -4,12 +4,10 @@ Manage kubeconfigs.
 
 from typing import Any
 
-from salt.exceptions import CommandExecutionError, SaltInvocationError
-
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.errors import NotYetAvailable
+from k8s_core.errors import FormulaError, NotYetAvailable
 from k8s_core.system.loader import __opts__, __pillar__
 from k8s_core.system.pki import kubeconfig
 
@@ -68,7 +66,7 @@ def managed(
     try:
         wanted = kubeconfig.from_references(server, cluster, user, authority, certificate, key, embed=embed, pillar=__pillar__)
         changes = kubeconfig.differences(name, wanted, mode=mode, user=owner, group=group)
-    except (CommandExecutionError, SaltInvocationError, OSError) as exc:
+    except (FormulaError, OSError) as exc:
         if __opts__["test"] and mended_before and isinstance(exc, NotYetAvailable):
             return ret | {"result": None, "comment": f"{name} would be written once this exists: {exc}"}
         return ret | {"result": False, "comment": str(exc)}
@@ -79,6 +77,6 @@ def managed(
         return ret | {"result": None, "comment": f"{name} would be written."}
     try:
         kubeconfig.write(name, wanted, mode=mode, user=owner, group=group, keep=keep)
-    except (CommandExecutionError, OSError) as exc:
+    except (FormulaError, OSError) as exc:
         return ret | {"result": False, "changes": {}, "comment": f"{name} was not written: {exc}"}
     return ret | {"comment": f"{name} was written."}

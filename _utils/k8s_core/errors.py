@@ -28,9 +28,11 @@ class NotYetAvailable(FormulaError):
 
 def log_ignored(error: BaseException) -> None:
     """Log a swallowed error for ``-l debug``. The message of a parser may quote a secret, so those are logged by type only."""
+    if not log.isEnabledFor(logging.DEBUG):
+        return
     message = str(error) if isinstance(error, (CommandExecutionError, OSError)) else ""
-    frames = traceback.extract_tb(error.__traceback__)
-    places = [f"{frame.filename.rpartition('/')[2]}:{frame.lineno}" for frame in frames if frame.filename != __file__]
+    frames = [(frame.f_code.co_filename, line) for frame, line in traceback.walk_tb(error.__traceback__)]
+    places = [f"{path.rpartition('/')[2]}:{line}" for path, line in frames if path != __file__]
     log.debug("Ignored %s at %s: %s", type(error).__name__, " > ".join(places), message)
 
 

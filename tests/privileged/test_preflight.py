@@ -486,7 +486,7 @@ def test_the_file_that_a_generation_starts_from_is_not_said_to_be_removed(node, 
 def test_a_binary_that_talks_without_end_is_ended_and_does_not_fill_the_minion(node, scheduler, at):
     endless, before = "exec yes and on and on\n", resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
     (found,) = problems(node, scheduler(endless, help=HELP if at == "when it starts" else endless))
-    assert found.endswith(" said more than 4 MiB and was ended.")
+    assert found.endswith(" output exceeded 4 MiB.")
     assert resource.getrusage(resource.RUSAGE_SELF).ru_maxrss - before < 30 << 10, "in KiB"
 
 

@@ -109,6 +109,24 @@ def test_controllers_need_nothing_of_master():
     assert users - MASTER_ONLY == set()
 
 
+def test_swallowed_errors_are_logged():
+    """A handler raises, uses the exception or logs it."""
+    silent = {
+        (name, function.name)
+        for name, path in modules_of("model", "system").items()
+        for function in ast.walk(parse(path))
+        if isinstance(function, ast.FunctionDef)
+        for node in ast.walk(function)
+        if isinstance(node, ast.ExceptHandler)
+        and not node.name
+        and not any(isinstance(part, ast.Raise) for part in ast.walk(node))
+    }
+    assert silent == {
+        ("model.net", "parse_ip"),  # the exception is the answer
+        ("system.confined", "_without_network"),  # between fork and exec
+    }
+
+
 def test_no_import_cycles():
     graphlib.TopologicalSorter({name: core_imports(path) for name, path in MODULES.items()}).prepare()
 

@@ -61,7 +61,7 @@ def server(real_binaries, authorities, tmp_path_factory):
 @pytest.fixture
 def api_server(node, rows, real_binaries, authorities, server, monkeypatch):
     """Return a function: the row of a live API server whose client certificate names this user of etcd."""
-    monkeypatch.setattr(run, "_lesser", lambda _: [])  # the slice needs systemd
+    monkeypatch.setattr(run, "_low_priority", lambda _: [])  # the slice needs systemd
 
     def make(user):
         pair = authorities["etcd"].issue(user)

@@ -3,9 +3,7 @@
 import os
 import tempfile
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
-
-from salt.exceptions import CommandExecutionError
+from typing import Literal, NamedTuple
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config import downloads
@@ -22,7 +20,7 @@ UNVERIFIED = "To pin the mirror's checksums without verifying signatures, add `v
 class Pin(NamedTuple):
     """The digest of a file that nodes fetch."""
 
-    section: str  # of the pillar: binaries or etcd
+    section: Literal["binaries", "etcd"]  # of the pillar
     file: str
     arch: str
     digest: str
@@ -41,11 +39,11 @@ def found(cfg: Config, architectures: Iterable[str], cosign: str | None) -> Iter
         Path of the program that verifies signatures; None to believe the sums that the mirrors publish.
 
     Left out are etcd if the pillar does not name its release, and what this master itself hands out. Raises
-    CommandExecutionError if a signature is not right, or if anybody on the way could have answered.
+    FormulaError if a signature is not right, or if anybody on the way could have answered.
     """
     for arch in sorted(architectures):
         for row in downloads.rows(cfg, arch, {}):
-            section = "etcd" if row["members"] else "binaries"
+            section: Literal["binaries", "etcd"] = "etcd" if row["members"] else "binaries"
             is_said = section == "binaries" or "etcd:release" not in cfg["unsaid"]
             if is_said and not row["source"].startswith(mirror.MASTER):
                 yield Pin(section, os.path.basename(row["source"]), arch, *_learned({**row, "checksum": ""}, cosign))
@@ -89,7 +87,7 @@ def _verified(row: Download, cosign: str) -> str:
         for ending in ("", ".sig", ".cert"):  # signed is the file, not its sum
             try:
                 mirror.fetch({**row, "source": f"{row['source']}{ending}"}, f"{path}{ending}")
-            except CommandExecutionError as exc:
+            except FormulaError as exc:
                 raise FormulaError(f"{exc} {UNVERIFIED}" if ending else str(exc)) from exc
         # cosign 3 deprecates these flags in favour of bundles, which dl.k8s.io does not publish.
         signature = [f"--signature={path}.sig", f"--certificate={path}.cert"]

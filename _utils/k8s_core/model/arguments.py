@@ -13,7 +13,7 @@ import urllib.parse
 from collections.abc import Callable, Mapping, Sequence
 from typing import Annotated, Any
 
-from k8s_core.errors import ConfigError
+from k8s_core.errors import ConfigError, suppress
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Declared
 
@@ -69,12 +69,10 @@ def address(value: object) -> str:
 
 
 def https_url(value: object) -> str:
-    try:
+    with suppress(ValueError):
         url = urllib.parse.urlsplit(str(value))
         if url.scheme == "https" and url.hostname and url.port != 0:
             return str(value)
-    except ValueError:
-        pass
     raise ValueError("a URL such as https://k8s.example.com:6443")
 
 

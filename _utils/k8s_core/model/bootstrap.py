@@ -11,6 +11,7 @@ import json
 from collections.abc import Mapping
 from typing import Any
 
+from k8s_core.errors import log_ignored
 from k8s_core.model.config import certificates
 
 Mark = dict[str, Any]  # as ``system.pki.founding.mark`` describes it
@@ -76,8 +77,9 @@ def moment(seconds: float | None = None) -> dict[str, Any]:
 
 def parsed(text: str | None) -> Mark:
     try:
-        found = json.loads(text or "")
-    except (ValueError, TypeError):
+        found = json.loads(text or "{}")
+    except (ValueError, TypeError) as exc:
+        log_ignored(exc)
         return {}
     return found if isinstance(found, dict) and found.get("state") in (FOUNDED, FOUNDING) else {}
 

@@ -3,6 +3,7 @@
 import ipaddress
 import urllib.parse
 
+IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 WILDCARDS = ("0.0.0.0", "::", "")  # noqa: S104 (compared with, not bound)
 
 
@@ -17,11 +18,8 @@ def bracketed(address: str) -> str:
 
 def host(url: str) -> str | None:
     """Return the host of a URL. An IPv6 address can be written in many ways: it has the one that the pillar has, too."""
-    found = urllib.parse.urlsplit(url).hostname
-    try:
-        return str(ipaddress.ip_address(found or ""))
-    except ValueError:
-        return found
+    name = urllib.parse.urlsplit(url).hostname
+    return str(parse_ip(name)) if is_ip(name) else name
 
 
 def place(url: str) -> tuple[str | None, int | None]:
@@ -29,9 +27,13 @@ def place(url: str) -> tuple[str | None, int | None]:
     return host(url), urllib.parse.urlsplit(url).port
 
 
-def is_ip(text: str) -> bool:
+def parse_ip(text: str | None) -> IPAddress | None:
+    """Return None for anything but an IP address. That is an answer and not an error, so it is not logged."""
     try:
-        ipaddress.ip_address(text)
+        return ipaddress.ip_address(text or "")
     except ValueError:
-        return False
-    return True
+        return None
+
+
+def is_ip(text: str | None) -> bool:
+    return parse_ip(text) is not None

@@ -22,7 +22,7 @@ import threading
 from collections.abc import Callable
 from typing import Any, ParamSpec, TypedDict, TypeVar, cast
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Account, CutOff, Failed, finish
 
 TIMEOUT_S = 90  # 0.2 s of a processor's time are enough, which it has to get on a busy node
@@ -59,7 +59,8 @@ def is_a(path: str, *kinds: Callable[[int], bool]) -> bool:
     """Tell whether there is something of one of these ``kinds`` (functions of ``stat``), as links lead to it."""
     try:
         mode = os.stat(path).st_mode
-    except (OSError, ValueError):
+    except (OSError, ValueError) as exc:
+        log_ignored(exc)
         return False
     return any(kind(mode) for kind in kinds)
 

@@ -17,7 +17,7 @@ import tempfile
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from k8s_core.errors import suppress
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.paths import holds
 
 SCRATCH = ".new-"
@@ -108,7 +108,8 @@ def text(path: str) -> str:
     try:
         with open(path, encoding="utf-8", errors="replace") as file:
             return file.read()
-    except OSError:
+    except OSError as exc:
+        log_ignored(exc)
         return ""
 
 
@@ -138,8 +139,9 @@ def load(path: str) -> dict[str, Any]:
         Absolute path.
     """
     try:
-        found = json.loads(text(path))
-    except ValueError:
+        found = json.loads(text(path) or "{}")
+    except ValueError as exc:
+        log_ignored(exc)
         return {}
     return found if isinstance(found, dict) else {}
 
@@ -190,7 +192,8 @@ def access_advice(denied: str, directory: str) -> str:
 def _name(look_up: Callable[[int], pwd.struct_passwd | grp.struct_group], number: int) -> str:
     try:
         return str(look_up(number)[0])
-    except KeyError:
+    except KeyError as exc:
+        log_ignored(exc)
         return str(number)
 
 
@@ -199,6 +202,7 @@ def _ids(path: str, user: str | None, group: str | None) -> tuple[int, int]:
     try:
         there = os.stat(path)
         known = there.st_uid, there.st_gid
-    except FileNotFoundError:
+    except FileNotFoundError as exc:
+        log_ignored(exc)
         known = -1, -1
     return pwd.getpwnam(user).pw_uid if user else known[0], grp.getgrnam(group).gr_gid if group else known[1]

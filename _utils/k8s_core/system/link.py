@@ -8,7 +8,7 @@ import time
 from collections.abc import Collection
 from typing import Any
 
-from k8s_core.errors import suppress
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.system import run
 
 ARP, IPV6, ETHERNET = 0x0806, 0x86DD, 1
@@ -59,7 +59,8 @@ def receives(protocol: int, address: str, timeout_s: float) -> bool:
         connection.settimeout(timeout_s)
         try:
             connection.recv(1)
-        except TimeoutError:
+        except TimeoutError as exc:
+            log_ignored(exc)
             return False
     return True
 

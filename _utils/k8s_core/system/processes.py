@@ -8,7 +8,8 @@ import sys
 import time
 from typing import NamedTuple
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model import net
 from k8s_core.system import files, run
 
 PROPERTIES = "LoadState,ActiveState,MainPID,NRestarts,ExecMainStartTimestampMonotonic,FragmentPath,UnitFileState,User"
@@ -81,7 +82,8 @@ def listener(port: int, address: str | None = None) -> Listener | None:
             for handle in os.scandir(f"/proc/{pid}/fd"):
                 if os.readlink(handle.path) in inodes:
                     return Listener(int(pid), executable(int(pid)))
-        except OSError:
+        except OSError as exc:
+            log_ignored(exc)
             continue
     return Listener()
 
@@ -98,7 +100,8 @@ def of_another_account(process: Process) -> bool:
         return False
     try:
         return os.stat(f"/proc/{process.pid}").st_uid != pwd.getpwnam(process.user or "root").pw_uid
-    except (OSError, KeyError):  # it ended meanwhile, or the unit names its account by number
+    except (OSError, KeyError) as exc:  # it ended meanwhile, or the unit names its account by number
+        log_ignored(exc)
         return False
 
 
@@ -147,20 +150,22 @@ def available_mib() -> int | None:
         with open("/proc/meminfo", encoding="ascii") as handle:
             known = dict(line.split(":", 1) for line in handle if ":" in line)
         return int(known["MemAvailable"].split()[0]) // 1024
-    except (OSError, KeyError, ValueError):
+    except (OSError, KeyError, ValueError) as exc:
+        log_ignored(exc)
         return None
 
 
 def executable(pid: int) -> str | None:
     try:
         return os.readlink(f"/proc/{pid}/exe")
-    except OSError:
+    except OSError as exc:
+        log_ignored(exc)
         return None
 
 
 def _listening(port: int, address: str | None = None) -> set[str]:
     """Return the ``socket:[inode]`` names of the sockets that listen on ``port`` (state 0A in /proc/net/tcp)."""
-    wanted, found = _address(address), set()
+    wanted, found = net.parse_ip(address), set()
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         for line in files.text(table).splitlines()[1:]:
             fields = line.split()
@@ -172,15 +177,7 @@ def _listening(port: int, address: str | None = None) -> set[str]:
     return found
 
 
-def _address(text: str | None) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
-    """Return an IP address as an object, or None if ``text`` is not one."""
-    try:
-        return ipaddress.ip_address(text or "")
-    except ValueError:
-        return None
-
-
-def _bound(digits: str) -> ipaddress.IPv4Address | ipaddress.IPv6Address | None:
+def _bound(digits: str) -> net.IPAddress | None:
     """Return the address that stands in a table of /proc/net, words in the order of this machine; None for all of them."""
     words = (digits[start : start + 8] for start in range(0, len(digits), 8))
     found = ipaddress.ip_address(b"".join(int(word, 16).to_bytes(4, sys.byteorder) for word in words))

@@ -13,7 +13,7 @@ import time
 from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 
 TIMEOUT_S = 120
 MOST_MIB, MIB = 16, 1 << 20
@@ -83,7 +83,7 @@ def program(
     Raises Failed if it cannot be started, does not end in time or says too much. Its status is for the caller to judge, see
     ``output``.
     """
-    begun = [*(_lesser(within) if within else []), *(as_account(account) if account else []), *command]
+    begun = [*(_low_priority(within) if within else []), *(as_account(account) if account else []), *command]
     try:
         process = subprocess.Popen(
             begun,
@@ -166,7 +166,7 @@ def finish(
                     if not part:
                         selector.unregister(key.fileobj)
                 if sum(map(len, said.values())) > most_mib * MIB:
-                    raise Failed(command, f"it said more than {most_mib} MiB and was ended")
+                    raise Failed(command, f"killed: output exceeded {most_mib} MiB")
         process.wait(max(0, deadline - time.monotonic()))
     except subprocess.TimeoutExpired as exc:
         raise CutOff(command, f"it did not end within {timeout_s:g} s") from exc
@@ -212,7 +212,8 @@ class Companion:
         self._process.terminate()
         try:
             self._process.wait(5)
-        except subprocess.TimeoutExpired:
+        except subprocess.TimeoutExpired as exc:
+            log_ignored(exc)
             self._process.kill()
             self._process.wait()
         self._reader.join(1)
@@ -228,7 +229,7 @@ def _environment(env: Mapping[str, str] | None) -> dict[str, str]:
     return {"PATH": os.environ.get("PATH", PATH), **(env or {})}
 
 
-def _lesser(within: str) -> list[str]:
+def _low_priority(within: str) -> list[str]:
     """Return the words to put before a command so that it gets less priority than what serves, and ends with this process."""
     weights = [f"--property={name}={LITTLE}" for name in ("CPUWeight", "IOWeight")]
     scope = ["systemd-run", "--scope", "--quiet", "--collect", f"--slice={within}", *weights]

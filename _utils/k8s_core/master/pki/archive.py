@@ -16,7 +16,7 @@ from collections.abc import Callable, Sequence
 
 from salt.exceptions import SaltInvocationError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directories, now, read, sweep
@@ -180,7 +180,8 @@ def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | N
         try:
             if not base64.b64decode(text.strip(), validate=True):
                 raise ValueError
-        except ValueError:
+        except ValueError as exc:
+            log_ignored(exc)
             return "not an encryption key (base64)"
         if live and (in_use := live(text)) is not None:
             return None if in_use else "another key than the controllers use under this name"

@@ -11,9 +11,10 @@ from typing import Any, cast
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.master.pki.workers import NODE as NAME  # one rule for all objects without a namespace
 from k8s_core.model.config.rows import Pki
+from k8s_core.model.pki import pem
 from k8s_core.model.pki.csr import CLIENT, KUBELET, SERVING, USAGE, Request
 from k8s_core.system.pki import issue
 
@@ -45,14 +46,12 @@ def sign(pki: Pki, request: Request) -> str:
     try:
         asked = x509.load_pem_x509_csr(request["request"].encode())
         valid = asked.is_signature_valid
-    except (ValueError, TypeError):
+    except (ValueError, TypeError) as exc:
+        log_ignored(exc)
         valid = False
     if not valid:
         raise FormulaError("the request is not readable, or not signed with its own key")
-    try:
-        names = asked.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-    except x509.ExtensionNotFound:
-        names = None
+    names = pem.extension(asked, x509.SubjectAlternativeName) or None
     if reason := refusal(request, asked.subject, names):
         raise FormulaError(reason)
     days = min(pki["days_valid"], request["expires_s"] / DAY_S) if request["expires_s"] else pki["days_valid"]

@@ -2,8 +2,7 @@
 
 from typing import TypedDict
 
-from salt.exceptions import CommandExecutionError
-
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.master.pki import material
 from k8s_core.model.config.rows import Pki
 from k8s_core.model.pki import pem
@@ -28,7 +27,8 @@ def coming(pki: Pki, force: bool = False) -> dict[str, dict[str, Coming]]:
     """
     try:
         due = {path: change.done for path, change in material.differences(pki, force=force).items() if change.done != "removed"}
-    except (CommandExecutionError, OSError, ValueError):
+    except (FormulaError, OSError, ValueError) as exc:
+        log_ignored(exc)
         return {}
     found: dict[str, dict[str, Coming]] = {}
     for row in pki["certificates"]:

@@ -14,20 +14,18 @@ from collections.abc import Callable, Iterator
 from typing import Literal, NamedTuple
 
 from cryptography import x509
-from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.pki import archive, links, rotation, workers
-from k8s_core.model import messages
+from k8s_core.model import bootstrap, messages
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
-from k8s_core.system.pki import fingerprints, founding, issue
+from k8s_core.system.pki import fingerprints, issue
 
 END = "-----END CERTIFICATE-----\n"
-ANOTHER_KEY = "it does not belong to the key"
 ANOTHER_CA = "another CA signed it"
 REMOVED = "no longer declared; kept and removed"
 AGAIN = "declared again; reused"
@@ -74,7 +72,7 @@ def differences(
         Remove encryption keys from the shares that the pillar does not name any more (default False: their rotation may need
         them until its last step).
     mark
-        The mark to hand out, which says whether the cluster exists (``founding``); by default the present one stays.
+        The mark to hand out, which says whether the cluster exists (``bootstrap``); by default the present one stays.
 
     Raises FormulaError if a CA or a shared key is lost: a cluster never gets a new one in its place.
     """
@@ -151,7 +149,7 @@ def key_names(cfg: Config) -> set[str]:
 def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None) -> Iterator[Step]:
     files.refuse_closed(os.path.join(pki["directory"], name) for name in DIRECTORIES)
     _refuse_if_lost(pki, exists)
-    deliveries = [row for row in pki["deliveries"] if row["name"] != founding.FILE]
+    deliveries = [row for row in pki["deliveries"] if row["name"] != bootstrap.FILE]
     for delivery in deliveries:  # before anything is written
         _bundle(_source(delivery), delivery)
     of_workers = {workers.share(pki, worker) for worker in workers.names(pki)}
@@ -252,7 +250,7 @@ def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[Step]:
         issue.refuse_if_ended(pki, row["authority"])
     if not os.path.exists(key_path):
         yield Step(key_path, "missing", lambda: put(pki, key_path, issue.new_key(pki)))
-    elif why and why != ANOTHER_KEY:  # a run that was cut off after this step leaves just that
+    elif why and (not os.path.exists(path) or issue.is_pair(key_path, path)):  # else an interrupted run has replaced the key
         yield Step(key_path, why, lambda: put(pki, key_path, issue.new_key(pki)))
     if why:
         yield Step(path, why, lambda: put(pki, path, issue.leaf_certificate(pki, row) + _chain(pki, row)))
@@ -268,7 +266,7 @@ def former(pki: Pki, row: Certificate) -> Pair | None:
         keys = [row["key"], *keys]
     for path in archive.withdrawn(pki["directory"], row["path"]):
         for key in keys:
-            with suppress(CommandExecutionError, OSError):  # another one is made if this is not a pair any more
+            with suppress(FormulaError, OSError):  # another one is made if this is not a pair any more
                 if not _leaf_fault(pki, {**row, "path": path, "key": key}):
                     return Pair(path, key)
     return None
@@ -297,14 +295,24 @@ def _cluster(pki: Pki, mark: Mark | None) -> Iterator[Step]:
     """Hand out the mark, which says whether the cluster exists, to all controllers."""
     if not mark:
         return
-    text = founding.text_of(mark)
-    own = f"{pki['directory']}/{founding.FILE}"
-    for path in [own, *(row["target"] for row in pki["deliveries"] if row["name"] == founding.FILE)]:
+    text = bootstrap.text_of(mark)
+    own = f"{pki['directory']}/{bootstrap.FILE}"
+    for path in [own, *(row["target"] for row in pki["deliveries"] if row["name"] == bootstrap.FILE)]:
         if not os.path.exists(path):
             put = functools.partial(files.write if path == own else functools.partial(_put_in_place, pki), path, text)
             yield Step(path, "missing", put)
         elif issue.read_text(path) != text:
-            yield Step(path, f"the cluster is {mark['state']}", functools.partial(founding.hand_out, path, text))
+            yield Step(path, f"the cluster is {mark['state']}", functools.partial(_replace_mark, path, text))
+
+
+def _replace_mark(path: str, text: str) -> archive.Undo | None:
+    """Write the mark over another one. Returns what undoes it; None if the state of the cluster changed."""
+    former = files.text(path)
+    files.write(path, text)
+    same = bootstrap.parsed(former).get("state") == bootstrap.parsed(text).get(
+        "state"
+    )  # then only the declared controllers differ
+    return functools.partial(files.write, path, former) if same else None
 
 
 def _source(row: Delivery) -> str:
@@ -355,7 +363,7 @@ def read(path: str, row: Delivery) -> str:
     text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM")
     try:
         return contents.select(text, kinds)
-    except CommandExecutionError as exc:
+    except FormulaError as exc:
         raise FormulaError(f"{path}: {exc}. Correct the file, or restore it from a backup.") from exc
 
 
@@ -470,7 +478,7 @@ def _leaf_fault(pki: Pki, row: Certificate) -> str | None:
         return "its key was missing"
     certificate, path = issue.read_certificate(row["path"]), f"{pki['directory']}/authorities/{row['authority']}-ca.crt"
     if not issue.is_pair(row["key"], row["path"]):
-        return ANOTHER_KEY
+        return "it does not belong to the key"
     if not os.path.exists(path):  # yet to be made, in a dry run
         return ANOTHER_CA
     authority = issue.read_certificate(path)

@@ -8,12 +8,11 @@ import datetime
 import os
 import re
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
+from typing import Any, Literal, TypedDict, get_args
 
 import yaml
-from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.master.pki import archive
 from k8s_core.model.config.rows import Pki
 from k8s_core.model.pki import pem
@@ -23,13 +22,25 @@ from k8s_core.system.pki import issue
 
 __all__ = ["SERVICE_ACCOUNT", "managed", "paths_of"]  # the master uses these through this module, too
 
-STEPS = ("trust", "sign", "drop")
-SAID = {
+Step = Literal["trust", "sign", "drop", "end"]  # at the end the mark is removed
+STEPS: tuple[Step, ...] = ("trust", "sign", "drop")
+DESCRIPTIONS = {
     "trust": "all trust the next one, too; the present one signs",
     "sign": "the new one signs; all still trust the former one",
     "drop": "nobody trusts the former one any more",
 }
+Changes = dict[str, dict[str, Step | None]]  # {name: {"old": step or None, "new": step}}
 Moves = Iterator[tuple[str, str, Callable[[], object]]]  # path, why, and the action
+
+
+class Plan(TypedDict, total=False):
+    """What is left to do in a rotation."""
+
+    names: list[str]
+    steps: list[Step]
+    begins: bool
+    waited: bool  # with overlap only: ``wait`` was called, or is too late
+    fault: str  # why nothing can be done, or ""
 
 
 def plan(
@@ -38,10 +49,9 @@ def plan(
     until: str | None = None,
     overlap: bool = True,
     rewound: Mapping[str, str] | None = None,
-) -> dict[str, Any]:
+) -> Plan:
     """
-    Return what is left to do in a rotation: ``names``, ``steps`` (after the last one ``end``), ``begins`` (bool), and ``fault``
-    (str).
+    Return what is left to do in a rotation.
 
     authority
         Name of a CA (str), several (list), or ``all`` for each that the master made; ``service-account`` for that key.
@@ -52,8 +62,7 @@ def plan(
     rewound
         The steps at which rotations stand once ``rewind`` was called, by their names.
 
-    A rotation that was cut off goes on with the rollout of its present step. ``fault`` is the sentence for the operator if
-    nothing can be done, otherwise "". With overlap there is also ``waited`` (bool): whether ``wait`` was called, or is too late.
+    A rotation that was cut off goes on with the rollout of its present step.
     """
     asked = [authority] if isinstance(authority, str) else authority or []
     if asked == ["all"]:
@@ -63,7 +72,7 @@ def plan(
         begun = [] if fault else exchanged(pki["directory"])
         names = list(dict.fromkeys([*asked, *begun]))
         marks = [] if fault else [_mark(pki["directory"], name) or {"step": None} for name in names]
-    except CommandExecutionError as exc:
+    except FormulaError as exc:
         fault = str(exc)
     if not fault and until and not overlap:
         fault = f"until={until} is for a rotation with overlap. Without overlap there is one step: leave it out."
@@ -75,7 +84,7 @@ def plan(
         return {"names": names, "steps": ["drop", "end"], "begins": not begun, "fault": ""}
     marks = [{"step": rewound[name]} if rewound and name in rewound else mark for name, mark in zip(names, marks, strict=True)]
     first = min(_number(mark["step"]) or 1 for mark in marks)
-    steps = STEPS[first - 1 : _number(until)] if until else (*STEPS[first - 1 :], "end")
+    steps: tuple[Step, ...] = STEPS[first - 1 : _number(until)] if until else (*STEPS[first - 1 :], "end")
     begins, waited = any(not mark["step"] for mark in marks), all("waited" in mark or mark["step"] == "drop" for mark in marks)
     return {"names": names, "steps": list(steps), "begins": begins, "waited": waited, "fault": ""}
 
@@ -88,12 +97,12 @@ def status(directory: str) -> dict[str, str]:
             if mark := _mark(directory, name):
                 stands = said(name, mark["step"]) if mark["overlap"] else _way_on(name)
                 found[name] = f"{stands} Since {mark['since']}, begun {mark['begun']}."
-        except CommandExecutionError as exc:
+        except FormulaError as exc:
             found[name] = str(exc)
     return found
 
 
-def said(name: str, step: str) -> str:
+def said(name: str, step: Step) -> str:
     """
     Return a sentence on the present step of a rotation.
 
@@ -103,12 +112,12 @@ def said(name: str, step: str) -> str:
     what = "service-account key" if name == SERVICE_ACCOUNT else f"{name} CA"
     if step == "end":
         return f"{what}: rotated."
-    return f"{what}: step {_number(step)} of {len(STEPS)}, {step}: {SAID[step]}."
+    return f"{what}: step {_number(step)} of {len(STEPS)}, {step}: {DESCRIPTIONS[step]}."
 
 
-def differences(pki: Pki, names: list[str], step: str) -> dict[str, dict[str, str | None]]:
+def differences(pki: Pki, names: list[str], step: Step) -> Changes:
     """
-    Return the rotations that have not reached ``step``: {name: {"old": step or None, "new": step}}.
+    Return the rotations that have not reached ``step``.
 
     names
         Names of CAs, or ``service-account`` (list).
@@ -123,7 +132,7 @@ def differences(pki: Pki, names: list[str], step: str) -> dict[str, dict[str, st
     return found
 
 
-def advance(pki: Pki, names: list[str], step: str) -> dict[str, dict[str, str | None]]:
+def advance(pki: Pki, names: list[str], step: Step) -> Changes:
     """
     Bring rotations to ``step``: first write the mark, then change the pair's files. Returns what ``differences`` does.
 
@@ -162,7 +171,7 @@ def noted(pki: Pki, name: str, fact: str) -> Any:
     return (_mark(pki["directory"], name) or {}).get(fact)
 
 
-def signing(directory: str) -> dict[str, str]:
+def signing(directory: str) -> dict[str, Step]:
     """Return the step of each rotation with overlap whose new pair signs: ``sign`` or ``drop``."""
     marks = {name: _mark(directory, name) for name in _under_way(directory)}
     return {name: mark["step"] for name, mark in marks.items() if mark and mark["overlap"] and mark["step"] != "trust"}
@@ -178,7 +187,7 @@ def halves(pki: Pki, name: str) -> list[str]:
     return list(newest.values()) or [paths["public"]]
 
 
-def rewind(pki: Pki, name: str, step: str, former: str) -> None:
+def rewind(pki: Pki, name: str, step: Step, former: str) -> None:
     """
     Take the files of a rotation back to ``trust`` or ``sign``, by the moves of ``_moves`` in reverse. So if it is cut off, the
     files are as after a step that was cut off.
@@ -227,7 +236,7 @@ def exchanged(directory: str) -> list[str]:
     return [name for name in _under_way(directory) if not (_mark(directory, name) or {"overlap": True})["overlap"]]
 
 
-def unexchanged(pki: Pki, names: list[str]) -> dict[str, dict[str, str | None]]:
+def unexchanged(pki: Pki, names: list[str]) -> Changes:
     """Return which of ``names`` the master has not exchanged without overlap yet, as ``differences`` does."""
     marks = {name: _mark(pki["directory"], name) for name in names}
     return {
@@ -237,7 +246,7 @@ def unexchanged(pki: Pki, names: list[str]) -> dict[str, dict[str, str | None]]:
     }
 
 
-def exchange(pki: Pki, names: list[str]) -> dict[str, dict[str, str | None]]:
+def exchange(pki: Pki, names: list[str]) -> Changes:
     """
     Exchange pairs without overlap: a new one signs, and no other is trusted. Returns what ``unexchanged`` does.
 
@@ -257,7 +266,7 @@ def exchange(pki: Pki, names: list[str]) -> dict[str, dict[str, str | None]]:
     for name, change in found.items():
         if name not in begun and change["old"] in STEPS[1:]:
             settle(pki, name)
-            for step in (*STEPS, "end")[_number(change["old"]) :]:
+            for step in get_args(Step)[_number(change["old"]) :]:
                 advance(pki, [name], step)
         with archive.locked(pki["directory"]):
             for step in STEPS[max(0, _number(_step(pki["directory"], name)) - 1) :]:
@@ -307,7 +316,7 @@ def chain(pki: Pki, name: str) -> str | None:
     raise _lost(paths["cross"])
 
 
-def _write_mark(pki: Pki, name: str, step: str, overlap: bool = True) -> None:
+def _write_mark(pki: Pki, name: str, step: Step, overlap: bool = True) -> None:
     now = datetime.datetime.now(datetime.timezone.utc).strftime("%Y-%m-%dT%H:%M:%SZ")
     begun = (_mark(pki["directory"], name) or {"begun": now})["begun"]
     mark = {"step": step, "since": now, "begun": begun} | ({} if overlap else {"overlap": False})
@@ -334,7 +343,7 @@ def _moves(pki: Pki, name: str) -> Moves:
             yield paths["former"], "no longer trusted", lambda: _drop(pki, paths)
 
 
-def _guessed(paths: Paths) -> str:
+def _guessed(paths: Paths) -> Step:
     """Return the step of a rotation as its files alone show it."""
     if os.path.exists(paths["next_key"]):
         return "trust"
@@ -427,7 +436,8 @@ def _mark(directory: str, name: str) -> dict[str, Any] | None:
         if text is None:
             return None
         mark = yaml.safe_load(text)
-    except (yaml.YAMLError, RecursionError, ValueError):
+    except (yaml.YAMLError, RecursionError, ValueError) as exc:
+        log_ignored(exc)
         mark = None
     if not isinstance(mark, dict) or mark.get("step") not in STEPS:
         raise FormulaError(
@@ -437,7 +447,7 @@ def _mark(directory: str, name: str) -> dict[str, Any] | None:
     return {"since": "?", "begun": "?", "overlap": True, **mark}
 
 
-def _step(directory: str, name: str) -> str | None:
+def _step(directory: str, name: str) -> Step | None:
     mark = _mark(directory, name)
     return mark["step"] if mark else None
 
@@ -446,7 +456,7 @@ def _number(step: str | None) -> int:
     return STEPS.index(step) + 1 if step in STEPS else 0
 
 
-def _refuse(pki: Pki, name: str, old: str | None, step: str) -> None:
+def _refuse(pki: Pki, name: str, old: str | None, step: Step) -> None:
     """Raise if ``step`` cannot follow: a step was left out, or a file that it needs is missing."""
     paths = paths_of(pki["directory"], name)
     if name not in managed(pki):
@@ -494,5 +504,6 @@ def _text(path: str) -> str | None:
     try:
         with open(path, encoding="utf-8", newline="") as handle:
             return handle.read()
-    except FileNotFoundError:
+    except FileNotFoundError as exc:
+        log_ignored(exc)
         return None

@@ -5,7 +5,6 @@ Its certificate is both what the kubelet joins with, and what it serves with.
 """
 
 import glob
-import ipaddress
 import os
 import re
 import shlex
@@ -13,13 +12,13 @@ from collections.abc import Collection
 from typing import Any
 
 import yaml
-from cryptography import x509
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, rotation
 from k8s_core.model import net
 from k8s_core.model.config import placeholders
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
+from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki import issue
 
@@ -90,10 +89,8 @@ def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]
     """
     if not NODE.fullmatch(worker):
         raise FormulaError(f"{worker!r} cannot be the name of a node: lower-case letters, digits, hyphens and dots.")
-    try:
-        ipaddress.ip_address(address)
-    except ValueError:
-        raise FormulaError(f"{worker}: {address!r} is not an IP address.") from None
+    if not net.is_ip(address):
+        raise FormulaError(f"{worker}: {address!r} is not an IP address.")
     words = {**placeholders.values(cfg, None), "id": worker, "address": address, "server": server or cfg["admin"]["server"]}
     declared = placeholders.fill(cfg["worker"]["files"], words)
     return {f"{share(cfg['pki'], worker)}/{name}": _text(content) for name, content in declared.items()}
@@ -153,9 +150,7 @@ def certificates(pki: Pki) -> list[Certificate]:
     found = []
     for worker in names(pki) if pki["authorities"]["kubernetes"]["managed"] else ():
         present = issue.read_certificate(f"{share(pki, worker)}/kubelet.crt")
-        sans = present.extensions.get_extension_for_class(x509.SubjectAlternativeName).value
-        own = [f"DNS:{name}" for name in sans.get_values_for_type(x509.DNSName)]
-        found.append(certificate(pki, worker, own + [f"IP:{address}" for address in sans.get_values_for_type(x509.IPAddress)]))
+        found.append(certificate(pki, worker, pem.valid_for(issue.pem_of(present))))
     return found
 
 

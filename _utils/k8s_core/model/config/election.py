@@ -5,6 +5,8 @@ from typing import Any
 
 import yaml
 
+from k8s_core.errors import log_ignored
+
 # How flags and a kube-scheduler's configuration name the leader's lease.
 ELECTION = {
     "leader-elect": "leaderElect",
@@ -28,7 +30,8 @@ def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
     if isinstance(config, str):
         try:
             config = yaml.safe_load(config)
-        except (yaml.YAMLError, RecursionError, ValueError):
+        except (yaml.YAMLError, RecursionError, ValueError) as exc:
+            log_ignored(exc)
             config = None  # the component says what it thinks of it
     section = config.get("leaderElection") if isinstance(config, Mapping) else None
     said = section if isinstance(section, Mapping) else {}

@@ -7,6 +7,7 @@ Plain comparisons of the flags and files of one component.
 import ipaddress
 from collections.abc import Iterator, Mapping
 
+from k8s_core.errors import log_ignored
 from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API, MANAGER, PILLAR, SCHEDULER
 
@@ -67,7 +68,8 @@ def _node_masks(row: Row, here: str) -> Iterator[str]:
     try:
         ranges = [ipaddress.ip_network(one) for one in str(settings.get("cluster-cidr", "")).split(",") if one]
         own = {flag: int(str(value)) for flag, value in settings.items() if flag.startswith(common)}
-    except ValueError:
+    except ValueError as exc:
+        log_ignored(exc)
         return  # the binary reports it
     if len(ranges) > 1 and own.get(common):
         yield f"{here}:{common}: is not for two pod ranges. Write {common}-ipv4 and {common}-ipv6 instead."

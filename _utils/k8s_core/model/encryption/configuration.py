@@ -9,7 +9,7 @@ from typing import Any
 
 import yaml
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.kinds import PROVIDERS
 from k8s_core.model.config.sections import EncryptionRule
 
@@ -133,7 +133,8 @@ def differing(declared: list[Entry], answers: dict[str, Any]) -> list[str]:
 def _is_options(word: str) -> bool:
     try:
         return not word or isinstance(json.loads(word), dict)
-    except ValueError:
+    except ValueError as exc:
+        log_ignored(exc)
         return False
 
 

@@ -2,7 +2,6 @@
 
 import datetime
 import hashlib
-import ipaddress
 import re
 from typing import Any
 
@@ -12,7 +11,8 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model import net
 
 BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----.*?-----END [A-Z ]+-----", re.S)
 # At the beginning of a line: inside a YAML or JSON document a PEM block is a value, quoted or indented.
@@ -183,7 +183,8 @@ def lost_authorities(old: str, new: str) -> list[str]:
     now = datetime.datetime.now(datetime.timezone.utc)
     try:
         texts = [certificates(text) if text else [] for text in (old, new)]
-    except FormulaError:
+    except FormulaError as exc:
+        log_ignored(exc)
         return []
     before, after = ({_authority(one): one for one in found if one.not_valid_after_utc >= now} for found in texts)
     stays = {one.subject for known, one in after.items() if known in before}
@@ -222,7 +223,8 @@ def public_keys(text: str) -> list[str]:
                 key = serialization.load_pem_private_key(block.encode(), password=None).public_key()
             else:
                 key = serialization.load_pem_public_key(block.encode())
-        except UNREADABLE:
+        except UNREADABLE as exc:
+            log_ignored(exc)
             continue
         found.append(hashlib.sha256(public_bytes(key)).hexdigest())
     return found
@@ -284,12 +286,9 @@ def certificates(text: str) -> list[x509.Certificate]:
     return found
 
 
-def extension(certificate: x509.Certificate, kind: type[Any]) -> Any:
+def extension(certificate: x509.Certificate | x509.CertificateSigningRequest, kind: type[Any]) -> Any:
     """Return the value of an extension by its class, such as ``x509.ExtendedKeyUsage``; [] without one."""
-    try:
-        return certificate.extensions.get_extension_for_class(kind).value
-    except x509.ExtensionNotFound:
-        return []
+    return next((entry.value for entry in certificate.extensions if isinstance(entry.value, kind)), [])
 
 
 def _described(certificate: x509.Certificate) -> str:
@@ -305,7 +304,8 @@ def _if_any(text: str) -> list[x509.Certificate]:
     """Return the certificates of a text; [] if it is something else."""
     try:
         return certificates(text)
-    except FormulaError:
+    except FormulaError as exc:
+        log_ignored(exc)
         return []
 
 
@@ -326,7 +326,8 @@ def _key_problems(leaf: x509.Certificate, key: str) -> list[str]:
 def _authority_problems(chain: list[x509.Certificate], authority: str, now: datetime.datetime) -> list[str]:
     try:
         trusted = certificates(authority)
-    except FormulaError:
+    except FormulaError as exc:
+        log_ignored(exc)
         return ["its CA file is not a PEM certificate"]
     current, others = chain[0], chain[1:]
     for _ in range(len(chain)):
@@ -347,17 +348,15 @@ def _authority_problems(chain: list[x509.Certificate], authority: str, now: date
 def signed(certificate: x509.Certificate, issuer: x509.Certificate) -> bool:
     try:
         certificate.verify_directly_issued_by(issuer)
-    except (InvalidSignature, *UNREADABLE):
+    except (InvalidSignature, *UNREADABLE) as exc:
+        log_ignored(exc)
         return False
     return True
 
 
 def _usage_problems(leaf: x509.Certificate, usage: str) -> list[str]:
-    try:
-        allowed = leaf.extensions.get_extension_for_class(x509.ExtendedKeyUsage).value
-    except x509.ExtensionNotFound:
-        return []
-    if USAGES[usage] in allowed or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in allowed:
+    allowed = extension(leaf, x509.ExtendedKeyUsage)
+    if not allowed or USAGES[usage] in allowed or ExtendedKeyUsageOID.ANY_EXTENDED_KEY_USAGE in allowed:
         return []
     return [f"its extended key usage does not include {usage}"]
 
@@ -369,10 +368,8 @@ def _promised(text: str) -> list[str]:
 
 def _covers(names: list[str], san: str) -> bool:
     """Tell whether ``names``, as of ``valid_for``, have a name or address."""
-    try:
-        return f"IP:{ipaddress.ip_address(san)}" in names
-    except ValueError:
-        pass
+    if address := net.parse_ip(san):
+        return f"IP:{address}" in names
     wildcard = "*." + san.partition(".")[2]
     return any(name.lower() in (f"dns:{san}".lower(), f"dns:{wildcard}".lower()) for name in names)
 

@@ -17,8 +17,8 @@ from k8s_core.model.pki import pem
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import build, disk, store
 from k8s_core.node.preflight import accepted
-from k8s_core.system import files, pillar, processes
-from k8s_core.system.pki import expiry, kept
+from k8s_core.system import pillar, processes
+from k8s_core.system.pki import expiry
 
 
 def component(row: Row | str) -> Row:
@@ -83,10 +83,6 @@ def prune_generations(home: str, keep: int) -> list[str]:
 
 def sweep_drafts() -> list[str]:
     return _removed(f"{build.DRAFT}-*", build.sweep_drafts)
-
-
-def sweep_archive(directory: str) -> int:
-    return len(_removed(f"{glob.escape(directory)}/**/{files.SCRATCH}*", lambda: kept.sweep(directory)))
 
 
 def _removed(pattern: str, remove: Callable[[], None]) -> list[str]:

@@ -5,8 +5,7 @@ import glob
 import os
 from typing import Any, TypedDict
 
-from salt.exceptions import CommandExecutionError
-
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import Components
 from k8s_core.model.pki import pem
 from k8s_core.system import files
@@ -49,7 +48,8 @@ def ends(directory: str, within_days: float | None = None, short_lived: bool = F
             continue
         try:
             first = min(pem.certificates(text), key=lambda one: one.not_valid_after_utc)
-        except CommandExecutionError:
+        except FormulaError as exc:
+            log_ignored(exc)
             found[os.path.basename(path)] = {"days": None, "until": None, "subject": None}
             continue
         left, limit = (first.not_valid_after_utc - now) / DAY, within_days

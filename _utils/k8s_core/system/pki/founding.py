@@ -1,8 +1,6 @@
 """Read and write the mark that a cluster exists (``model.bootstrap``)."""
 
-import functools
 import os
-from collections.abc import Callable
 
 from k8s_core.model.bootstrap import (
     FILE,
@@ -96,19 +94,6 @@ def all_moved(row: Row) -> bool:
     """
     had, declared = mark(row).get("nodes") or {}, _declared(row)
     return len(had) > 1 and bool({*had} & {*declared}) and not {*had.values()} & {*declared.values()}
-
-
-def hand_out(path: str, text: str) -> Callable[[], None] | None:
-    """
-    Write the mark to a file that has another one. Returns what undoes it; None if the cluster became another one.
-
-    path, text
-        Of the file.
-    """
-    former = files.text(path)
-    files.write(path, text)
-    same = parsed(former).get("state") == parsed(text).get("state")  # then only the declared controllers differ
-    return functools.partial(files.write, path, former) if same else None
 
 
 def keep(row: Row, **facts: str | None) -> bool:

@@ -10,7 +10,6 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPrivateKeyTypes as Private
 from cryptography.x509.oid import NameOID
-from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.rows import Certificate, Pki
@@ -187,7 +186,7 @@ def read_key(path: str) -> Private:
     text = read_text(path)
     try:
         return cast(Private, contents.private_key(text))
-    except CommandExecutionError as exc:
+    except FormulaError as exc:
         raise FormulaError(f"{path}: {exc}. Correct the file, or restore it from a backup.") from exc
 
 
@@ -218,10 +217,7 @@ def _sign(builder: x509.CertificateBuilder, key: Private) -> str:
 
 def _identifier(authority: x509.Certificate) -> x509.AuthorityKeyIdentifier:
     """Return the identifier of a CA's key for what it signs: as its certificate has it, which one that was brought may lack."""
-    try:
-        own = authority.extensions.get_extension_for_class(x509.SubjectKeyIdentifier).value
-    except x509.ExtensionNotFound:
-        own = x509.SubjectKeyIdentifier.from_public_key(authority.public_key())
+    own = pem.extension(authority, x509.SubjectKeyIdentifier) or x509.SubjectKeyIdentifier.from_public_key(authority.public_key())
     return x509.AuthorityKeyIdentifier.from_issuer_subject_key_identifier(own)
 
 

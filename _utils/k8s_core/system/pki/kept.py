@@ -60,15 +60,17 @@ def listed(directory: str, name: str = "**") -> list[str]:
     return sorted((path for path in glob.glob(pattern, recursive=True) if os.path.isfile(path)), reverse=True)
 
 
-def sweep(directory: str) -> None:
+def sweep(directory: str) -> int:
     """
-    Remove what a write that was cut off has left.
+    Remove the temporary files of interrupted writes, and return their number.
 
     directory
         The directory of certificates. No other run may be writing there (``locked``).
     """
-    for path in glob.glob(os.path.join(glob.escape(directory), "**", f"{files.SCRATCH}*"), recursive=True):
+    paths = glob.glob(os.path.join(glob.escape(directory), "**", f"{files.SCRATCH}*"), recursive=True)
+    for path in paths:
         os.unlink(path)
+    return len(paths)
 
 
 @contextlib.contextmanager

@@ -9,9 +9,8 @@ from collections.abc import Mapping
 from typing import Any
 
 import yaml
-from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, NotYetAvailable
+from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored
 from k8s_core.model import net
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
@@ -161,7 +160,8 @@ def certificate(text: str) -> str:
         if "client-certificate-data" in user:
             return base64.b64decode(user["client-certificate-data"]).decode()
         return files.text(user["client-certificate"])
-    except (ValueError, AttributeError, KeyError, IndexError, RecursionError, TypeError, yaml.YAMLError):
+    except (ValueError, AttributeError, KeyError, IndexError, RecursionError, TypeError, yaml.YAMLError) as exc:
+        log_ignored(exc)
         return ""
 
 
@@ -201,7 +201,8 @@ def facts(text: str) -> dict[str, Any]:
             f"key {hashlib.sha256(secret.encode()).hexdigest()[:12]}" if secret else None
         )
         return summary
-    except (yaml.YAMLError, AttributeError, KeyError, IndexError, RecursionError, TypeError, ValueError, CommandExecutionError):
+    except (yaml.YAMLError, AttributeError, KeyError, IndexError, RecursionError, TypeError, ValueError, FormulaError) as exc:
+        log_ignored(exc)
         return {"server": "unreadable"}
 
 
