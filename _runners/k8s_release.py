@@ -78,14 +78,14 @@ def pin(
     """
     try:
         pillar.choose(cluster)
-        cfg, known = _cluster(release, etcd), []
-        for one in pins.found(cfg, _architectures(cfg), shutil.which("cosign") if verify else None):
-            output.show(f"{one.file} {one.arch}: {one.proof}", aside=True)
-            known.append(one)
-        if not known:
+        cfg, entries = _cluster(release, etcd), []
+        for entry in pins.found(cfg, _architectures(cfg), shutil.which("cosign") if verify else None):
+            output.show(f"{entry.file} {entry.arch}: {entry.proof}", aside=True)
+            entries.append(entry)
+        if not entries:
             raise FormulaError("Controllers get all files from this master, so there is nothing to pin.")
         today = time.strftime("%Y-%m-%d", time.gmtime())
-        text = pins.text(known, f"For Kubernetes {cfg['release']}, by `salt-run k8s_release.pin` on {today}.")
+        text = pins.text(entries, f"For Kubernetes {cfg['release']}, by `salt-run k8s_release.pin` on {today}.")
         if path:
             files.write(os.path.abspath(path), text, mode="0644")
     except (CommandExecutionError, OSError) as exc:
@@ -111,8 +111,8 @@ def _cluster(release: str | None, etcd: str | None) -> Config:
 def _architectures(cfg: Config) -> set[str]:
     """Return the architectures of the controllers."""
     nodes = list(cfg["controllers"])
-    said = __salt__["salt.execute"](nodes, "grains.get", ["cpuarch"], tgt_type="list")
-    found = {kinds.ARCHITECTURES[machine] for machine in said.values() if machine in kinds.ARCHITECTURES}
-    if not found:
+    responses = __salt__["salt.execute"](nodes, "grains.get", ["cpuarch"], tgt_type="list")
+    architectures = {kinds.ARCHITECTURES[machine] for machine in responses.values() if machine in kinds.ARCHITECTURES}
+    if not architectures:
         raise FormulaError(f"No controller told its architecture. Look at `salt -L {','.join(nodes)} test.ping`.")
-    return found
+    return architectures

@@ -65,7 +65,7 @@ def text(pins: Iterable[Pin], title: str) -> str:
             entries.setdefault(f"{pin.file}:", []).append(f"{pin.arch}: {pin.digest} # {pin.proof}")
     for section, entries in sections.items():
         lines += [f"  {section}:", "    checksums:"]
-        lines += [line for entry, more in entries.items() for line in (f"      {entry}", *(f"        {one}" for one in more))]
+        lines += [line for entry, more in entries.items() for line in (f"      {entry}", *(f"        {row}" for row in more))]
     return "\n".join([*lines, ""])
 
 

@@ -27,11 +27,11 @@ def traces(mark: Mark) -> dict[str, list[str]]:
     mark
         The mark.
     """
-    found: dict[str, list[str]] = {}
+    by_minion: dict[str, list[str]] = {}
     for key in (*PLACES, "members"):
         for minion, trace in (mark.get(key) or {}).items():
-            found.setdefault(minion, []).append(trace)
-    return found
+            by_minion.setdefault(minion, []).append(trace)
+    return by_minion
 
 
 def is_new_place(mark: Mark, address: str) -> bool:
@@ -77,11 +77,11 @@ def moment(seconds: float | None = None) -> dict[str, Any]:
 
 def parsed(text: str | None) -> Mark:
     try:
-        found = json.loads(text or "{}")
+        mark = json.loads(text or "{}")
     except (ValueError, TypeError) as exc:
         log_ignored(exc)
         return {}
-    return found if isinstance(found, dict) and found.get("state") in (FOUNDED, FOUNDING) else {}
+    return mark if isinstance(mark, dict) and mark.get("state") in (FOUNDED, FOUNDING) else {}
 
 
 def text_of(mark: Mark) -> str:

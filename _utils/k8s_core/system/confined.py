@@ -86,7 +86,7 @@ def run(command: list[str], writable: str | None = None, account: Account = NOBO
             raise _unasked(command, f"it cannot be run, {exc.strerror}") from exc
         raise Damaged(f"{command[0]} cannot be run ({exc.strerror}): is it damaged?") from exc
     try:
-        said = finish(process, command, TIMEOUT_S, MOST_MIB).stdout
+        output = finish(process, command, TIMEOUT_S, MOST_MIB).stdout
     except CutOff as exc:
         raise _unasked(command, exc.reason) from exc
     except Failed as exc:
@@ -96,7 +96,7 @@ def run(command: list[str], writable: str | None = None, account: Account = NOBO
     if process.returncode < 0:
         ended = f"{_asked(command)} was ended by {signal.Signals(-process.returncode).name}"
         raise Damaged(f"{ended}: is it damaged?") if is_question else FormulaError(f"{ended}.")
-    return {"status": process.returncode, "said": said}
+    return {"status": process.returncode, "said": output}
 
 
 def in_network(namespace: str, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
@@ -140,8 +140,8 @@ def _popen(command: list[str], before: Callable[[], None]) -> subprocess.Popen[b
 
 
 def _unasked(command: list[str], reason: str) -> FormulaError:
-    said = f"{_asked(command)} could not be asked: {reason} (is the node busy, or out of memory?). Run this again."
-    return FormulaError(said)
+    message = f"{_asked(command)} could not be asked: {reason} (is the node busy, or out of memory?). Run this again."
+    return FormulaError(message)
 
 
 def _asked(command: list[str]) -> str:
@@ -221,10 +221,10 @@ def _checked(failed: int, call: str) -> None:
 
 
 def _without_network() -> None:
-    with socket.socket() as one:
-        fcntl.ioctl(one, SIOCSIFFLAGS, struct.pack("16sH14x", b"lo", IFF_UP))
+    with socket.socket() as probe:
+        fcntl.ioctl(probe, SIOCSIFFLAGS, struct.pack("16sH14x", b"lo", IFF_UP))
         try:
-            one.bind((NOWHERE, 0))
+            probe.bind((NOWHERE, 0))
         except OSError:
             return
     raise OSError("an address that is nobody's can be bound")

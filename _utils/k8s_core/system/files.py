@@ -139,21 +139,21 @@ def load(path: str) -> dict[str, Any]:
         Absolute path.
     """
     try:
-        found = json.loads(text(path) or "{}")
+        document = json.loads(text(path) or "{}")
     except ValueError as exc:
         log_ignored(exc)
         return {}
-    return found if isinstance(found, dict) else {}
+    return document if isinstance(document, dict) else {}
 
 
-def owner(there: os.stat_result) -> tuple[str, str]:
+def owner(status: os.stat_result) -> tuple[str, str]:
     """
     Return the names of user and group that a file belongs to; a number if it has no name.
 
-    there
+    status
         What ``os.stat`` says of the file.
     """
-    return _name(pwd.getpwuid, there.st_uid), _name(grp.getgrgid, there.st_gid)
+    return _name(pwd.getpwuid, status.st_uid), _name(grp.getgrgid, status.st_gid)
 
 
 def refuse_closed(directories: Iterable[str]) -> None:
@@ -200,8 +200,8 @@ def _name(look_up: Callable[[int], pwd.struct_passwd | grp.struct_group], number
 def _ids(path: str, user: str | None, group: str | None) -> tuple[int, int]:
     """Return the numbers of owner and group that a file is to have; -1 for those of whoever writes it."""
     try:
-        there = os.stat(path)
-        known = there.st_uid, there.st_gid
+        status = os.stat(path)
+        known = status.st_uid, status.st_gid
     except FileNotFoundError as exc:
         log_ignored(exc)
         known = -1, -1

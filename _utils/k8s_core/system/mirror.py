@@ -110,8 +110,8 @@ def fetch(row: Download, path: str) -> None:
 
     Raises FormulaError that names the pillar key, and OSError for what this node's disk refuses.
     """
-    if there := at_hand(row):
-        shutil.copyfile(there, path)
+    if local := at_hand(row):
+        shutil.copyfile(local, path)
         return
     with open(path, "wb") as handle:
         checked = -MIB
@@ -131,7 +131,7 @@ def _parts(row: Download, url: str, most_mib: int) -> Iterator[bytes]:
     try:
         with requests.get(url, stream=True, timeout=row["timeout_s"], verify=_trusted(row)) as answer:
             answer.raise_for_status()
-            if not url.lower().startswith(PLAIN) and any(one.url.lower().startswith(PLAIN) for one in (*answer.history, answer)):
+            if not url.lower().startswith(PLAIN) and any(hop.url.lower().startswith(PLAIN) for hop in (*answer.history, answer)):
                 raise FormulaError(f"{row['mirror_key']}: {url} redirects to plain http, which anybody could intercept.")
             read = getattr(answer.raw, "read1", answer.raw.read)  # Salt 3006 has an urllib3 without the first
             while part := read(PIECE, decode_content=True):
@@ -185,12 +185,12 @@ def _trusted(row: Download) -> str | bool:
 
 def _no_fetch(row: Download, url: str, exc: requests.RequestException) -> str:
     """Return the sentence for a failed request, with the way out if it is known."""
-    told = str(exc.args[0]) if exc.args else type(exc).__name__
-    way = next((f". {words}" for sign, words in WAYS.items() if sign in told), "")
-    if row["ca"] and UNVERIFIED in told:
+    message = str(exc.args[0]) if exc.args else type(exc).__name__
+    way = next((f". {words}" for sign, words in WAYS.items() if sign in message), "")
+    if row["ca"] and UNVERIFIED in message:
         way = (
             f". Only the CAs in {row['ca']} count (kubernetes_controller:binaries:ca), for etcd's mirror, too. Add this mirror's "
             "CA to that file on the nodes; /etc/ssl/certs/ca-certificates.crt has those of public servers"
         )
-    reason = told.rsplit(": ", 1)[-1].strip("'\")>") if "Max retries" in told else told  # requests nests what it tells
+    reason = message.rsplit(": ", 1)[-1].strip("'\")>") if "Max retries" in message else message  # requests nests what it tells
     return f"{row['mirror_key']}: cannot fetch {url}: {reason}{way}"

@@ -130,10 +130,10 @@ def complaint(name: str, since: float | None = None) -> str:
     if since:
         command.append(f"--since=@{int(time.time() - time.monotonic() + since)}")
     lines = [line for line in run.program(command).stdout.splitlines() if line[:1].strip()]  # help texts are indented
-    for telling in (VERDICT, TELLING):
-        found = [line for line in lines if telling.search(line)]
-        if found:
-            return CHANGING.sub("", found[-1]).partition(',"stacktrace":')[0][:500]  # etcd's own
+    for pattern in (VERDICT, TELLING):
+        matches = [line for line in lines if pattern.search(line)]
+        if matches:
+            return CHANGING.sub("", matches[-1]).partition(',"stacktrace":')[0][:500]  # etcd's own
     return ""
 
 
@@ -165,7 +165,7 @@ def executable(pid: int) -> str | None:
 
 def _listening(port: int, address: str | None = None) -> set[str]:
     """Return the ``socket:[inode]`` names of the sockets that listen on ``port`` (state 0A in /proc/net/tcp)."""
-    wanted, found = net.parse_ip(address), set()
+    wanted, inodes = net.parse_ip(address), set()
     for table in ("/proc/net/tcp", "/proc/net/tcp6"):
         for line in files.text(table).splitlines()[1:]:
             fields = line.split()
@@ -173,13 +173,13 @@ def _listening(port: int, address: str | None = None) -> set[str]:
             if fields[3] != "0A" or int(number, 16) != port:
                 continue
             if wanted is None or wanted.is_unspecified or _bound(host) in (wanted, None):
-                found.add(f"socket:[{fields[9]}]")
-    return found
+                inodes.add(f"socket:[{fields[9]}]")
+    return inodes
 
 
 def _bound(digits: str) -> net.IPAddress | None:
     """Return the address that stands in a table of /proc/net, words in the order of this machine; None for all of them."""
     words = (digits[start : start + 8] for start in range(0, len(digits), 8))
-    found = ipaddress.ip_address(b"".join(int(word, 16).to_bytes(4, sys.byteorder) for word in words))
-    found = getattr(found, "ipv4_mapped", None) or found
-    return None if found.is_unspecified else found
+    address = ipaddress.ip_address(b"".join(int(word, 16).to_bytes(4, sys.byteorder) for word in words))
+    address = getattr(address, "ipv4_mapped", None) or address
+    return None if address.is_unspecified else address

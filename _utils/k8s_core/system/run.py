@@ -150,12 +150,12 @@ def finish(
     command, timeout_s, most_mib
         See ``program``, which also tells what is returned and raised.
     """
-    said = {pipe: bytearray() for pipe in (process.stdout, process.stderr) if pipe}
+    output = {pipe: bytearray() for pipe in (process.stdout, process.stderr) if pipe}
     deadline = time.monotonic() + timeout_s
     try:
         with selectors.DefaultSelector() as selector:
-            for pipe in said:
-                selector.register(pipe, selectors.EVENT_READ, said[pipe])
+            for pipe in output:
+                selector.register(pipe, selectors.EVENT_READ, output[pipe])
             while selector.get_map():
                 left = deadline - time.monotonic()
                 if left <= 0 or not (ready := selector.select(left)):
@@ -165,7 +165,7 @@ def finish(
                     key.data.extend(part)
                     if not part:
                         selector.unregister(key.fileobj)
-                if sum(map(len, said.values())) > most_mib * MIB:
+                if sum(map(len, output.values())) > most_mib * MIB:
                     raise Failed(command, f"killed: output exceeded {most_mib} MiB")
         process.wait(max(0, deadline - time.monotonic()))
     except subprocess.TimeoutExpired as exc:
@@ -173,10 +173,10 @@ def finish(
     finally:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
-        for pipe in said:
+        for pipe in output:
             pipe.close()
         process.wait()
-    texts = [said[pipe].decode(errors="replace") if pipe else "" for pipe in (process.stdout, process.stderr)]
+    texts = [output[pipe].decode(errors="replace") if pipe else "" for pipe in (process.stdout, process.stderr)]
     return subprocess.CompletedProcess(command, process.returncode, *texts)
 
 

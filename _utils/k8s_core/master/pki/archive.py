@@ -103,9 +103,9 @@ def candidates(directory: str, name: str) -> list[str]:
 
     Kept versions count, and copies in the shares of minions. If its other half is lost, too, none can be proven to fit.
     """
-    found = listed(directory, name)
-    found += sorted(glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name)))))
-    return [path for path in found if _witness(directory, name) and not _misfit(directory, name, read(path))]
+    paths = listed(directory, name)
+    paths += sorted(glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name)))))
+    return [path for path in paths if _witness(directory, name) and not _misfit(directory, name, read(path))]
 
 
 def restore(directory: str, name: str, source: str | None = None, live: Callable[[str], bool | None] | None = None) -> str:
@@ -188,9 +188,9 @@ def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | N
         return f"another key than {witness}" if witness and read(witness).strip() != text.strip() else None
     if name.endswith(".key") and (problem := pem.key_problem(text)):
         return problem
-    found = list(dict.fromkeys(pem.public_keys(text)))
-    if len(found) != 1:
-        return f"expected one key or certificate, found {len(found)}"
-    if witness and found != pem.public_keys(read(witness))[:1]:
+    keys = list(dict.fromkeys(pem.public_keys(text)))
+    if len(keys) != 1:
+        return f"expected one key or certificate, found {len(keys)}"
+    if witness and keys != pem.public_keys(read(witness))[:1]:
         return f"it does not belong to {witness}"
     return None

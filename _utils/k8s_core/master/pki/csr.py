@@ -23,17 +23,17 @@ NODES, EVERYTHING = "system:nodes", "system:masters"
 DAY_S = 24 * 3600
 
 
-def shaped(found: Any) -> list[Request]:
+def shaped(response: Any) -> list[Request]:
     """Return those requests of a controller's answer that are such. Plain function."""
-    words, items = ("name", "signer", "user", "request"), found if isinstance(found, list) else []
+    fields, items = ("name", "signer", "user", "request"), response if isinstance(response, list) else []
     return [
-        cast(Request, one)
-        for one in items
-        if isinstance(one, dict)
-        and all(isinstance(one.get(word), str) for word in words)
-        and NAME.fullmatch(one["name"])
-        and isinstance(one.get("usages"), list)
-        and isinstance(one.get("expires_s"), (int, type(None)))
+        cast(Request, item)
+        for item in items
+        if isinstance(item, dict)
+        and all(isinstance(item.get(field), str) for field in fields)
+        and NAME.fullmatch(item["name"])
+        and isinstance(item.get("usages"), list)
+        and isinstance(item.get("expires_s"), (int, type(None)))
     ]
 
 
@@ -44,18 +44,18 @@ def sign(pki: Pki, request: Request) -> str:
     Raises FormulaError with the reason if it must not have one.
     """
     try:
-        asked = x509.load_pem_x509_csr(request["request"].encode())
-        valid = asked.is_signature_valid
+        csr = x509.load_pem_x509_csr(request["request"].encode())
+        valid = csr.is_signature_valid
     except (ValueError, TypeError) as exc:
         log_ignored(exc)
         valid = False
     if not valid:
         raise FormulaError("the request is not readable, or not signed with its own key")
-    names = pem.extension(asked, x509.SubjectAlternativeName) or None
-    if reason := refusal(request, asked.subject, names):
+    names = pem.extension(csr, x509.SubjectAlternativeName) or None
+    if reason := refusal(request, csr.subject, names):
         raise FormulaError(reason)
     days = min(pki["days_valid"], request["expires_s"] / DAY_S) if request["expires_s"] else pki["days_valid"]
-    return issue.leaf(pki, "signer", asked.subject, asked.public_key(), [USAGE[request["signer"]]], days, names)
+    return issue.leaf(pki, "signer", csr.subject, csr.public_key(), [USAGE[request["signer"]]], days, names)
 
 
 def refusal(request: Request, subject: x509.Name, names: x509.SubjectAlternativeName | None) -> str:
@@ -66,8 +66,8 @@ def refusal(request: Request, subject: x509.Name, names: x509.SubjectAlternative
         What it asks for.
     """
     signer, usages = request["signer"], set(map(str, request["usages"]))
-    groups = [str(one.value) for one in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
-    users = [str(one.value) for one in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
+    groups = [str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
+    users = [str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if signer not in USAGE:
         return f"{signer} is no signer of this formula"
     usage = "server auth" if signer == SERVING else "client auth"

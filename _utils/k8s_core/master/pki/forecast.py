@@ -30,15 +30,15 @@ def coming(pki: Pki, force: bool = False) -> dict[str, dict[str, Coming]]:
     except (FormulaError, OSError, ValueError) as exc:
         log_ignored(exc)
         return {}
-    found: dict[str, dict[str, Coming]] = {}
+    by_minion: dict[str, dict[str, Coming]] = {}
     for row in pki["certificates"]:
         pair = (row["path"], row["key"])
         if row["minion"] and due.keys() & {*pair}:  # a certificate and its key are judged together
             former = material.former(pki, row) if due.get(row["path"]) == "reused" else None
-            known = pem.public_keys(issue.read_text(former.path))[0] if former else ""
-            told: Coming = {"sans": issue.names(row), "key": known}
-            found.setdefault(row["minion"], {}).update({path.rpartition("/")[2]: told for path in pair})
+            fingerprint = pem.public_keys(issue.read_text(former.path))[0] if former else ""
+            expected: Coming = {"sans": issue.names(row), "key": fingerprint}
+            by_minion.setdefault(row["minion"], {}).update({path.rpartition("/")[2]: expected for path in pair})
     for delivery in pki["deliveries"]:
         if delivery["minion"] and delivery["target"] in due:
-            found.setdefault(delivery["minion"], {})[delivery["name"]] = {"sans": [], "key": ""}
-    return found
+            by_minion.setdefault(delivery["minion"], {})[delivery["name"]] = {"sans": [], "key": ""}
+    return by_minion

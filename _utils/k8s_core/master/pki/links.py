@@ -32,9 +32,9 @@ def lacking(pki: Pki, shares: Iterable[str]) -> Iterator[tuple[str, Callable[[],
         link = os.path.join(pki["file_tree"], "hosts", os.path.basename(own))
         if os.path.realpath(link) == os.path.realpath(own):
             continue
-        if found := [os.path.realpath(path) for path in glob.glob(f"{glob.escape(link)}/*/*") if os.path.isfile(path)]:
+        if foreign := [os.path.realpath(path) for path in glob.glob(f"{glob.escape(link)}/*/*") if os.path.isfile(path)]:
             raise FormulaError(
-                f"{os.path.basename(own)} belongs to another cluster: its files are in {os.path.dirname(found[0])}. Take "
+                f"{os.path.basename(own)} belongs to another cluster: its files are in {os.path.dirname(foreign[0])}. Take "
                 "it out there and roll that cluster out, or remove that directory if the cluster is gone."
             )
         yield link, functools.partial(_link, link, own)

@@ -142,8 +142,8 @@ def key_names(cfg: Config) -> set[str]:
     """
     directory, reference = cfg["pki"]["directory"], {name: known for known, name in cfg["pki"]["files"].items()}
     places = ("shared/*", "brought/*", "brought/*/*", "hosts/*/*/*", "kept/*/shared/*", "kept/*/hosts/*/*/*")
-    found = [os.path.basename(path) for place in places for path in glob.glob(f"{glob.escape(directory)}/{place}")]
-    return {*certificates.encryption_keys(cfg["encryption"]), *found, *(reference.get(name, name) for name in found)}
+    names = [os.path.basename(path) for place in places for path in glob.glob(f"{glob.escape(directory)}/{place}")]
+    return {*certificates.encryption_keys(cfg["encryption"]), *names, *(reference.get(name, name) for name in names)}
 
 
 def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None) -> Iterator[Step]:
@@ -434,24 +434,24 @@ def _refuse_if_known(pki: Pki, path: str, half: str | None = None) -> None:
 
     The master never had the key of a CA that was brought, so a copy of a file in ``brought/`` shows nothing.
     """
-    found = [half] if half and os.path.exists(half) else []
+    evidence = [half] if half and os.path.exists(half) else []
     is_authority = os.path.basename(os.path.dirname(path)) == "authorities"
-    for one in filter(None, (path, half)):
-        found += [copy for copy in _copies(pki, os.path.basename(one)) if not (is_authority and _is_brought(pki, copy))]
-    if found:
+    for original in filter(None, (path, half)):
+        evidence += [copy for copy in _copies(pki, os.path.basename(original)) if not (is_authority and _is_brought(pki, copy))]
+    if evidence:
         raise FormulaError(
-            f"{path} is lost (but {found[0]} exists). A cluster never gets a new one in its place: restore it from a backup"
+            f"{path} is lost (but {evidence[0]} exists). A cluster never gets a new one in its place: restore it from a backup"
             f"{_how_to_restore(pki, path)}."
         )
 
 
 def _copies(pki: Pki, name: str) -> list[str]:
     """Return the copies of a file of ``authorities/`` or ``shared/``: in the shares of minions, and in the archive."""
-    share, found = f"hosts/*/{pki['pillar']}", []
+    share, copies = f"hosts/*/{pki['pillar']}", []
     for place in (share, f"kept/*/{share}", "kept/*/authorities", "kept/*/shared"):
-        for one in dict.fromkeys((name, pki["files"].get(name, name))):
-            found += sorted(glob.glob(f"{glob.escape(pki['directory'])}/{place}/{glob.escape(one)}"))
-    return found
+        for file in dict.fromkeys((name, pki["files"].get(name, name))):
+            copies += sorted(glob.glob(f"{glob.escape(pki['directory'])}/{place}/{glob.escape(file)}"))
+    return copies
 
 
 def _is_brought(pki: Pki, path: str) -> bool:
@@ -459,7 +459,7 @@ def _is_brought(pki: Pki, path: str) -> bool:
     name, brought = glob.escape(os.path.basename(path)), glob.escape(f"{pki['directory']}/brought")
     places = [*glob.iglob(f"{brought}/{name}"), *glob.iglob(f"{brought}/*/{name}")]
     copy = issue.read_text(path)
-    texts = [issue.read_text(one) for one in places if os.path.isfile(one)]
+    texts = [issue.read_text(place) for place in places if os.path.isfile(place)]
     return any({*contents.blocks(copy)} <= {*contents.blocks(text)} if contents.blocks(copy) else text == copy for text in texts)
 
 

@@ -64,13 +64,13 @@ def plan(
 
     A rotation that was cut off goes on with the rollout of its present step.
     """
-    asked = [authority] if isinstance(authority, str) else authority or []
-    if asked == ["all"]:
-        asked = [name for name in managed(pki) if name != SERVICE_ACCOUNT]
-    fault = _fault(pki, asked, until)
+    requested = [authority] if isinstance(authority, str) else authority or []
+    if requested == ["all"]:
+        requested = [name for name in managed(pki) if name != SERVICE_ACCOUNT]
+    fault = _fault(pki, requested, until)
     try:
         begun = [] if fault else exchanged(pki["directory"])
-        names = list(dict.fromkeys([*asked, *begun]))
+        names = list(dict.fromkeys([*requested, *begun]))
         marks = [] if fault else [_mark(pki["directory"], name) or {"step": None} for name in names]
     except FormulaError as exc:
         fault = str(exc)
@@ -91,15 +91,15 @@ def plan(
 
 def status(directory: str) -> dict[str, str]:
     """Return the present step of each rotation that is under way, in words; see ``k8s_rotation.status``."""
-    found = {}
+    descriptions = {}
     for name in _under_way(directory):
         try:
             if mark := _mark(directory, name):
-                stands = said(name, mark["step"]) if mark["overlap"] else _way_on(name)
-                found[name] = f"{stands} Since {mark['since']}, begun {mark['begun']}."
+                description = said(name, mark["step"]) if mark["overlap"] else _way_on(name)
+                descriptions[name] = f"{description} Since {mark['since']}, begun {mark['begun']}."
         except FormulaError as exc:
-            found[name] = str(exc)
-    return found
+            descriptions[name] = str(exc)
+    return descriptions
 
 
 def said(name: str, step: Step) -> str:
@@ -124,12 +124,12 @@ def differences(pki: Pki, names: list[str], step: Step) -> Changes:
     step
         ``trust``, ``sign``, ``drop``, or ``end`` after the last rollout.
     """
-    found = {}
+    changes = {}
     for name in names:
         old = _step(pki["directory"], name)
         if (step == "end" and old) or (step != "end" and _number(old) < _number(step)):
-            found[name] = {"old": old, "new": step}
-    return found
+            changes[name] = {"old": old, "new": step}
+    return changes
 
 
 def advance(pki: Pki, names: list[str], step: Step) -> Changes:
@@ -142,16 +142,16 @@ def advance(pki: Pki, names: list[str], step: Step) -> Changes:
     Raises FormulaError, before anything is changed, if a step would be left out or a file that it needs is lost.
     """
     with archive.locked(pki["directory"]):
-        found = differences(pki, names, step)
-        for name, change in found.items():
+        changes = differences(pki, names, step)
+        for name, change in changes.items():
             _refuse(pki, name, change["old"], step)
-        for name in found:
+        for name in changes:
             if step == "end":
                 os.unlink(paths_of(pki["directory"], name)["mark"])
                 continue
             _write_mark(pki, name, step)
             settle(pki, name)
-    return found
+    return changes
 
 
 def wait(pki: Pki, names: list[str]) -> None:
@@ -256,14 +256,14 @@ def exchange(pki: Pki, names: list[str]) -> Changes:
     The present key and certificate may be lost. If a rotation with overlap is under way and its new pair signs already, that
     rotation is ended first and another pair is made: the attacker may know the new pair, too.
     """
-    found, begun = unexchanged(pki, names), exchanged(pki["directory"])
-    for name in found:
+    changes, begun = unexchanged(pki, names), exchanged(pki["directory"])
+    for name in changes:
         paths = paths_of(pki["directory"], name)
         if name not in managed(pki):
             raise FormulaError(_fault(pki, [name], None))
         if not any(os.path.exists(paths[what]) for what in ("key", "public", "mark")):
             raise FormulaError(f"{paths['key']} does not exist, so there is nothing to exchange. Is there a cluster?")
-    for name, change in found.items():
+    for name, change in changes.items():
         if name not in begun and change["old"] in STEPS[1:]:
             settle(pki, name)
             for step in get_args(Step)[_number(change["old"]) :]:
@@ -272,7 +272,7 @@ def exchange(pki: Pki, names: list[str]) -> Changes:
             for step in STEPS[max(0, _number(_step(pki["directory"], name)) - 1) :]:
                 _write_mark(pki, name, step, overlap=False)
                 settle(pki, name)
-    return found
+    return changes
 
 
 def pending(pki: Pki, name: str) -> dict[str, str]:
@@ -421,12 +421,12 @@ def _lost(path: str) -> FormulaError:
 
 def _under_way(directory: str) -> list[str]:
     """Return the names of the rotations that are under way."""
-    found = []
+    rotations = []
     for place, pattern in (("authorities", r"(.+)-ca\.rotation"), ("shared", rf"({SERVICE_ACCOUNT})\.rotation")):
         path = os.path.join(directory, place)
         names = sorted(os.listdir(path)) if os.path.isdir(path) else []
-        found += [match[1] for match in map(re.compile(pattern).fullmatch, names) if match]
-    return found
+        rotations += [match[1] for match in map(re.compile(pattern).fullmatch, names) if match]
+    return rotations
 
 
 def _mark(directory: str, name: str) -> dict[str, Any] | None:
@@ -475,12 +475,12 @@ def _refuse(pki: Pki, name: str, old: str | None, step: Step) -> None:
             issue.cross_half(pki, name, present, present)
 
 
-def _fault(pki: Pki, asked: object, until: str | None) -> str:
+def _fault(pki: Pki, requested: object, until: str | None) -> str:
     """Return why what is asked for cannot be rotated, or ""."""
     valid = f"Valid names: {', '.join(managed(pki)) or 'none'}; several in a list; or all, for every CA."
-    if not asked or not isinstance(asked, list):
+    if not requested or not isinstance(requested, list):
         return f'Say which CA to rotate: pillar=\'{{"authority": "kubernetes"}}\'. {valid}'
-    for name in asked:
+    for name in requested:
         row = pki["authorities"].get(name) if isinstance(name, str) else None
         if name in managed(pki):
             continue

@@ -25,10 +25,10 @@ def refuse_strangers(pki: Pki) -> None:
         path = next(filter(os.path.isfile, _brought(pki, row)), None)
         if row["minion"] and path:
             texts.setdefault(row["minion"], {})[row["name"]] = path, material.read(path, row)
-    found = [] if pki["encryption"]["managed"] else _of_secrets(pki, texts)
-    found += [] if pki["service_account"]["managed"] else _of_tokens(pki, texts)
-    if found:
-        raise FormulaError("\n".join(found))
+    errors = [] if pki["encryption"]["managed"] else _of_secrets(pki, texts)
+    errors += [] if pki["service_account"]["managed"] else _of_tokens(pki, texts)
+    if errors:
+        raise FormulaError("\n".join(errors))
 
 
 def former(pki: Pki, new: Collection[str], live: Collection[str]) -> list[str]:
@@ -56,7 +56,7 @@ def _brought(pki: Pki, row: Delivery) -> list[str]:
 
 
 def _of_secrets(pki: Pki, texts: Texts) -> list[str]:
-    found = []
+    errors = []
     for reference in pki["encryption_keys"]:
         name = pki["files"].get(reference, reference)
         first: dict[str, str] = {}
@@ -64,12 +64,12 @@ def _of_secrets(pki: Pki, texts: Texts) -> list[str]:
             if name in held:
                 first.setdefault(held[name][1].strip(), held[name][0])
         if len(first) > 1:
-            found.append(
+            errors.append(
                 f"kubernetes_controller:encryption: {reference} is not the same key on all controllers "
                 f"({', '.join(first.values())}), so they could not read each other's Secrets. Put the one in use into "
                 f"{pki['directory']}/brought/{name}, and remove the others."
             )
-    return found
+    return errors
 
 
 def _of_tokens(pki: Pki, texts: Texts) -> list[str]:
@@ -84,14 +84,14 @@ def _of_tokens(pki: Pki, texts: Texts) -> list[str]:
         for minion, held in texts.items()
         if accepts in held
     }
-    found = []
+    errors = []
     for held in texts.values():
         path, text = held.get(signs, ("", ""))
         strangers = [minion for minion, keys in known.items() if not {*pem.public_keys(text)} <= keys]
         if strangers:
-            found.append(
+            errors.append(
                 f"kubernetes_controller:pki:service_account: {', '.join(strangers)} would refuse the tokens that are signed with "
                 f"{path}. Use one pair on all controllers ({pki['directory']}/brought/{signs} and {accepts}), or add the public "
                 f"half of this key to each {accepts}."
             )
-    return list(dict.fromkeys(found))
+    return list(dict.fromkeys(errors))

@@ -126,7 +126,7 @@ def names(pki: Pki) -> list[str]:
 def led_to(pki: Pki, addresses: Collection[str]) -> list[str]:
     """Return the workers whose files lead to API servers at one of these addresses."""
     urls = {name: SERVER.findall(files.text(f"{share(pki, name)}/bootstrap.kubeconfig")) for name in names(pki)}
-    return [name for name, found in urls.items() if {net.host(url) for url in found} & {*addresses}]
+    return [name for name, servers in urls.items() if {net.host(url) for url in servers} & {*addresses}]
 
 
 def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
@@ -136,22 +136,22 @@ def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
     dry_run
         True: nothing is changed (default False).
     """
-    found = sorted(glob.glob(f"{glob.escape(share(pki, worker))}/*"))
-    if found and not dry_run:
+    paths = sorted(glob.glob(f"{glob.escape(share(pki, worker))}/*"))
+    if paths and not dry_run:
         with archive.locked(pki["directory"]):
-            for path in found:
+            for path in paths:
                 archive.keep(pki["directory"], path)
                 os.unlink(path)
-    return found
+    return paths
 
 
 def certificates(pki: Pki) -> list[Certificate]:
     """Return the rows of the certificates that workers have got, so that they are renewed with all others."""
-    found = []
+    rows = []
     for worker in names(pki) if pki["authorities"]["kubernetes"]["managed"] else ():
         present = issue.read_certificate(f"{share(pki, worker)}/kubelet.crt")
-        found.append(certificate(pki, worker, pem.valid_for(issue.pem_of(present))))
-    return found
+        rows.append(certificate(pki, worker, pem.valid_for(issue.pem_of(present))))
+    return rows
 
 
 def authorities(pki: Pki, worker: str) -> list[Delivery]:

@@ -57,8 +57,8 @@ def of_row(cfg: AnyConfig, row: Mapping[str, Any]) -> list[str]:
         names = [*listed(row["pki"]), *listed(row.get("fits", []))]
         return [name for name in names if _authority(cfg, name).get("enabled", True) and (name != SIGNER_KEY or signs(cfg))]
     if "kubeconfig" in row:
-        asked = row["kubeconfig"]
-        return [*listed(asked["authority"]), asked["certificate"], asked["key"]]
+        kubeconfig = row["kubeconfig"]
+        return [*listed(kubeconfig["authority"]), kubeconfig["certificate"], kubeconfig["key"]]
     return list(encryption_keys(cfg["encryption"])) if "encryption" in row else []
 
 
@@ -93,7 +93,7 @@ def kinds(cfg: Declared) -> dict[str, list[str]]:
     result: dict[str, list[str]] = {}
     for reference, names in sorted(uses.items()):
         result.setdefault(file_name(cfg, reference), []).append(_kind(cfg, reference, names))
-    return {name: [] if "" in found else sorted({*found}) for name, found in result.items()}
+    return {name: [] if "" in all_kinds else sorted({*all_kinds}) for name, all_kinds in result.items()}
 
 
 def _kind(cfg: Declared, reference: str, uses: list[str]) -> str:
@@ -124,7 +124,7 @@ def made(cfg: Declared) -> dict[str, DeclaredCertificate]:
 
 def rows(cfg: Declared) -> list[Certificate]:
     """Return a row for each certificate that the master makes: those of each controller, and its own (``minion`` is None)."""
-    pki, found, certificates = cfg["pki"], [], made(cfg)
+    pki, result, certificates = cfg["pki"], [], made(cfg)
     for minion in (*cfg["controllers"], None):
         words = placeholders.values(cfg, minion)
         directory = _share(pki, minion) if minion else f"{pki['directory']}/admin"
@@ -141,8 +141,8 @@ def rows(cfg: Declared) -> list[Certificate]:
                 "path": f"{directory}/{file_name(cfg, name + '.crt')}",
                 "key": f"{directory}/{file_name(cfg, name + '.key')}",
             }
-            found.append(filled | own)
-    return found
+            result.append(filled | own)
+    return result
 
 
 def deliveries(cfg: Declared) -> list[Delivery]:
@@ -154,23 +154,25 @@ def deliveries(cfg: Declared) -> list[Delivery]:
     (``minion`` is None) has a share, too: the CA for the operator's kubeconfig.
     """
     pki, certificates, wanted = cfg["pki"], made(cfg), sorted(used(cfg))
-    found: list[Delivery] = []
+    result: list[Delivery] = []
     for minion in cfg["controllers"]:
         share = _share(pki, minion)
-        found.append({"minion": minion, "name": MARK, "target": f"{share}/{MARK}", "sources": [f"{pki['directory']}/{MARK}"]})
+        result.append({"minion": minion, "name": MARK, "target": f"{share}/{MARK}", "sources": [f"{pki['directory']}/{MARK}"]})
         for reference in wanted:
             if reference.rpartition(".")[0] not in certificates:
-                found.append(_delivery(cfg, reference, minion, f"{share}/{file_name(cfg, reference)}"))
+                result.append(_delivery(cfg, reference, minion, f"{share}/{file_name(cfg, reference)}"))
     if pki["authorities"]["kubernetes"]["managed"]:
-        found.append(_delivery(cfg, "kubernetes-ca.crt", None, f"{pki['directory']}/admin/kubernetes-ca.crt"))
+        result.append(_delivery(cfg, "kubernetes-ca.crt", None, f"{pki['directory']}/admin/kubernetes-ca.crt"))
     by_name = kinds(cfg)
-    return [{**row, "kinds": by_name.get(row["name"], []) if row["minion"] else [AUTHORITY]} for row in found]
+    return [{**row, "kinds": by_name.get(row["name"], []) if row["minion"] else [AUTHORITY]} for row in result]
 
 
 def by_hand(cfg: AnyConfig) -> list[str]:
     """Return the names of the files that the operator himself puts into a minion's share, for rows with ``pillar:``."""
-    asked = [row.get("pillar", "") for key in CONTROL_PLANE for row in cfg[key]["files"].values()]
-    return sorted({name for place, _, name in (one.partition(":") for one in asked) if place == cfg["pki"]["pillar"]})
+    references = [row.get("pillar", "") for key in CONTROL_PLANE for row in cfg[key]["files"].values()]
+    return sorted(
+        {name for place, _, name in (reference.partition(":") for reference in references) if place == cfg["pki"]["pillar"]}
+    )
 
 
 def _share(pki: PkiSettings, minion: str) -> str:
@@ -213,16 +215,16 @@ def switched_off(cfg: Shared) -> dict[ComponentKey, str]:
 
 def notes(cfg: AnyConfig, exists: Callable[[str], bool] = os.path.lexists) -> list[str]:
     """Return a sentence for each component that the formula started here, and that goes on although it is switched off."""
-    found = []
+    warnings = []
     for key, home in switched_off(cfg).items():
         if exists(f"{home}/live"):
             name, switch = CONTROL_PLANE[key], f"{PILLAR}:{key}:{'managed' if key == 'etcd' else 'enabled'}"
-            found.append(
+            warnings.append(
                 f"{switch} is false, but this node still has the {name} that the formula installed ({home}). Nothing renews its "
                 "certificates, and it fails when they end. If it is in use, set this key to true again. Otherwise run "
                 f"`systemctl disable --now {name}`, and move {home} away."
             )
-    return found
+    return warnings
 
 
 def misnamed(cfg: Declared) -> list[str]:
@@ -231,11 +233,11 @@ def misnamed(cfg: Declared) -> list[str]:
     known = {f"{name}.{part}" for name in pki["certificates"] for part in ("crt", "key")}
     known |= {f"{name}-ca.{part}" for name in pki["authorities"] for part in ("crt", "key")}
     known |= {"service-account.key", "service-account.pub"}
-    faults = [
+    errors = [
         f"{PILLAR}:encryption: {name} is the name of another key or certificate. Rename it." for name in sorted(keys & known)
     ]
     known |= keys | {name for key in CONTROL_PLANE for row in cfg[key]["files"].values() for name in of_row(cfg, row)}
-    return faults + [
+    return errors + [
         f"{PILLAR}:pki:files:{name}: no certificate, CA or key has this name{messages.nearest(name, known)}."
         for name in pki["files"]
         if name not in known
@@ -244,16 +246,16 @@ def misnamed(cfg: Declared) -> list[str]:
 
 def faults(pki: Pki) -> list[str]:
     """Find each CA and certificate that cannot be made as it is named."""
-    faults: list[str] = []
+    errors: list[str] = []
     paths: dict[str, str] = {}
     for row in pki["certificates"]:
         here, other = f"{PILLAR}:pki:certificates:{row['name']}", paths.setdefault(row["path"], row["name"])
         if other != row["name"]:
-            faults.append(f"{here}: is the same file as {other}, by {PILLAR}:pki:files; each needs its own.")
-        faults += _subject(row, here)
+            errors.append(f"{here}: is the same file as {other}, by {PILLAR}:pki:files; each needs its own.")
+        errors += _subject(row, here)
     for name, authority in pki["authorities"].items():
-        faults += _subject(authority, f"{PILLAR}:pki:authorities:{name}")
-    return list(dict.fromkeys(faults))  # what is wrong with a row is wrong on each node
+        errors += _subject(authority, f"{PILLAR}:pki:authorities:{name}")
+    return list(dict.fromkeys(errors))  # what is wrong with a row is wrong on each node
 
 
 def _subject(row: Mapping[str, Any], here: str) -> Iterator[str]:

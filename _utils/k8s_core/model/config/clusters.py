@@ -58,23 +58,23 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
             f"The master's pillar has {PILLAR}:controllers beside {CLUSTERS}, so their cluster is not known. In top.sls, give "
             f"the master only {CLUSTERS}, not the pillar of a cluster."
         ])  # fmt: skip
-    if faults := [*_common(name, named)]:
-        raise ConfigError(faults)
+    if errors := [*_common(name, named)]:
+        raise ConfigError(errors)
     return _merged(named[name], once or {})
 
 
 def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     """Return what is declared for each cluster, its places on the master included."""
-    given, found = pillar.get(CLUSTERS) or {}, {}
+    given, clusters = pillar.get(CLUSTERS) or {}, {}
     if not isinstance(given, dict):
         raise ConfigError([f"{CLUSTERS}: expected a dictionary of clusters by their names."])
     for name, own in ((str(name), own) for name, own in given.items()):
         if not NAME.fullmatch(name):
             raise ConfigError([f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."])
         places = {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
-        one = own.get(PILLAR) if isinstance(own, dict) else None
-        found[name] = _merged(places, one) if isinstance(one, dict) else {}
-    return found
+        declaration = own.get(PILLAR) if isinstance(own, dict) else None
+        clusters[name] = _merged(places, declaration) if isinstance(declaration, dict) else {}
+    return clusters
 
 
 def _merged(base: Mapping[str, Any], override: Mapping[str, Any]) -> dict[str, Any]:
@@ -90,9 +90,9 @@ def _unknown(name: str, known: list[str]) -> str:
     """Return a sentence on a name that leads to no cluster, or is missing."""
     if not known:
         return f"There is no cluster {name!r}: this master has a single one, without a name ({CLUSTERS} names several)."
-    said = f"There is no cluster {name!r}" if name else "Name the cluster that you mean"
+    problem = f"There is no cluster {name!r}" if name else "Name the cluster that you mean"
     how = f"add `cluster={known[0]}`, or to the pillar of a run `{CLUSTER}: {known[0]}`"
-    return f"{said}. This master has {', '.join(known)}: {how}."
+    return f"{problem}. This master has {', '.join(known)}: {how}."
 
 
 def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
@@ -124,10 +124,12 @@ def _keyspace(declared: dict[str, Any]) -> set[tuple[str, str]]:
     etcd, settings = _section(declared, "etcd"), _section(_section(declared, "apiserver"), "settings")
     servers = [] if etcd.get("managed") else listed(etcd.get("servers") or [])
     prefix = "/" + str(settings.get("etcd-prefix") or PREFIX).strip("/")
-    return {(str(one).rstrip("/"), prefix) for one in servers if "{" not in f"{one}{prefix}" and not LOCAL.match(str(one))}
+    return {
+        (str(server).rstrip("/"), prefix) for server in servers if "{" not in f"{server}{prefix}" and not LOCAL.match(str(server))
+    }
 
 
 def _section(declared: dict[str, Any], key: str) -> dict[str, Any]:
     """Return a part of a pillar; {} if it is not what it should be, which is told when its own cluster is rolled out."""
-    found = declared.get(key)
-    return found if isinstance(found, dict) else {}
+    section = declared.get(key)
+    return section if isinstance(section, dict) else {}

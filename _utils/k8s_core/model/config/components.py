@@ -34,14 +34,14 @@ def rows(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Compo
         The content of ``defaults.yaml``.
     """
     components: Components = {}
-    faults: list[str] = []
+    errors: list[str] = []
     words, common = placeholders.values(cfg, minion), _common(cfg, minion)
     for key, name in CONTROL_PLANE.items():
         if certificates.runs(cfg, key):
-            components[name], found = _row(cfg, key, name, words, common, defaults)
-            faults += found
+            components[name], row_errors = _row(cfg, key, name, words, common, defaults)
+            errors += row_errors
     places = [cfg["release_dir"], cfg["etcd"]["release_dir"], cfg["bin_dir"], cfg["rollout"]["snapshots"]["directory"]]
-    return components, faults + consistency.of_directories(components, places)
+    return components, errors + consistency.of_directories(components, places)
 
 
 def _common(cfg: Declared, minion: str) -> Common:
@@ -80,7 +80,7 @@ def _row(
     home, port = schema.homes(cfg)[key], cfg["etcd"]["client_port"] if key == "etcd" else cfg[key]["port"]
     words = {**words, "live": f"{home}/live", "port": port, "user": declared["user"], "group": declared["group"]}
     files, unit = _files(cfg, key, words), _unit(cfg["unit"], declared["unit"], words)
-    settings, faults = flags.of_settings(declared["settings"], words, f"{here}:settings")
+    settings, errors = flags.of_settings(declared["settings"], words, f"{here}:settings")
     if key == "controller_manager" and not certificates.signs(cfg):
         unused = [flag for flag in settings if flag.startswith("cluster-signing-")]
         settings = {
@@ -88,12 +88,12 @@ def _row(
             for flag, value in settings.items()
             if flag not in unused or declared["settings"][flag] != own["settings"].get(flag)
         }
-    faults += consistency.of_flags(key, settings, files, words) + consistency.of_pairs(key, declared, own)
+    errors += consistency.of_flags(key, settings, files, words) + consistency.of_pairs(key, declared, own)
     first_start = {}
     if key == "etcd":
         first_start = {flag: settings.pop(flag) for flag in FIRST_START if flag in settings}
         unit["Service"] |= {option: [*listed(unit["Service"].get(option, [])), ours] for option, ours in NEVER_EMPTY.items()}
-    directories, strange = _directories(declared["directories"], words, f"{here}:directories")
+    directories, directory_errors = _directories(declared["directories"], words, f"{here}:directories")
     writable = listed(unit["Service"].get("ReadWritePaths", []))
     unit["Service"]["ReadWritePaths"] = writable + [path for path in directories if path not in writable]
     needed, kept = [home, owner["release_dir"], *directories], unit["Service"].get("InaccessiblePaths", [])
@@ -122,7 +122,7 @@ def _row(
         "first_start": first_start,
         "probe": _probe(declared["probe"], name, settings, files, words["live"]),
     }
-    return row, faults + strange + work.faults(row, len(cfg["controllers"]))
+    return row, errors + directory_errors + work.faults(row, len(cfg["controllers"]))
 
 
 def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[str, File]:
@@ -155,15 +155,15 @@ def _unit(common: Mapping[str, Any], own: Mapping[str, Any], words: Mapping[str,
 
 def _own_options(cfg: Declared, key: ComponentKey, defaults: Mapping[str, Any]) -> dict[str, str]:
     """Return the place in the pillar of each unit option that the operator set himself: {SECTION:OPTION: place}."""
-    found: dict[str, str] = {}
+    places: dict[str, str] = {}
     for place, declared, known in (
         ("unit", cfg["unit"], defaults["unit"]),
         (f"{key}:unit", cfg[key]["unit"], defaults[key]["unit"]),
     ):
         for section, options in declared.items():
-            said = [option for option, value in options.items() if value != known.get(section, {}).get(option)]
-            found |= {f"{section}:{option}": f"{PILLAR}:{place}:{section}:{option}" for option in said}
-    return found
+            changed = [option for option, value in options.items() if value != known.get(section, {}).get(option)]
+            places |= {f"{section}:{option}": f"{PILLAR}:{place}:{section}:{option}" for option in changed}
+    return places
 
 
 def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) -> list[str]:
@@ -177,7 +177,7 @@ def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) ->
     """
     values = "\n".join(part for value in settings.values() for part in listed(value))
     homes = schema.homes(cfg).values()
-    others = [path for path in (*homes, cfg["etcd"]["data_dir"]) if not any(holds(path, one) for one in own)]
+    others = [path for path in (*homes, cfg["etcd"]["data_dir"]) if not any(holds(path, needed) for needed in own)]
     return [*listed(declared), *(f"-{path}" for path in others if f"{path}/" not in values)]
 
 
@@ -190,14 +190,14 @@ def _joined(declared: Mapping[str, Any], defaults: Mapping[str, Any], settings: 
 
 def _directories(declared: Mapping[str, str], words: Mapping[str, Any], here: str) -> tuple[dict[str, str], list[str]]:
     """Return the directories with placeholders filled in, as path and mode, and a sentence for each that is not a path."""
-    filled, faults = {}, []
+    filled, errors = {}, []
     for name, mode in declared.items():
-        place, strange = placeholders.fill(name, words), placeholders.unknown(name, words, f"{here}:{name}")
-        faults += strange
-        if not strange and not place.startswith("/"):
-            faults.append(f"{here}:{name}: {'not' if place == name else f'means {place}, which is not'} an absolute path.")
+        place, unknown = placeholders.fill(name, words), placeholders.unknown(name, words, f"{here}:{name}")
+        errors += unknown
+        if not unknown and not place.startswith("/"):
+            errors.append(f"{here}:{name}: {'not' if place == name else f'means {place}, which is not'} an absolute path.")
         filled[place] = mode
-    return filled, faults
+    return filled, errors
 
 
 def _probe(probe: Probe, name: str, settings: Settings, files: Mapping[str, File], live: str) -> Probe:

@@ -239,11 +239,11 @@ def of_node(cfg: Declared, node: Mapping[str, Any]) -> list[str]:
         ]
     if name not in node["interfaces"]:
         return [f"{PILLAR}:interface: {minion} has no interface {name!r} (it has {', '.join(sorted(node['interfaces']))})."]
-    address, found = cfg["controllers"][minion], node["interfaces"][name]
-    if address not in found:
+    address, addresses = cfg["controllers"][minion], node["interfaces"][name]
+    if address not in addresses:
         return [
             f"{PILLAR}:controllers:{minion}: {address} is not an address of interface {name} (it has "
-            f"{', '.join(found) or 'none'}). Correct the address or {PILLAR}:interface."
+            f"{', '.join(addresses) or 'none'}). Correct the address or {PILLAR}:interface."
         ]
     return [
         f"{PILLAR}:binaries:checksums:{file}: has no checksum for {node['arch']}, which {minion} needs. Add it."
@@ -282,16 +282,16 @@ def of_pairs(key: str, declared: Mapping[str, Any], defaults: Mapping[str, Any])
     declared, defaults
         The component's section of the merged configuration, and that of ``defaults.yaml``.
     """
-    files_, faults = declared["files"], []
+    files_, errors = declared["files"], []
     for name, pair in declared["pairs"].items():
         if pair != defaults["pairs"].get(name):
             named = {"": name, **{f":{part}": pair[part] for part in ("key", "authority") if part in pair}}
-            faults += [
+            errors += [
                 f"{PILLAR}:{key}:pairs:{name}{part}: {file} is not a file of the generation{messages.nearest(file, files_)}."
                 for part, file in named.items()
                 if file not in files_
             ]
-    return faults
+    return errors
 
 
 def _governed(key: str, settings: Settings, words: Mapping[str, Any]) -> Iterator[str]:
@@ -311,11 +311,11 @@ def _authentication(key: str, settings: Settings, files: Mapping[str, Any]) -> I
         return
     here, document = f"{PILLAR}:{key}:settings", files.get(file, {}).get("yaml") or {}
     content = f"{PILLAR}:{key}:files:{file}:yaml"
-    if found := [flag for flag in settings if flag.startswith("oidc-")]:
+    if oidc_flags := [flag for flag in settings if flag.startswith("oidc-")]:
         yield (
-            f"{here}:{found[0]}: kube-apiserver takes no oidc-* flags beside authentication-config. Write the issuer as an entry "
-            f"of {content}:jwt (https://kubernetes.io/docs/reference/access-authn-authz/authentication/), and leave "
-            f"{', '.join(found)} out."
+            f"{here}:{oidc_flags[0]}: kube-apiserver takes no oidc-* flags beside authentication-config. Write the issuer as "
+            f"an entry of {content}:jwt (https://kubernetes.io/docs/reference/access-authn-authz/authentication/), and leave "
+            f"{', '.join(oidc_flags)} out."
         )
     if "anonymous-auth" in settings and "anonymous" in document:
         off = " To switch anonymous requests off, write {enabled: false, conditions: null} there."
@@ -398,7 +398,7 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
     places
         Paths that are no component's, such as that of the releases.
     """
-    faults, homes = [], [row["home"] for row in components.values()]
+    errors, homes = [], [row["home"] for row in components.values()]
     inner = [f"{home}/{name}" for home in homes for name in ("generations", "live", "good")]
     for row in components.values():
         account = (row["user"], row["group"])
@@ -409,9 +409,9 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
             taken = [path for path in (*homes, *places, *others) if holds(directory, path)]
             taken += [path for path in (*inner, *others) if holds(path, directory)]
             if SHARED.fullmatch(directory) or taken:
-                said = f"{taken[0]} has another owner" if taken else "it belongs to the whole system"
-                faults.append(
-                    f"{PILLAR}:{row['key']}:directories:{directory}: {said}, and {row['name']} would own everything in it. Name "
-                    "a directory for it alone."
+                reason = f"{taken[0]} has another owner" if taken else "it belongs to the whole system"
+                errors.append(
+                    f"{PILLAR}:{row['key']}:directories:{directory}: {reason}, and {row['name']} would own everything in it. "
+                    "Name a directory for it alone."
                 )
-    return faults
+    return errors

@@ -117,5 +117,5 @@ def _row(
 
 def _unsupported(cfg: Shared, key: str, release: str) -> str:
     """Return why a release is not fetched, with the override, or ""."""
-    said = unsupported(key, release) if "release" not in cfg["rollout"]["ignore"] else ""
-    return f"{said} {messages.override('release')}" if said else ""
+    reason = unsupported(key, release) if "release" not in cfg["rollout"]["ignore"] else ""
+    return f"{reason} {messages.override('release')}" if reason else ""

@@ -34,8 +34,8 @@ def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
             log_ignored(exc)
             config = None  # the component says what it thinks of it
     section = config.get("leaderElection") if isinstance(config, Mapping) else None
-    said = section if isinstance(section, Mapping) else {}
-    elects, own, namespace = (flags.get(flag, said.get(key)) for flag, key in ELECTION.items())
+    options = section if isinstance(section, Mapping) else {}
+    elects, own, namespace = (flags.get(flag, options.get(key)) for flag, key in ELECTION.items())
     if str(elects).lower() in ("false", "f", "0"):
         return ""
     return f"{namespace}/{own or name}" if namespace and namespace != SYSTEM else str(own or name)

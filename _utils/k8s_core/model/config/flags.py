@@ -26,24 +26,24 @@ def of_settings(settings: Mapping[str, Any], words: Mapping[str, Any], here: str
         The place of ``settings`` in the pillar.
     """
     flags: Settings = {}
-    faults = []
+    errors = []
     for flag, value in sorted((str(flag), value) for flag, value in settings.items()):
         place = f"{here}:{flag}"
         if not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", flag):
-            faults.append(f"{place}: not a flag name; write it without leading dashes.")
+            errors.append(f"{place}: not a flag name; write it without leading dashes.")
             continue
-        faults += placeholders.unknown(value, words, place)
+        errors += placeholders.unknown(value, words, place)
         filled = placeholders.fill(value, words)
         elements = _elements(filled) if flag in REPEATED else [as_text(filled)]
         written = [element for element in elements if element is not None]
         if len(written) < len(elements):
-            faults.append(f"{place}: expected a string, number, boolean, list or dictionary of those.")
+            errors.append(f"{place}: expected a string, number, boolean, list or dictionary of those.")
         elif not elements:
-            faults.append(f"{place}: is empty. Name an element, or set it to null.")
+            errors.append(f"{place}: is empty. Name an element, or set it to null.")
         else:
-            faults += [f"{place}: a flag cannot have a line break."] * any("\n" in element for element in written)
+            errors += [f"{place}: a flag cannot have a line break."] * any("\n" in element for element in written)
             flags[flag] = written if len(written) > 1 else written[0]
-    return flags, faults
+    return flags, errors
 
 
 def as_text(value: Any) -> str | None:

@@ -103,22 +103,22 @@ class Entry:
         return f"a dictionary of {', '.join(self.keys)}"
 
     def __call__(self, value: Any, here: str) -> list[str]:
-        found = value if isinstance(value, dict) else {}
-        unknown = [key for key in found if key not in self.keys]
-        given = [key for key in self.sources if key in found]
+        entry = value if isinstance(value, dict) else {}
+        unknown = [key for key in entry if key not in self.keys]
+        given = [key for key in self.sources if key in entry]
         if self.sources and len(given) != 1 and not unknown:
             several = f"has {' and '.join(given)} (null removes one), " if given else ""
             others = " or ".join(key for key in self.keys if key not in self.sources)
             return [f"{here}: {several}expected exactly one of {', '.join(self.sources)} (and {others})."]
         if not isinstance(value, dict):
             return [f"{here}: expected {self.words}, found {outline(value)}."]
-        faults = [f"{here}:{key}: no such key{messages.nearest(key, self.keys)}." for key in unknown]
+        errors = [f"{here}:{key}: no such key{messages.nearest(key, self.keys)}." for key in unknown]
         for key, check in self.keys.items():
             if key in value:
-                faults += check(value[key], f"{here}:{key}")
+                errors += check(value[key], f"{here}:{key}")
             elif key in self.required:
-                faults.append(f"{here}:{key}: missing, expected {check.words}.")
-        return faults
+                errors.append(f"{here}:{key}: missing, expected {check.words}.")
+        return errors
 
 
 def choice(*names: str) -> Kind:
@@ -143,7 +143,11 @@ def _all_text(values: Any) -> bool:
 
 def _is_by_architecture(value: Any) -> bool:
     known = ARCHITECTURES.values()
-    return isinstance(value, dict) and bool(value) and all(name in known and isinstance(one, str) for name, one in value.items())
+    return (
+        isinstance(value, dict)
+        and bool(value)
+        and all(name in known and isinstance(digest, str) for name, digest in value.items())
+    )
 
 
 # Kinds for the entries of open dictionaries, where a value can be of any type.
@@ -223,8 +227,8 @@ def directory(value: str, here: str) -> list[str]:
     plain = posixpath.normpath(f"/{value.lstrip('/')}")
     if value != plain:
         return [f"{here}: {outline(value)} is not in its plain form; write {plain}."]
-    strange = re.sub(r"[\w/.@+:-]", "", value)
-    return [f"{here}: {outline(value)} contains {strange[0]!r}, which systemd would misread."] if strange else []
+    invalid = re.sub(r"[\w/.@+:-]", "", value)
+    return [f"{here}: {outline(value)} contains {invalid[0]!r}, which systemd would misread."] if invalid else []
 
 
 def directory_or_memory(value: str, here: str) -> list[str]:
@@ -261,19 +265,19 @@ def address_or_none(value: str, here: str) -> list[str]:
 
 def ranges(value: str, here: str, least: int = 1) -> list[str]:
     """Ranges of addresses, joined by commas, with so many addresses at least."""
-    faults, example = [], "expected something like 10.32.0.0/16"
+    errors, example = [], "expected something like 10.32.0.0/16"
     for part in value.split(","):
         try:
             size = ipaddress.ip_network(part).num_addresses
         except ValueError as exc:
-            faults.append(f"{here}: {exc}, {example}.")
+            errors.append(f"{here}: {exc}, {example}.")
             continue
         if "/" not in part:
-            faults.append(f"{here}: {part} is one address, {example}.")
+            errors.append(f"{here}: {part} is one address, {example}.")
             continue
         if size < least:
-            faults.append(f"{here}: {part} has {size} addresses, the API server needs at least {least}, {example}.")
-    return faults
+            errors.append(f"{here}: {part} has {size} addresses, the API server needs at least {least}, {example}.")
+    return errors
 
 
 def service_ranges(value: str, here: str) -> list[str]:
@@ -285,8 +289,8 @@ def distinct(value: list[Any], here: str) -> list[str]:
     """A list of names of files, each once."""
     if not _all_text(value):
         return texts(value, here)
-    if strange := names(value, here):
-        return strange
+    if errors := names(value, here):
+        return errors
     return [f"{here}: a name occurs twice in {outline(value)}."] if len(set(value)) < len(value) else []
 
 
@@ -294,7 +298,7 @@ def recipients(value: list[Any], here: str) -> list[str]:
     """Public keys to which age encrypts."""
     known = _matching(r"age1[0-9a-z]{20,}|ssh-(ed25519|rsa) [A-Za-z0-9+/=]{20,}( .*)?")
     wanted = "a public key of age (age1…), ssh-ed25519 or ssh-rsa"
-    return [f"{here}: {outline(one)} is not {wanted}." for one in value if not known(one)]
+    return [f"{here}: {outline(key)} is not {wanted}." for key in value if not known(key)]
 
 
 def refusals(*names: str) -> Check:
@@ -327,13 +331,13 @@ def url_fault(url: str) -> str | None:
 
 def etcd_servers(value: list[Any], here: str) -> list[str]:
     """URLs at which an etcd cluster answers."""
-    faults = []
+    errors = []
     for server in value:
         if not str(server).startswith("https://"):
-            faults.append(f"{here}: {outline(server)} is not an https URL, such as https://10.8.0.101:2379.")
+            errors.append(f"{here}: {outline(server)} is not an https URL, such as https://10.8.0.101:2379.")
         elif fault := url_fault(server):
-            faults.append(f"{here}: {fault}.")
-    return faults
+            errors.append(f"{here}: {fault}.")
+    return errors
 
 
 def _is_provider(value: Any) -> bool:
@@ -360,26 +364,26 @@ provider = Kind(
 
 def encryption(value: list[Any], here: str) -> list[str]:
     """What is encrypted at rest: resources, and providers whose keys are names of certificate material."""
-    faults = []
+    errors = []
     for entry in value:
         if not isinstance(entry, dict) or not isinstance(entry.get("resources"), list):
-            faults.append(f"{here}: expected a list of resources and providers, found {outline(entry)}.")
+            errors.append(f"{here}: expected a list of resources and providers, found {outline(entry)}.")
             continue
-        faults += encrypted(entry, here)
+        errors += encrypted(entry, here)
         for name in entry["resources"]:
             if isinstance(name, str) and "." not in name and name not in CORE_RESOURCES:
                 close = messages.hint(name, CORE_RESOURCES)
-                faults.append(
+                errors.append(
                     f"{here}: no such resource as {outline(name)}{close}. Write one of an API group as deployments.apps."
                 )
         providers = entry.get("providers")
         if not isinstance(providers, list) or not providers:
-            faults.append(provider.fault(providers, here))
+            errors.append(provider.fault(providers, here))
             continue
-        for one in providers:
-            name = next(iter(one)) if isinstance(one, dict) and len(one) == 1 else None
+        for candidate in providers:
+            name = next(iter(candidate)) if isinstance(candidate, dict) and len(candidate) == 1 else None
             if name is not None and name not in PROVIDERS:
-                faults.append(f"{here}: no such provider as {outline(name)}{messages.nearest(name, PROVIDERS)}.")
+                errors.append(f"{here}: no such provider as {outline(name)}{messages.nearest(name, PROVIDERS)}.")
             else:
-                faults += provider(one, here)
-    return faults
+                errors += provider(candidate, here)
+    return errors

@@ -67,8 +67,8 @@ class Walk:
                     table[name] = None
                 continue
             table[name] = _laid(table.get(name), value)
-            strange = kind.name(name, place) if kind.name else []
-            self.faults += strange or (kind.entry(table[name], place) if kind.entry else [])
+            name_errors = kind.name(name, place) if kind.name else []
+            self.faults += name_errors or (kind.entry(table[name], place) if kind.entry else [])
 
     def _is(self, wanted: type, value: Any, here: str) -> bool:
         """Tell whether a value has the type of its default; if not, note a fault."""

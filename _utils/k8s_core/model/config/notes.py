@@ -26,37 +26,37 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
     pods = [ipaddress.ip_network(cidr) for cidr in cfg["cluster"]["pod_cidr"].split(",")]
     services = [ipaddress.ip_network(cidr) for cidr in cfg["cluster"]["service_cidr"].split(",")]
     own = [(minion, ipaddress.ip_address(address)) for minion, address in cfg["controllers"].items()]
-    found = [
-        f"{PILLAR}:cluster:{key}: {one} contains {address}, the address of {minion}. If a {what} gets it, too, the cluster "
+    warnings = [
+        f"{PILLAR}:cluster:{key}: {network} contains {address}, the address of {minion}. If a {what} gets it, too, the cluster "
         "cannot reach that machine. Name a range outside of your network."
         for key, ranges, what in (("service_cidr", services, "Service"), ("pod_cidr", pods, "pod"))
-        for one in ranges
-        for minion, address in [pair for pair in own if pair[1] in one][:1]
+        for network in ranges
+        for minion, address in [pair for pair in own if pair[1] in network][:1]
     ]
-    found += [
-        f"{PILLAR}:cluster:service_cidr: {one} and the range of pods {other} ({PILLAR}:cluster:pod_cidr) share addresses: "
+    warnings += [
+        f"{PILLAR}:cluster:service_cidr: {network} and the range of pods {other} ({PILLAR}:cluster:pod_cidr) share addresses: "
         "a pod and a Service may get the same one, and one of them cannot be reached then."
-        for one in services
+        for network in services
         for other in pods
-        if one.version == other.version and one.overlaps(other)
+        if network.version == other.version and network.overlaps(other)
     ]
-    found += [
+    warnings += [
         f"{PILLAR}:cluster:pod_cidr: has no range of IPv{version}, as {PILLAR}:cluster:service_cidr has: Services with such an "
         "address would reach no pod. Add one."
-        for version in sorted({one.version for one in services} - {one.version for one in pods})
+        for version in sorted({network.version for network in services} - {network.version for network in pods})
     ]
-    found += [
+    warnings += [
         f"{PILLAR}:controllers:{minion}: has no address, so this controller is taken out of the cluster. If it belongs to it, "
         "write its address."
         for minion, address in pillar["controllers"].items()
         if address is None
     ]
     if cfg["pki"]["days_valid"] == 1:
-        found.append(
+        warnings.append(
             f"{PILLAR}:pki:days_valid: 1 day: all certificates expire before a daily renewal makes new ones. Write 2 or more, or "
             "renew every 6 hours."
         )
-    return found + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
+    return warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
 
 
 def _for_one_run(cfg: Shared) -> list[str]:
@@ -102,22 +102,22 @@ def _killed(cfg: Shared) -> list[str]:
 
 def _replaced(cfg: Shared) -> list[str]:
     """Return a sentence for each list of the operator's that replaces the formula's and leaves out what most clusters need."""
-    found = []
+    warnings = []
     plugins = (flags.as_text(cfg["apiserver"]["settings"].get("enable-admission-plugins")) or "").split(",")
     if cfg["apiserver"]["enabled"] and "NodeRestriction" not in plugins:
-        found.append(
+        warnings.append(
             f"{PILLAR}:apiserver:settings:enable-admission-plugins: NodeRestriction is not in this list, so each kubelet may "
             "change other nodes and their pods. Add it."
         )
     config = cfg["scheduler"]["config"]
-    profiles = [one for one in listed(config.get("profiles") or []) if isinstance(one, Mapping)]
-    names = [one.get("schedulerName", DEFAULT_PROFILE) for one in profiles]
+    profiles = [profile for profile in listed(config.get("profiles") or []) if isinstance(profile, Mapping)]
+    names = [profile.get("schedulerName", DEFAULT_PROFILE) for profile in profiles]
     if cfg["scheduler"]["enabled"] and names and DEFAULT_PROFILE not in names:
-        found.append(
+        warnings.append(
             f"{PILLAR}:scheduler:config:profiles: {DEFAULT_PROFILE} is not among them ({', '.join(map(str, names))}), so pods "
             f"that name no scheduler are never scheduled. Add {{schedulerName: {DEFAULT_PROFILE}}}."
         )
-    return found
+    return warnings
 
 
 def _unused(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:

@@ -45,8 +45,8 @@ def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
     }
     # etcd looks for its own name in this list; those of the others each of them tells when it starts.
     names = {minion: fill(cfg["etcd"]["settings"].get("name", minion), words)}
-    peers = {one: net.url(where, cfg["etcd"]["peer_port"]) for one, where in cfg["controllers"].items()}
-    return words | {"etcd_initial_cluster": ",".join(f"{names.get(one, one)}={url}" for one, url in peers.items())}
+    peers = {peer: net.url(host, cfg["etcd"]["peer_port"]) for peer, host in cfg["controllers"].items()}
+    return words | {"etcd_initial_cluster": ",".join(f"{names.get(peer, peer)}={url}" for peer, url in peers.items())}
 
 
 def fill(value: Any, words: Mapping[str, Any]) -> Any:
@@ -82,5 +82,5 @@ def unknown(value: Any, words: Mapping[str, Any], here: str) -> list[str]:
     here
         The place of the value in the pillar.
     """
-    strange = [word for word in WORD.findall(json.dumps(value, default=str)) if word not in words]
-    return [f"{here}: {{{word}}} is not a placeholder{messages.nearest(word, words)}." for word in strange[:1]]
+    names = [word for word in WORD.findall(json.dumps(value, default=str)) if word not in words]
+    return [f"{here}: {{{word}}} is not a placeholder{messages.nearest(word, words)}." for word in names[:1]]

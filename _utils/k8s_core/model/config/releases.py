@@ -27,8 +27,8 @@ def unsupported(key: str, release: str) -> str:
 
 def of_start(start: str) -> str | None:
     """Return the release that the text of a generation's ``start`` names, or None."""
-    found = re.search(r"^# \S+ (\S+) sha256:", start, re.M)
-    return found[1] if found else None
+    match = re.search(r"^# \S+ (\S+) sha256:", start, re.M)
+    return match[1] if match else None
 
 
 def unsaid(pillar: Mapping[str, Any]) -> list[str]:
@@ -88,5 +88,5 @@ def _home(defaults: Mapping[str, Any], pillar: Mapping[str, Any], section: str) 
 
 def minor(release: object) -> int:
     """Return a number that grows by one from one minor release to the next; 0 if it is not a release."""
-    found = re.match(r"(\d+)\.(\d+)", str(release))
-    return int(found[1]) * 1000 + int(found[2]) if found else 0
+    match = re.match(r"(\d+)\.(\d+)", str(release))
+    return int(match[1]) * 1000 + int(match[2]) if match else 0

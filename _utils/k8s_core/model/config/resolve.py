@@ -54,24 +54,24 @@ def resolve(
             f"Pillar has no key `{PILLAR}` for {whose}. Add it, with `controllers` at least (see pillar.example), to a pillar SLS"
         )
         raise ConfigError([f"{fault} that top.sls gives to {whose}."])
-    cfg, faults = merge.over(defaults, pillar)
-    _refuse(faults or certificates.misnamed(cfg) + (consistency.of_node(cfg, node) if node else []))
+    cfg, errors = merge.over(defaults, pillar)
+    _refuse(errors or certificates.misnamed(cfg) + (consistency.of_node(cfg, node) if node else []))
     if cfg["etcd"]["managed"]:
         addresses = cfg["controllers"].values()
-        cfg["etcd"]["servers"] = cfg["etcd"]["servers"] or [net.url(one, cfg["etcd"]["client_port"]) for one in addresses]
+        cfg["etcd"]["servers"] = cfg["etcd"]["servers"] or [net.url(address, cfg["etcd"]["client_port"]) for address in addresses]
     else:
         cfg["pki"]["authorities"]["etcd"]["managed"] = False
     cfg["endpoint"]["host"] = cfg["endpoint"]["host"] or cfg["endpoint"]["address"]
     cfg["unsaid"] = releases.unsaid(pillar)
-    rows, faults = components.rows(cfg, node["id"] if node else next(iter(cfg["controllers"])), defaults)
-    _refuse(faults)
+    rows, errors = components.rows(cfg, node["id"] if node else next(iter(cfg["controllers"])), defaults)
+    _refuse(errors)
     return _of_node(cfg, node, rows) if node else _of_cluster(cfg)
 
 
-def _refuse(faults: list[str]) -> None:
+def _refuse(errors: list[str]) -> None:
     """Raise ConfigError if there is a fault."""
-    if faults:
-        raise ConfigError(faults)
+    if errors:
+        raise ConfigError(errors)
 
 
 def _of_node(cfg: Declared, node: dict[str, Any], rows: Components) -> NodeConfig:

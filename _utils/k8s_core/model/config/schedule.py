@@ -40,7 +40,7 @@ def files(cfg: Shared, minion: str) -> dict[str, str]:
         f"[Timer]\nOnCalendar={backups['schedule']}\nPersistent=true\nAccuracySec=1s\n\n[Install]\nWantedBy=timers.target\n"
     )
     return {
-        recipients: "".join(f"{one}\n" for one in backups["recipients"]),
+        recipients: "".join(f"{recipient}\n" for recipient in backups["recipients"]),
         f"{UNIT}.service": f"{head}[Service]\nType=oneshot\n" + "\n".join(service) + "\n",
         f"{UNIT}.timer": head + calendar,
     }

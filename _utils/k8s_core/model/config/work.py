@@ -37,16 +37,16 @@ def _authorizers(row: Row) -> Iterator[str]:
         if modes is None:
             yield f"{here}: without it, Kubernetes lets everybody do everything. Write [Node, RBAC]."
             return
-        found = str(modes).split(",")
+        types = str(modes).split(",")
     else:
         here = f"{PILLAR}:apiserver:files:{file}:yaml:authorizers"
         document = row["files"].get(file, {}).get("yaml")
         authorizers = document.get("authorizers") if isinstance(document, Mapping) else None
         if not isinstance(authorizers, list):
             return  # a file of the operator's own, or none that Kubernetes takes
-        found = [str(one.get("type")) for one in authorizers if isinstance(one, Mapping)]
-    if "RBAC" in found and not {"Node", "AlwaysAllow"} & set(found):  # another authorizer alone may know kubelets
-        yield f"{here}: has no Node ({', '.join(found)}), so every kubelet would be refused, and no node stay Ready. Add it."
+        types = [str(authorizer.get("type")) for authorizer in authorizers if isinstance(authorizer, Mapping)]
+    if "RBAC" in types and not {"Node", "AlwaysAllow"} & set(types):  # another authorizer alone may know kubelets
+        yield f"{here}: has no Node ({', '.join(types)}), so every kubelet would be refused, and no node stay Ready. Add it."
 
 
 def _controllers(row: Row) -> Iterator[str]:
@@ -66,7 +66,7 @@ def _node_masks(row: Row, here: str) -> Iterator[str]:
     """Check that a node's part fits into each pod range: otherwise the controller manager exits whenever it leads."""
     settings, common = row["settings"], "node-cidr-mask-size"
     try:
-        ranges = [ipaddress.ip_network(one) for one in str(settings.get("cluster-cidr", "")).split(",") if one]
+        ranges = [ipaddress.ip_network(cidr) for cidr in str(settings.get("cluster-cidr", "")).split(",") if cidr]
         own = {flag: int(str(value)) for flag, value in settings.items() if flag.startswith(common)}
     except ValueError as exc:
         log_ignored(exc)
@@ -74,14 +74,16 @@ def _node_masks(row: Row, here: str) -> Iterator[str]:
     if len(ranges) > 1 and own.get(common):
         yield f"{here}:{common}: is not for two pod ranges. Write {common}-ipv4 and {common}-ipv6 instead."
         return
-    for one in ranges:
-        flag = f"{common}-ipv{one.version}"
-        mask = own.get(flag) or own.get(common) or NODE_MASKS[one.version]
-        bits = mask - one.prefixlen
-        if bits < 0 or one.version == 6 and bits > MOST_BITS:
-            said = f"{one} is smaller than a node's part of it (/{mask})" if bits < 0 else f"{one} has too many parts of /{mask}"
+    for cidr in ranges:
+        flag = f"{common}-ipv{cidr.version}"
+        mask = own.get(flag) or own.get(common) or NODE_MASKS[cidr.version]
+        bits = mask - cidr.prefixlen
+        if bits < 0 or cidr.version == 6 and bits > MOST_BITS:
+            reason = (
+                f"{cidr} is smaller than a node's part of it (/{mask})" if bits < 0 else f"{cidr} has too many parts of /{mask}"
+            )
             yield (
-                f"{PILLAR}:cluster:pod_cidr: {said}, so the controller manager would exit whenever it leads. Declare a "
+                f"{PILLAR}:cluster:pod_cidr: {reason}, so the controller manager would exit whenever it leads. Declare a "
                 f"{'larger' if bits < 0 else 'smaller'} range, or another {here}:{flag}."
             )
 

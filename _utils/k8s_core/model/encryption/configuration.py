@@ -40,27 +40,31 @@ def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str
     """
     wanted = flat(declared)
     steps: list[dict[str, Any]] = []
-    resources = list(dict.fromkeys([*wanted, *(resource for one in lives.values() for resource in one)]))
+    resources = list(dict.fromkeys([*wanted, *(resource for config in lives.values() for resource in config)]))
     target = {resource: read_with(wanted, resource) for resource in resources}
-    present = [{resource: read_with(one, resource) for resource in resources} for one in lives.values()]
+    present = [{resource: read_with(config, resource) for resource in resources} for config in lives.values()]
     forms: dict[Identity, Pair] = {}  # a KMS that is reached otherwise is the same, as it is declared
-    for one in (target, *present):
-        one |= {resource: [forms.setdefault(provider_identity(pair), pair) for pair in pairs] for resource, pairs in one.items()}
-    if all(one == target for one in present):
+    for config in (target, *present):
+        config |= {
+            resource: [forms.setdefault(provider_identity(pair), pair) for pair in pairs] for resource, pairs in config.items()
+        }
+    if all(config == target for config in present):
         return {"steps": [], "fault": ""}
     wildcards = [resource for resource in resources if "*" in resource]
     if wildcards:
-        changed = [resource for resource in resources if any(one[resource] != target[resource] for one in present)]
+        changed = [resource for resource in resources if any(config[resource] != target[resource] for config in present)]
         return {"steps": [], "fault": _unprovable(wildcards, changed)}
     apart = [resource for resource in resources if is_among(elsewhere, resource)]
     if apart:
         return {"steps": [], "fault": not_asked(apart)}
-    known = {resource: _union(_plain_last([one[resource] for one in present])) for resource in resources}
+    known = {resource: _union(_plain_last([config[resource] for config in present])) for resource in resources}
     promoted = {resource: _union([target[resource], known[resource]]) for resource in resources}
-    if any(pair not in one[resource] for one in present for resource in resources for pair in target[resource]):
+    if any(pair not in config[resource] for config in present for resource in resources for pair in target[resource]):
         added = {resource: _union([known[resource], target[resource]]) for resource in resources}
         steps.append({"step": "add", "encryption": _nested(added)})
-    if steps or any(one[resource][: len(target[resource])] != target[resource] for one in present for resource in resources):
+    if steps or any(
+        config[resource][: len(target[resource])] != target[resource] for config in present for resource in resources
+    ):
         steps.append({"step": "promote", "encryption": _nested(promoted)})
     steps.append({"step": "rewrite", "encryption": None})
     steps.append({"step": "drop", "encryption": declared})
@@ -69,7 +73,7 @@ def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str
 
 def newly_writing(declared: list[Entry], lives: dict[str, Pairs]) -> tuple[set[str], set[str]]:
     """Return the names of keys that are to encrypt and that no controller has yet, and of those that are live; see ``plan``."""
-    live = {name for one in lives.values() for pairs in one.values() for kind, name in pairs if PROVIDERS.get(kind)}
+    live = {name for config in lives.values() for pairs in config.values() for kind, name in pairs if PROVIDERS.get(kind)}
     return {pairs[0][1] for pairs in flat(declared).values() if PROVIDERS.get(pairs[0][0])} - live, live
 
 
@@ -89,8 +93,10 @@ def judged(answers: dict[str, Any], names: Collection[str]) -> list[str]:
         kind, word = pair
         return word in names if PROVIDERS.get(kind) else kind in PROVIDERS and _is_options(word)
 
-    def is_answer(said: Any) -> bool:
-        providers, elsewhere = (said.get(key) for key in ("providers", "elsewhere")) if isinstance(said, dict) else (None, None)
+    def is_answer(response: Any) -> bool:
+        providers, elsewhere = (
+            (response.get(key) for key in ("providers", "elsewhere")) if isinstance(response, dict) else (None, None)
+        )
         if not isinstance(providers, dict) or not isinstance(elsewhere or [], list):
             return False
         if not all(isinstance(pairs, list) and pairs and all(map(is_pair, pairs)) for pairs in providers.values()):
@@ -102,8 +108,8 @@ def judged(answers: dict[str, Any], names: Collection[str]) -> list[str]:
         "with kubernetes_controller:encryption. If it is yours, put it back on this master (docs/runbook.md, The master is "
         "older than the cluster) and name it there, behind the others; if not, somebody may have taken over a controller "
         "(docs/eviction.md)."
-        for node, said in answers.items()
-        if not is_answer(said)
+        for node, response in answers.items()
+        if not is_answer(response)
     ]
 
 
@@ -123,7 +129,7 @@ def differing(declared: list[Entry], answers: dict[str, Any]) -> list[str]:
         See ``plan`` and ``judged``.
     """
     wanted = named(declared)
-    nodes = [node for node, said in answers.items() if said.get("declared", wanted) != wanted]
+    nodes = [node for node, response in answers.items() if response.get("declared", wanted) != wanted]
     return [
         f"{', '.join(nodes)}: kubernetes_controller:encryption differs from that in the pillar of the master's own id. Give both "
         "the same pillar."
@@ -154,8 +160,8 @@ def parse(text: str, where: str) -> list[Entry]:
     try:
         entries: list[Entry] = yaml.safe_load(text)["resources"]
         for entry in entries:
-            options = [one for provider in entry["providers"] for one in provider.values() if one]
-            keys = [key for one in options for key in one.get("keys") or []]
+            options = [option for provider in entry["providers"] for option in provider.values() if option]
+            keys = [key for option in options for key in option.get("keys") or []]
             names = [*entry["resources"], *(key[part] for key in keys for part in ("name", "secret"))]
             if isinstance(entry["resources"], str) or not all(isinstance(name, str) for name in names):
                 raise TypeError
@@ -170,7 +176,7 @@ def parse(text: str, where: str) -> list[Entry]:
 
 def flat(entries: list[Entry]) -> Pairs:
     """Return {resource: list of pairs (kind, key or options)} of a configuration's resources."""
-    found: Pairs = {}
+    by_resource: Pairs = {}
     for entry in entries:
         pairs: list[Pair] = []
         for provider in entry["providers"]:
@@ -180,8 +186,8 @@ def flat(entries: list[Entry]) -> Pairs:
                 else:
                     pairs.append([kind, json.dumps(options, sort_keys=True) if options else ""])
         for resource in entry["resources"]:
-            found.setdefault(resource, pairs)
-    return found
+            by_resource.setdefault(resource, pairs)
+    return by_resource
 
 
 def not_asked(apart: list[str]) -> str:
@@ -195,7 +201,8 @@ def not_asked(apart: list[str]) -> str:
 def joins(declared: Pairs, live: Pairs) -> bool:
     """Tell whether a configuration only adds keys to the live one, behind what writes: so it reads more."""
     both = [
-        [list(map(provider_identity, read_with(one, resource))) for one in (declared, live)] for resource in {*declared, *live}
+        [list(map(provider_identity, read_with(config, resource))) for config in (declared, live)]
+        for resource in {*declared, *live}
     ]
     return all(new[0] == old[0] and {*old} <= {*new} for new, old in both) and any({*old} < {*new} for new, old in both)
 
@@ -275,8 +282,8 @@ def _plain_last(lists: list[list[Pair]]) -> list[list[Pair]]:
 
 def _union(lists: list[list[Pair]]) -> list[Pair]:
     """Return the elements of all lists, each once, in the order of their first occurrence."""
-    found = []
-    for pair in (pair for one in lists for pair in one):
-        if pair not in found:
-            found.append(pair)
-    return found
+    union = []
+    for pair in (pair for pairs in lists for pair in pairs):
+        if pair not in union:
+            union.append(pair)
+    return union

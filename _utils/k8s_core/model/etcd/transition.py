@@ -41,13 +41,13 @@ class Change(NamedTuple):
         return f"{what.get(self.how, f'member {self.member} of {self.minion} has to leave')} ({self.why})"
 
 
-def changes(controllers: Mapping[str, str], found: Survey, known: Known, lost: Collection[str] = ()) -> list[Change]:
+def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: Collection[str] = ()) -> list[Change]:
     """
     Return the changes (list of ``Change``) that lead from the members to the declared controllers, in their order.
 
     controllers
         {minion: address} of all that the pillar declares.
-    found
+    survey
         What ``survey`` returned.
     known
         What the mark of the cluster knows (``bootstrap.traces``).
@@ -61,50 +61,50 @@ def changes(controllers: Mapping[str, str], found: Survey, known: Known, lost: C
     present: list[Change] = []
     waiting: list[Change] = []
     leaving: list[tuple[bool, Change]] = []
-    there = set()
-    for one in found["members"] or []:
-        minion, silent = whose(one, controllers, known), is_gone(one, found["asked"])
+    joined = set()
+    for member in survey["members"] or []:
+        minion, silent = whose(member, controllers, known), is_gone(member, survey["asked"])
         if minion is None:
             continue
         if minion not in controllers:
             if silent:
-                gone.append(Change("remove", minion, one["id"], "not declared any more, and does not answer"))
+                gone.append(Change("remove", minion, member["id"], "not declared any more, and does not answer"))
                 continue
-            leads = (heard_of(one, found["asked"]) or {}).get("leads", False)
-            leaving.append((leads, Change("release", minion, one["id"], "not declared any more")))
-        elif silent and one["started"] and minion in lost:
-            gone.append(Change("remove", minion, one["id"], "its data are lost"))
+            leads = (heard_of(member, survey["asked"]) or {}).get("leads", False)
+            leaving.append((leads, Change("release", minion, member["id"], "not declared any more")))
+        elif silent and member["started"] and minion in lost:
+            gone.append(Change("remove", minion, member["id"], "its data are lost"))
         else:
-            there.add(minion)
-            if not one["started"]:
-                waiting.append(Change("add", minion, one["id"], "it was added, and has not started yet"))
-            elif controllers[minion] not in addresses(one) and addresses(one) & {*known.get(minion, ())}:
-                present.append(Change("move", minion, one["id"], f"to {controllers[minion]}"))
-            elif one["learner"]:
-                present.append(Change("vote", minion, one["id"], "it is declared"))
+            joined.add(minion)
+            if not member["started"]:
+                waiting.append(Change("add", minion, member["id"], "it was added, and has not started yet"))
+            elif controllers[minion] not in addresses(member) and addresses(member) & {*known.get(minion, ())}:
+                present.append(Change("move", minion, member["id"], f"to {controllers[minion]}"))
+            elif member["learner"]:
+                present.append(Change("vote", minion, member["id"], "it is declared"))
     replaced = {change.minion for change in gone}
     added = [
         Change("add", minion, "", "in the place of the member that it had" if minion in replaced else "it is declared")
         for minion in controllers
-        if minion not in there
+        if minion not in joined
     ]
-    leaving.sort(key=lambda one: one[0])
+    leaving.sort(key=lambda entry: entry[0])
     return [*gone, *present, *waiting, *added, *(change for _, change in leaving)]
 
 
-def hindrance(change: Change, found: Survey) -> str | None:
+def hindrance(change: Change, survey: Survey) -> str | None:
     """
     Return why a change must not be made now (words that go on after a colon), or None.
 
     change
-        One of those that ``changes`` returned for ``found``.
+        One of those that ``changes`` returned for ``survey``.
 
     Nothing changes without a quorum. While a member with a vote does not answer, only such a member is removed or moved: one
     more, or one less of those that answer, would cost the quorum as soon as another one fails.
     """
-    voters = [one for one in found["members"] or [] if not one["learner"]]
-    unwell = {one["id"]: _unwell(one, found["asked"]) for one in voters}
-    silent = {member: said for member, said in unwell.items() if said}
+    voters = [voter for voter in survey["members"] or [] if not voter["learner"]]
+    unwell = {voter["id"]: _unwell(voter, survey["asked"]) for voter in voters}
+    silent = {member: reason for member, reason in unwell.items() if reason}
     listed, quorum = "; ".join(silent.values()), len(voters) // 2 + 1
     if len(voters) - len(silent) < quorum:
         return f"{len(voters) - len(silent)} of {len(voters)} voting members are healthy, {quorum} are needed ({listed})"
@@ -136,13 +136,13 @@ def are_others(members: Collection[Member], controllers: Mapping[str, str], know
     controllers, known
         See ``changes``.
     """
-    return not any(whose(one, controllers, known) in controllers for one in members)
+    return not any(whose(member, controllers, known) in controllers for member in members)
 
 
-def is_gone(member: Member, asked: Answers) -> bool:
+def is_gone(member: Member, responses: Answers) -> bool:
     """Tell whether a member does not answer, and nobody listens at its address."""
-    heard = heard_of(member, asked)
-    return heard is None or heard["state"] in GONE
+    response = heard_of(member, responses)
+    return response is None or response["state"] in GONE
 
 
 def addresses(member: Member) -> set[str | None]:
@@ -155,13 +155,13 @@ def addresses(member: Member) -> set[str | None]:
     return {net.host(url) for url in member["peer_urls"]}
 
 
-def heard_of(member: Member, asked: Answers) -> dict[str, Any] | None:
+def heard_of(member: Member, responses: Answers) -> dict[str, Any] | None:
     """Return what was heard from a member, by its own id or at one of its URLs; None for nothing."""
-    by_id = next((heard for heard in asked.values() if heard.get("member") == member["id"]), None)
+    by_id = next((response for response in responses.values() if response.get("member") == member["id"]), None)
     places = {net.place(url) for url in member["client_urls"]}
-    return by_id or next((heard for url, heard in asked.items() if net.place(url) in places), None)
+    return by_id or next((response for url, response in responses.items() if net.place(url) in places), None)
 
 
-def _unwell(member: Member, asked: Answers) -> str:
-    heard = heard_of(member, asked) or {"said": "no answer"}
-    return "" if heard.get("healthy") else f"{member['name'] or member['id']}: {heard['said'] or heard.get('state')}"
+def _unwell(member: Member, responses: Answers) -> str:
+    response = heard_of(member, responses) or {"said": "no answer"}
+    return "" if response.get("healthy") else f"{member['name'] or member['id']}: {response['said'] or response.get('state')}"

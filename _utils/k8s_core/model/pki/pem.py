@@ -67,10 +67,10 @@ def valid_for(text: str) -> list[str]:
     if promised := _promised(text):
         return promised
     leaf = next(iter(_if_any(text)), None)
-    found = extension(leaf, x509.SubjectAlternativeName) if leaf else None
-    if not found:
+    sans = extension(leaf, x509.SubjectAlternativeName) if leaf else None
+    if not sans:
         return []
-    named, addresses = found.get_values_for_type(x509.DNSName), found.get_values_for_type(x509.IPAddress)
+    named, addresses = sans.get_values_for_type(x509.DNSName), sans.get_values_for_type(x509.IPAddress)
     return [*(f"DNS:{name}" for name in named), *(f"IP:{address}" for address in addresses)]
 
 
@@ -114,23 +114,23 @@ def problems(
         chain = certificates(certificate)
     except FormulaError as exc:
         return [str(exc)]
-    leaf, found = chain[0], []
+    leaf, errors = chain[0], []
     now = now or datetime.datetime.now(datetime.timezone.utc)
     if now > leaf.not_valid_after_utc:
-        found.append(f"it expired on {leaf.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
+        errors.append(f"it expired on {leaf.not_valid_after_utc:%Y-%m-%d %H:%M} UTC")
     if now < leaf.not_valid_before_utc:
-        found.append(f"it is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC (is the clock right?)")
+        errors.append(f"it is not valid before {leaf.not_valid_before_utc:%Y-%m-%d %H:%M} UTC (is the clock right?)")
     if key is not None:
-        found += _key_problems(leaf, key)
+        errors += _key_problems(leaf, key)
     if authority is not None:
-        found += _authority_problems(chain, authority, now)
+        errors += _authority_problems(chain, authority, now)
     if usage:
-        found += _usage_problems(leaf, usage)
+        errors += _usage_problems(leaf, usage)
     names = valid_for(certificate)
     for san in sans or []:
         if san and not _covers(names, san):
-            found.append(f"it is not valid for {san} (it has {_listed(names) or 'no names'})")
-    return found
+            errors.append(f"it is not valid for {san} (it has {_listed(names) or 'no names'})")
+    return errors
 
 
 def lost_names(old: list[str], new: list[str]) -> list[str]:
@@ -144,13 +144,13 @@ def lost_names(old: list[str], new: list[str]) -> list[str]:
     before, after = ([valid_for(text) if _if_any(text) else None for text in texts] for texts in (old, new))
     if all(names is None for names in after):
         return []
-    found = []
+    lost = []
     for position, names in enumerate(before):
-        for kind, _, name in (one.partition(":") for one in names or []):
+        for kind, _, name in (san.partition(":") for san in names or []):
             others = after if kind == "DNS" else after[:1]
             if (kind == "DNS" or position == 0) and not any(_covers(other or [], name) for other in others):
-                found.append(name)
-    return list(dict.fromkeys(found))
+                lost.append(name)
+    return list(dict.fromkeys(lost))
 
 
 def lacks(certificate: str, names: list[str]) -> list[str]:
@@ -167,7 +167,7 @@ def vouches(authority: str, certificate: str) -> bool:
     one of the two PEM texts has no certificate.
     """
     trusted, chain = _if_any(authority), _if_any(certificate)
-    return not trusted or not chain or any(signed(link, one) for link in chain for one in trusted)
+    return not trusted or not chain or any(signed(link, issuer) for link in chain for issuer in trusted)
 
 
 def lost_authorities(old: str, new: str) -> list[str]:
@@ -186,9 +186,9 @@ def lost_authorities(old: str, new: str) -> list[str]:
     except FormulaError as exc:
         log_ignored(exc)
         return []
-    before, after = ({_authority(one): one for one in found if one.not_valid_after_utc >= now} for found in texts)
-    stays = {one.subject for known, one in after.items() if known in before}
-    return [_described(one) for known, one in before.items() if known not in after and one.subject not in stays]
+    before, after = ({_authority(ca): ca for ca in bundle if ca.not_valid_after_utc >= now} for bundle in texts)
+    stays = {ca.subject for known, ca in after.items() if known in before}
+    return [_described(ca) for known, ca in before.items() if known not in after and ca.subject not in stays]
 
 
 def unrooted(text: str) -> list[str]:
@@ -199,7 +199,7 @@ def unrooted(text: str) -> list[str]:
         PEM text of CA certificates.
     """
     known = _if_any(text)
-    return [one.subject.rfc4514_string() for one in known if not any(signed(one, other) for other in known)]
+    return [ca.subject.rfc4514_string() for ca in known if not any(signed(ca, other) for other in known)]
 
 
 def key_problem(text: str) -> str | None:
@@ -213,7 +213,7 @@ def key_problem(text: str) -> str | None:
 
 def public_keys(text: str) -> list[str]:
     """Return the SHA-256 (hex) of each public key in ``text`` (PEM): of public keys, private keys and certificates, in order."""
-    found = []
+    fingerprints = []
     for block in BLOCK.findall(text):
         key: PublicKeyTypes
         try:
@@ -226,8 +226,8 @@ def public_keys(text: str) -> list[str]:
         except UNREADABLE as exc:
             log_ignored(exc)
             continue
-        found.append(hashlib.sha256(public_bytes(key)).hexdigest())
-    return found
+        fingerprints.append(hashlib.sha256(public_bytes(key)).hexdigest())
+    return fingerprints
 
 
 def authorities(text: str) -> list[str]:
@@ -260,9 +260,9 @@ def signed_by(certificate: str, texts: list[str]) -> str | None:
     texts
         PEM texts (list); whatever is not a certificate in them is passed over.
     """
-    known, chain = [one for text in texts for one in _if_any(text)], _if_any(certificate)
+    known, chain = [ca for text in texts for ca in _if_any(text)], _if_any(certificate)
     for link in chain:
-        signer = next((one for one in known if one not in chain and signed(link, one)), None)
+        signer = next((ca for ca in known if ca not in chain and signed(link, ca)), None)
         if signer:
             return _authority(signer)
     return None
@@ -276,14 +276,14 @@ def has_ended(certificate: bytes | None) -> bool:
 
 def certificates(text: str) -> list[x509.Certificate]:
     try:
-        found = x509.load_pem_x509_certificates(text.encode())
-        for certificate in found:
+        chain = x509.load_pem_x509_certificates(text.encode())
+        for certificate in chain:
             certificate.public_key()
     except UnsupportedAlgorithm as exc:
         raise FormulaError(f"its key is of a kind that nothing here can read ({exc}); expected RSA, or EC P-256") from exc
     except ValueError as exc:
         raise FormulaError("it is not a PEM certificate") from exc
-    return found
+    return chain
 
 
 def extension(certificate: x509.Certificate | x509.CertificateSigningRequest, kind: type[Any]) -> Any:
@@ -332,7 +332,7 @@ def _authority_problems(chain: list[x509.Certificate], authority: str, now: date
     current, others = chain[0], chain[1:]
     for _ in range(len(chain)):
         signers = [candidate for candidate in trusted if signed(current, candidate)]
-        signer = max(signers, key=lambda one: one.not_valid_after_utc, default=None)  # of a renewed CA both may be there
+        signer = max(signers, key=lambda ca: ca.not_valid_after_utc, default=None)  # of a renewed CA both may be there
         if signer and now > signer.not_valid_after_utc:
             return [f"the CA that signed it expired on {signer.not_valid_after_utc:%Y-%m-%d}"]
         if signer:

@@ -25,8 +25,8 @@ class End(TypedDict):
 
 def expiry(components: Components, within_days: float | None = None, short_lived: bool = False) -> dict[str, dict[str, End]]:
     """Return when the certificates end that this node's components run with: {component: what ``ends`` returns}."""
-    found = {name: ends(os.path.join(row["home"], "live"), within_days, short_lived) for name, row in components.items()}
-    return {name: ending for name, ending in found.items() if ending}
+    by_component = {name: ends(os.path.join(row["home"], "live"), within_days, short_lived) for name, row in components.items()}
+    return {name: ending for name, ending in by_component.items() if ending}
 
 
 def ends(directory: str, within_days: float | None = None, short_lived: bool = False) -> dict[str, End]:
@@ -38,7 +38,7 @@ def ends(directory: str, within_days: float | None = None, short_lived: bool = F
     within_days, short_lived
         See ``k8s_certificate.expiry``.
     """
-    found: dict[str, End] = {}
+    by_file: dict[str, End] = {}
     now = datetime.datetime.now(datetime.timezone.utc)
     for path in sorted(glob.glob(os.path.join(directory, "*"))):
         text = files.text(path)
@@ -47,21 +47,21 @@ def ends(directory: str, within_days: float | None = None, short_lived: bool = F
         if not pem.is_file(text):
             continue
         try:
-            first = min(pem.certificates(text), key=lambda one: one.not_valid_after_utc)
+            first = min(pem.certificates(text), key=lambda certificate: certificate.not_valid_after_utc)
         except FormulaError as exc:
             log_ignored(exc)
-            found[os.path.basename(path)] = {"days": None, "until": None, "subject": None}
+            by_file[os.path.basename(path)] = {"days": None, "until": None, "subject": None}
             continue
         left, limit = (first.not_valid_after_utc - now) / DAY, within_days
         if short_lived and limit is not None:
             limit = min(limit, (first.not_valid_after_utc - first.not_valid_before_utc) / DAY / 6)
         if limit is None or left < limit:
-            found[os.path.basename(path)] = {
+            by_file[os.path.basename(path)] = {
                 "days": int(left) if left >= 0 else min(int(left), -1),
                 "until": first.not_valid_after_utc.strftime("%Y-%m-%d"),
                 "subject": first.subject.rfc4514_string(),
             }
-    return found
+    return by_file
 
 
 def judged(answer: Any) -> dict[str, dict[str, End]]:
@@ -71,14 +71,14 @@ def judged(answer: Any) -> dict[str, dict[str, End]]:
     answer
         Whatever it answered.
     """
-    found: dict[str, dict[str, End]] = {}
+    valid: dict[str, dict[str, End]] = {}
     for component, ending in answer.items() if isinstance(answer, dict) else ():
         for file, facts in ending.items() if isinstance(ending, dict) else ():
             if isinstance(facts, dict) and isinstance(facts.get("days"), (int, type(None))):
                 until, subject = (facts.get(key) and " ".join(str(facts[key]).split())[:LONGEST] for key in ("until", "subject"))
                 names = [" ".join(str(name).split())[:LONGEST] for name in (component, file)]
-                found.setdefault(names[0], {})[names[1]] = {"days": facts.get("days"), "until": until, "subject": subject}
-    return found
+                valid.setdefault(names[0], {})[names[1]] = {"days": facts.get("days"), "until": until, "subject": subject}
+    return valid
 
 
 def days_left(facts: Any) -> int | None:

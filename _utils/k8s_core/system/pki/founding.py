@@ -48,13 +48,13 @@ def mark(row: Row) -> Mark:
     whole rollout, and ``coming`` those that were declared since. ``members`` is {} after a restore: see ``restored``. The cluster
     exists if the master or this node says so.
     """
-    told = parsed((__pillar__.get(row["pki"]["pillar"]) or {}).get(FILE))
-    known = parsed(files.text(_kept(row)))
-    if FOUNDED not in (told.get("state"), known.get("state")):
-        return told or known
-    since = (known if known.get("state") == FOUNDED else told).get("since")
-    known = {key: value for key, value in known.items() if not told or key not in PLACES}
-    return {**known, **told, "state": FOUNDED, "since": since}
+    of_master = parsed((__pillar__.get(row["pki"]["pillar"]) or {}).get(FILE))
+    of_node = parsed(files.text(_kept(row)))
+    if FOUNDED not in (of_master.get("state"), of_node.get("state")):
+        return of_master or of_node
+    since = (of_node if of_node.get("state") == FOUNDED else of_master).get("since")
+    of_node = {key: value for key, value in of_node.items() if not of_master or key not in PLACES}
+    return {**of_node, **of_master, "state": FOUNDED, "since": since}
 
 
 def newcomers(row: Row) -> list[str]:

@@ -145,7 +145,7 @@ def leaf(
     builder = _builder(subject, signer.subject, public_key, days_valid, signer.not_valid_after_utc)
     builder = builder.add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
     builder = builder.add_extension(_key_usage("digital_signature", "key_encipherment"), critical=True)
-    builder = builder.add_extension(x509.ExtendedKeyUsage([pem.USAGES[one] for one in usage]), critical=False)
+    builder = builder.add_extension(x509.ExtendedKeyUsage([pem.USAGES[purpose] for purpose in usage]), critical=False)
     builder = builder.add_extension(_identifier(signer), critical=False)
     if names:
         builder = builder.add_extension(names, critical=False)
@@ -161,7 +161,7 @@ def general_names(row: Certificate) -> list[x509.GeneralName]:
 
 def names(row: Certificate) -> list[str]:
     """Return the names and addresses that the certificate of a row gets, as ``pem.valid_for`` returns them."""
-    return [f"{'IP' if isinstance(one, x509.IPAddress) else 'DNS'}:{one.value}" for one in general_names(row)]
+    return [f"{'IP' if isinstance(name, x509.IPAddress) else 'DNS'}:{name.value}" for name in general_names(row)]
 
 
 def new_key(pki: KeyType) -> str:

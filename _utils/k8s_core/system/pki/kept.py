@@ -97,8 +97,8 @@ def make_directories(directory: str, path: str) -> None:
     while path != directory and not os.path.isdir(path):
         missing.append(path)
         path = os.path.dirname(path)
-    for one in reversed(missing):
-        os.mkdir(one, 0o700)
+    for parent in reversed(missing):
+        os.mkdir(parent, 0o700)
 
 
 def read(path: str) -> str:

@@ -78,7 +78,9 @@ def from_references(
     server, cluster, user, embed
         As for ``render``.
     """
-    authority, certificate, key = (_resolve(one, pillar) if embed else _path(one) for one in (authority, certificate, key))
+    authority, certificate, key = (
+        _resolve(reference, pillar) if embed else _path(reference) for reference in (authority, certificate, key)
+    )
     return render(server, cluster, user, authority, certificate, key, embed=embed)
 
 
@@ -94,8 +96,8 @@ def dns_error(url: str) -> str:
 def unknown_server(name: str, server: str) -> dict[str, list[str]]:
     """Return the ``warnings`` of a state that writes the kubeconfig ``name``; {} if ``server`` has an address on this machine."""
     why = dns_error(server)
-    said = f"{name} leads to {server}, but {net.host(server)} has no address on this machine ({why}). Add the name to DNS."
-    return {"warnings": [said]} if why else {}
+    warning = f"{name} leads to {server}, but {net.host(server)} has no address on this machine ({why}). Add the name to DNS."
+    return {"warnings": [warning]} if why else {}
 
 
 def differences(name: str, text: str, mode: str = "0600", user: str | None = None, group: str | None = None) -> dict[str, Any]:
