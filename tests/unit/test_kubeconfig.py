@@ -9,6 +9,8 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.system.pki import kubeconfig
+
 SERVER = "https://10.8.0.101:6443"
 
 
@@ -135,3 +137,20 @@ def test_a_kubeconfig_that_is_none_is_told_without_its_key(core, parts, break_it
         core["system.pki.kubeconfig.pair"](text)
     assert str(raised.value) == f"not a kubeconfig with a client's certificate and key{line}"
     assert base64.b64encode(parts[2].encode()).decode()[:20] not in "".join(traceback.format_exception(raised.value))
+
+
+def test_managed_without_a_loader(parts, tmp_path):
+    references = [tmp_path / name for name in ("ca.crt", "me.crt", "me.key")]
+    for reference, text in zip(references, parts, strict=True):
+        reference.write_text(text)
+    path = tmp_path / "config"
+    text = kubeconfig.from_references(SERVER, "c", "me", *map(str, references))
+    kubeconfig.write(str(path), text, mode="0644")
+    assert kubeconfig.differences(str(path), text, user=path.owner()) == {"mode": {"old": "0644", "new": "0600"}}
+
+
+def test_parser_error_is_logged_without_the_text(caplog):
+    with caplog.at_level("DEBUG", logger="k8s_core.errors"):
+        assert kubeconfig.certificate("users: [client-key-data: hunter2") == ""
+    assert "ParserError" in caplog.text
+    assert "hunter2" not in caplog.text

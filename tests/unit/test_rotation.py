@@ -1,5 +1,6 @@
 """The rotation of a CA and of the service-account key on the master: cut off anywhere it goes on, and nothing is lost."""
 
+import functools
 import itertools
 import os
 import shutil
@@ -11,6 +12,8 @@ import pytest
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from salt.exceptions import CommandExecutionError
+
+from k8s_core.master.pki import material, rotation
 
 STEPS = ("trust", "sign", "drop", "end")
 PKI = "kubernetes_controller_pki"
@@ -30,8 +33,7 @@ class Master:
         self.core, self.pki, self.root = core, pki, root
 
     def __getattr__(self, name):
-        module = "material" if name in ("make",) else "rotation"
-        return lambda *args, **kw: self.core[f"pki.{module}.{name}"](self.pki, *args, **kw)
+        return functools.partial(getattr(material if name == "make" else rotation, name), self.pki)  # without Salt's loader
 
     def text(self, name):
         return (self.root / name).read_text()

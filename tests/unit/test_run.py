@@ -40,7 +40,7 @@ def is_running(pid):
         ("sleep 60", {"timeout_s": 1}, "it did not end within 1 s"),
         ("exec sleep 60 >&- 2>&-", {"timeout_s": 1}, "it did not end within 1 s"),
         ("while :; do echo on; done", {"timeout_s": 1}, "it did not end within 1 s"),
-        ("exec yes", {"most_mib": 1}, "output exceeded 1 MiB"),
+        ("exec yes", {"most_mib": 1}, "killed: output exceeded 1 MiB"),
     ],
 )
 def test_limit_kills_the_command_and_its_children(script, limit, reason, tmp_path):
