@@ -12,7 +12,8 @@ kube-controller-manager runs as declared:
   k8s_component.running:
     - name: kube-controller-manager
     - component: {{ cfg.components["kube-controller-manager"] | json }}
-    - parallel: True
+{# With failhard, Salt would return from a failure elsewhere while this one still restarts. #}
+    - parallel: {{ not opts.failhard }}
     - require:
       - sls: kubernetes_controller.prepare
 {% endif %}

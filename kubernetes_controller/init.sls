@@ -20,6 +20,7 @@ include:
   - kubernetes_controller.backups
   - kubernetes_controller.health
 
+{# The order must not depend on state_auto_order. A require_any waits for all that it lists, but needs only one to succeed. #}
 extend:
 {% for name in cfg.components %}
   {{ name }} runs as declared:
@@ -29,10 +30,23 @@ extend:
 {% if name in cfg.after %}
         - k8s_component: {{ cfg.after[name] }} runs as declared
 {% endif %}
+{% if name == "kube-apiserver" %}
+      - require_in:
+        - sls: kubernetes_controller.endpoint
+        - sls: kubernetes_controller.backups
+{% if "etcd" in cfg.components %}
+      - require_any:
+        - k8s_etcd: etcd accepts writes
+        - k8s_component: etcd runs as declared
+{% endif %}
+{% endif %}
 {% endfor %}
   Every component of this controller serves:
     k8s_health:
       - mended_before: True
+      - require_any:
+        - sls: kubernetes_controller.endpoint
+        - k8s_preflight: This node passes the preflight
       - require:
 {% for name in cfg.components %}
         - k8s_component: {{ name }} runs as declared

@@ -12,7 +12,8 @@ kube-scheduler runs as declared:
   k8s_component.running:
     - name: kube-scheduler
     - component: {{ cfg.components["kube-scheduler"] | json }}
-    - parallel: True
+{# With failhard, Salt would return from a failure elsewhere while this one still restarts. #}
+    - parallel: {{ not opts.failhard }}
     - require:
       - sls: kubernetes_controller.prepare
 {% endif %}

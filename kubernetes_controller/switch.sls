@@ -17,5 +17,7 @@ Somebody starts again what stops here:
   k8s_component.switched:
     - name: {{ name }}
     - component: {{ cfg.components[name] | json }}
+{# No requisite, because one that fails must not keep the others on their old generation. #}
+    - order: {{ loop.index }}
 {% endfor %}
 {% endif %}

@@ -4,7 +4,11 @@
 {% from "kubernetes_controller/macros.jinja" import refused with context %}
 {% set share = pillar.get("kubernetes_worker", {}) %}
 {% set files = dict(share.items() | selectattr(0, "in", pillar.get("kubernetes_worker_only", share))) %}
-{% if not files %}
+{% if opts.get("disabled_requisites") | string | regex_search("\\b(require|watch|onchanges)\\b") %}
+
+Salt's settings are safe for this worker:
+{{ refused("disabled_requisites is " ~ opts.disabled_requisites ~ ", but this SLS needs require, watch and onchanges. Remove them from it.") }}
+{% elif not files %}
 
 The master has files for this worker:
 {{ refused("Its pillar has none. On the master: salt-run k8s_rollout.worker " ~ opts.id ~ " ADDRESS") }}

@@ -47,15 +47,20 @@ def minion(master):
         yield lambda function, *arguments: client.cmd("node", function, arguments, timeout=180)["node"]
 
 
-@pytest.fixture(scope="module")
-def masterless(file_server, tmp_path_factory):
-    directory = tmp_path_factory.mktemp("masterless")
-    (directory / "minion").write_text(yaml.safe_dump({**file_server, **GRAINS, "id": "node", "root_dir": str(directory)}))
+def salt_call(directory, settings):
+    """Return a function that runs a command on a machine without a master."""
+    (directory / "minion").write_text(yaml.safe_dump({**settings, **GRAINS, "id": "node", "root_dir": str(directory)}))
 
     def call(*arguments):
         command = [Path(sys.executable).with_name("salt-call"), "--local", "--out=json", "-c", directory, *arguments]
         return json.loads(subprocess.run(command, capture_output=True, text=True, check=False).stdout)["local"]
 
+    return call
+
+
+@pytest.fixture(scope="module")
+def masterless(file_server, tmp_path_factory):
+    call = salt_call(tmp_path_factory.mktemp("masterless"), file_server)
     call("saltutil.sync_all")
     return call
 
@@ -108,11 +113,25 @@ def test_dry_run_syncs_nothing(checkout, minion):
     assert minion("k8s_formula.stale") is True
 
 
-def test_other_environment_names_the_sync(checkout, minion):
+def test_other_environment_is_synced(checkout, minion):
     marker = pull(checkout)
-    assert "`salt node saltutil.sync_all saltenv=base,prod`" in comments(minion("state.apply", SLS, "saltenv=prod"))
-    minion("saltutil.sync_utils", "saltenv=base,prod")
+    assert "`salt node saltutil.sync_all saltenv=base,prod`" in comments(minion("state.apply", SLS, "saltenv=prod", "test=True"))
     assert marker in comments(minion("state.apply", SLS, "saltenv=prod"))
+
+
+@pytest.mark.parametrize(
+    ("settings", "cause"),
+    [
+        ({"lock_saltenv": True, "state_auto_order": False, "jinja_sls_env": {"trim_blocks": True}}, None),
+        ({"extmod_whitelist": {"states": ["own"]}}, "extmod_whitelist"),
+        ({"whitelist_modules": ["config", "cp", "saltutil", "state", "sys", "test"]}, "whitelist_modules"),
+    ],
+    ids=["works", "extmod_whitelist", "whitelist_modules"],
+)
+def test_bare_machine_in_another_environment(checkout, tmp_path, settings, cause):
+    marker = pull(checkout)
+    call = salt_call(tmp_path, {"file_roots": {"base": [], "prod": [str(checkout)]}, "saltenv": "prod", **settings})
+    assert (cause or marker) in comments(call("state.apply", SLS))
 
 
 def test_orchestration_uses_the_updated_core(checkout, master):

@@ -65,6 +65,9 @@ class _Renderers:
     def __getattr__(self, name: str) -> Any:
         return getattr(self.loader, name)
 
+    def __contains__(self, name: str) -> bool:
+        return name in self.loader
+
     def __getitem__(self, name: str) -> Callable[..., Any]:
         renderer = self.loader[name]
 

@@ -53,9 +53,8 @@ def contents(api: Row, words: dict[str, Any]) -> Files:
         template = __salt__["cp.get_file_str"](f"{TEMPLATES}/{name}", saltenv=saltenv)
         if not template:
             raise FormulaError(f"{TEMPLATES}/{name} is not on the file server. Nothing was changed.")
-        rendered = salt.utils.templates.JINJA(
-            template, from_str=True, to_str=True, opts=dict(__opts__), saltenv=saltenv, **values
-        )
+        # Without the minion's options, as a site's jinja_env would change the files.
+        rendered = salt.utils.templates.JINJA(template, from_str=True, to_str=True, opts={}, saltenv=None, **values)
         if not rendered["result"]:
             raise FormulaError(f"{TEMPLATES}/{name}: {run.last_line(rendered['data'])}")
         texts[name] = rendered["data"]

@@ -1,0 +1,28 @@
+"""
+Salt's own settings on this minion.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.model import salt_settings
+from k8s_core.system.loader import __opts__, __salt__
+
+
+def errors(only_unsafe: bool = False) -> list[str]:
+    """
+    Return a sentence for each setting of this minion with which the formula cannot work.
+
+    only_unsafe
+        Only those with which a state run would skip a safety check (default False). Every SLS of the formula asks for these.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-*' k8s_salt.errors
+    """
+    # Salt takes these from grains and pillar, too.
+    opts = {**__opts__, **{key: __salt__["config.option"](key) for key in ("global_state_conditions", "state_data")}}
+    check = salt_settings.unsafe if only_unsafe else salt_settings.errors
+    return check(opts, matches=lambda target: bool(__salt__["match.compound"](target)))
