@@ -10,8 +10,10 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config import election
 from k8s_core.model.config import resolve as resolver
+from k8s_core.model.config.rows import Config, NodeConfig
 from k8s_core.node.component import shared
 from k8s_core.system import pillar
+from k8s_core.system.loader import __opts__
 
 
 def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> dict[str, Any]:
@@ -89,7 +91,7 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
 # Aliases that keep callers of release 0.1.0 working.
 
 
-def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> dict[str, Any]:
+def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> Config | NodeConfig:
     """
     Return the configuration that ``pillar`` (below kubernetes_controller) over ``defaults`` (defaults.yaml) gives ``node`` (id,
     arch, interfaces; default: the cluster).
@@ -100,7 +102,7 @@ def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, An
 
         salt-call k8s_config.resolve "$DEFAULTS" '{"controllers": {"controller-1": "10.8.0.101"}}'
     """
-    return resolver.resolve(defaults, pillar, node)
+    return resolver.resolve(defaults, pillar, node, master_id=__opts__["id"])
 
 
 def lease(name: str, flags: dict[str, Any], config: Any = None) -> str:

@@ -8,6 +8,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.node.etcd import members as etcd_members
+from k8s_core.system.loader import __context__
 
 
 def members(name: str = "etcd") -> dict[str, Any]:
@@ -26,4 +27,7 @@ def members(name: str = "etcd") -> dict[str, Any]:
 
         salt 'controller-1' k8s_etcd.members
     """
-    return etcd_members.status(name)
+    status = etcd_members.status(name)
+    if status["faults"]:
+        __context__["retcode"] = 1
+    return status

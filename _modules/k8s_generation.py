@@ -11,7 +11,7 @@ from k8s_core.node.compat import functions
 from k8s_core.node.generation import disk, store
 
 
-def links(home: str) -> dict[str, str | None]:
+def links(home: str) -> dict[disk.Link, str | None]:
     """
     Return the generations that the links live and good in the directory ``home`` point to.
 

@@ -7,9 +7,11 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.errors import ConfigError
 from k8s_core.node.component import health
 from k8s_core.node.component import metrics as as_metrics
-from k8s_core.system import files, https
+from k8s_core.system import files, https, pillar
+from k8s_core.system.loader import __context__
 
 
 def status() -> dict[str, Any]:
@@ -26,7 +28,13 @@ def status() -> dict[str, Any]:
 
         salt '*' k8s_health.status
     """
-    return health.status()
+    try:
+        answers = health.answers(pillar.valid(fresh=True))
+    except ConfigError as exc:
+        __context__["retcode"] = 1
+        return {"pillar": exc.errors}
+    __context__["retcode"] = int(not all(answer.ok for answer in answers.values()))
+    return {name: f"{'ok' if answer.ok else 'NOT OK'}  {answer.said}" for name, answer in answers.items()}
 
 
 def metrics(path: str | None = None) -> str:
@@ -47,6 +55,7 @@ def metrics(path: str | None = None) -> str:
         salt-call k8s_health.metrics /var/lib/prometheus/node-exporter/kubernetes_controller.prom
     """
     text = as_metrics.text()
+    __context__["retcode"] = 0  # the questions were answered, even if something is not healthy
     if path is None:
         return text
     files.write(path, text, mode="0644")

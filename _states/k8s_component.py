@@ -36,7 +36,7 @@ def running(name: str, component: Row) -> dict[str, Any]:
             - name: kube-scheduler
             - component: {{ cfg.components["kube-scheduler"] | json }}
     """
-    return {"name": name, "result": True, "changes": {}, "comment": "", **promotion.run(component)}
+    return {"name": name, "result": True, "changes": {}, "comment": "", **promotion.run(component, __opts__["test"])}
 
 
 def switched(name: str, component: Row) -> dict[str, Any]:

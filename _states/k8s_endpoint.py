@@ -41,7 +41,7 @@ def running(name: str, api: Row, words: dict[str, Any]) -> dict[str, Any]:
         changes = balancer.compare(api, wanted)
         if not changes:
             return ret
-        balancer.refuse(api, wanted)
+        balancer.refuse(api, wanted, __opts__["test"])
         how = changes.get("process", "only its files")
         if __opts__["test"]:
             return ret | {"result": None, "changes": changes, "comment": f"The endpoint would change: {how}."}

@@ -10,6 +10,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model.config.rows import Components
+from k8s_core.model.config.sections import Endpoint
 from k8s_core.node.component import gate, health, shared
 from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import expiry
@@ -20,7 +21,7 @@ def ready(
     components: Components,
     timeout_s: float = 75,
     mended_before: bool = False,
-    endpoint: dict[str, Any] | None = None,
+    endpoint: Endpoint | None = None,
 ) -> dict[str, Any]:
     """
     Check that the components of this node serve. Changes nothing.
@@ -63,7 +64,7 @@ def ready(
     except CommandExecutionError as exc:
         return ret | {"result": unwell, "comment": str(exc)}
     lines = [f"{'ok    ' if answer.ok else 'NOT OK'} {key}  {answer.said}" for key, answer in answers.items()]
-    lines += [f"NOT OK {fault}" for fault in faults["lasting"] + faults["passing"]]
-    good = not any(faults.values()) and all(answer.ok for answer in answers.values())
+    lines += [f"NOT OK {fault}" for fault in faults.persistent + faults.transient]
+    good = not any(faults) and all(answer.ok for answer in answers.values())
     told = {"certificates": expiry.expiry(components), "comment": "\n".join(lines)}
-    return ret | told | {"result": good or (False if faults["lasting"] else unwell)}
+    return ret | told | {"result": good or (False if faults.persistent else unwell)}

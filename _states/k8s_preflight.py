@@ -45,11 +45,11 @@ def passed(
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
     if not __opts__["test"]:
         build.sweep_drafts()
-    changing, found, unknowable = check.compare(components)
-    answer: dict[str, list[str]] = {"errors": [], "warnings": [], "notes": []}
+    changing, found, unknowable = check.compare(components, __opts__["test"])
+    answer: check.Findings = {"errors": [], "warnings": [], "notes": []}
     if changing or found or unknowable:
         try:
-            answer = check.check(changing, components)
+            answer = check.check(changing, components, __opts__["test"])
         except (CommandExecutionError, OSError) as exc:
             found.append(str(exc))
     found += answer["errors"] + (address.refusals(**shared) if shared else [])

@@ -18,6 +18,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.component.neighbours import Neighbour
+from k8s_core.node.etcd.members import Faults
 from k8s_core.system.processes import Process
 
 PKI = "kubernetes_controller_pki"
@@ -588,10 +589,10 @@ def test_what_was_never_installed_is_not_ready(node, rows):
     assert ret.comment == "NOT OK kube-scheduler  not installed: no generation is live"
 
 
-@pytest.mark.parametrize(("kind", "result"), [("passing", None), ("lasting", False)])
+@pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
 def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
     node.fake("node.component.gate.wait", return_value=Answer(True, "fine", 0.1))
-    node.fake("node.component.health.member_faults", return_value={"lasting": [], "passing": [], kind: ["a member is a learner"]})
+    node.fake("node.component.health.member_faults", return_value=Faults([], [])._replace(**{kind: ["a member is a learner"]}))
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=True)
     assert ret.result is (result if testmode else False)

@@ -13,6 +13,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.component.neighbours import Neighbour
+from k8s_core.node.etcd.members import Faults
 from k8s_core.system.processes import Process
 
 ALONE = {"controllers": {"controller-2": None, "controller-3": None}}  # several need a leader
@@ -98,8 +99,7 @@ PARTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 @pytest.fixture
 def status(node, rows, resolve, monkeypatch):
     """Return a function: (exit status, table) of the health command, where these say NOT OK and are asked in this order."""
-    module, context = node.core.names("node.component.health"), {}
-    monkeypatch.setitem(module, "__context__", context)
+    context = node.modules.pack["__context__"]
 
     def probe(row, sick):
         context["retcode"] = int(row["name"] in sick)  # as each command that Salt itself runs does
@@ -111,9 +111,8 @@ def status(node, rows, resolve, monkeypatch):
         node.fake("system.pillar.load", return_value=cfg)
         node.fake("system.pki.expiry.expiry", return_value=ending or {})
         node.fake("node.component.gate.probe", side_effect=lambda row: probe(row, sick))
-        faults = {"lasting": list(members)}
-        monkeypatch.setitem(module, "member_faults", lambda components: context.update(retcode=0) or faults)
-        said = node.core["node.component.health.status"]()
+        node.fake("node.component.health.member_faults", lambda components: context.update(retcode=0) or Faults([*members], []))
+        said = node.modules["k8s_health.status"]()
         return context["retcode"], said
 
     return asked
@@ -195,8 +194,8 @@ def test_servers_of_an_external_etcd_that_are_several_clusters_are_a_fault(node,
     (tmp_path / "etcdctl").chmod(0o755)
     row["etcdctl"] = str(tmp_path / "etcdctl")
     members = node.core["node.component.health.member_faults"]
-    assert members({"kube-apiserver": row}) == {"lasting": [], "passing": []}, "no API server is live"
-    found = members({"kube-apiserver": live(node, row)})["lasting"]
+    assert members({"kube-apiserver": row}) == Faults([], []), "no API server is live"
+    found = members({"kube-apiserver": live(node, row)}).persistent
     for one in servers:
         one.close()
     assert len(found) == fault

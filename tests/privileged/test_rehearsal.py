@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import FormulaError
 from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.system import https
 
@@ -189,7 +190,7 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
 @pytest.mark.parametrize(
     ("status", "why", "told", "ends"),
     [
-        (500, "connection refused", CommandExecutionError, "so that it listens there, and run this again. Nothing was touched."),
+        (500, "connection refused", FormulaError, "so that it listens there, and run this again. Nothing was touched."),
         (500, "permission denied", Failed, "kubernetes_controller:rollout:rehearsal:timeout_s."),
         (404, "", None, ""),
         (200, "ok", None, ""),

@@ -49,6 +49,7 @@ def _common(cfg: Declared, minion: str) -> Common:
     rollout, pki, etcd, address = cfg["rollout"], cfg["pki"], cfg["etcd"], cfg["controllers"][minion]
     api: ApiRow = {"name": "kube-apiserver", "home": cfg["conf_dir"], "address": address, "port": cfg["apiserver"]["port"]}
     return {
+        "minion": minion,
         "api": api if cfg["apiserver"]["enabled"] else None,
         "etcd_managed": etcd["managed"],
         "etcdctl": f"{etcd['release_dir']}/{etcd['release']}/bin/etcdctl",

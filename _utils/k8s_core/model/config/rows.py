@@ -26,12 +26,6 @@ class ApiRow(InRehearsal):
     port: int
 
 
-class ProbedRow(ApiRow):
-    """What it takes to ask whether a component serves."""
-
-    probe: Probe
-
-
 class NodePki(TypedDict):
     """Where a node finds its certificates."""
 
@@ -43,6 +37,7 @@ class NodePki(TypedDict):
 class Common(sections.ComponentRollout):
     """What the rows of all components of a node have in common."""
 
+    minion: str  # this node's id
     api: ApiRow | None
     etcd_managed: bool
     etcdctl: str
@@ -51,7 +46,7 @@ class Common(sections.ComponentRollout):
     pki: NodePki
 
 
-class Row(ProbedRow, Common):
+class Row(ApiRow, Common):
     """A component of a node, a row of the configuration's ``components``: references to secrets, never secrets."""
 
     key: ComponentKey
@@ -61,6 +56,7 @@ class Row(ProbedRow, Common):
     release_said: bool  # by the pillar; else it is what runs, or the formula's default
     binary: str
     binary_managed: bool
+    probe: Probe
     settings: Settings
     joined: list[str]  # flags whose elements the pillar lists, and which are joined: does the binary take that?
     files: dict[str, File]  # of a generation, by name

@@ -275,7 +275,7 @@ def _revision(row: Row) -> int:
     """Return the revision of this node's data, even if the member does not run; 0 for none."""
     if processes.of_unit("etcd").pid:
         try:
-            return etcdctl.status(row, etcdctl.environment(row))["header"].get("revision", 0)
+            return int(etcdctl.status(row, etcdctl.environment(row))["header"].get("revision", 0))
         except (CommandExecutionError, ValueError):
             return 0
     path = f"{row['settings']['data-dir']}/member/snap/db"

@@ -5,14 +5,14 @@ import os
 import time
 import urllib.parse
 from collections.abc import Callable
-from typing import Any, NamedTuple, cast
+from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import net
 from k8s_core.model.config import election, schema
-from k8s_core.model.config.rows import ApiRow, ProbedRow, Row, Settings
+from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.pki import pem
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import disk
@@ -164,7 +164,7 @@ def place(row: ApiRow, flags: Settings) -> tuple[str, int]:
     return row["address"] if address in net.WILDCARDS else address, int(flags.get("secure-port", row["port"]))
 
 
-def probe(row: ProbedRow, flags: Settings, verify: bool = True) -> https.Answer:
+def probe(row: Row, flags: Settings, verify: bool = True) -> https.Answer:
     """
     Ask a component for its ``probe``, at the address that its live flags bind.
 
@@ -179,7 +179,7 @@ def probe(row: ProbedRow, flags: Settings, verify: bool = True) -> https.Answer:
     if row["name"] == "etcd":
         pair = (flags["peer-cert-file"], flags["peer-key-file"])
         return https.request(*place(row, flags), row["probe"]["path"], authority, pair)
-    api = row if row["name"] == schema.API else cast(Row, row)["api"]
+    api = row if row["name"] == schema.API else row["api"]
     return readiness(*place(row, flags), row["probe"]["path"], authority, client(live_flags(api)) if api else None)
 
 
@@ -201,7 +201,7 @@ def client(flags: Settings) -> tuple[str, str] | None:
     return (certificate, key) if certificate and key else None
 
 
-def serves(row: ProbedRow, patience_s: float = 0) -> bool:
+def serves(row: Row, patience_s: float = 0) -> bool:
     """
     Tell whether a component answers its probe now, whatever generation it runs. With an expired certificate it serves nobody.
 
@@ -250,5 +250,5 @@ def _authority(row: ApiRow, flags: Settings) -> str | None:
     scheduler: theirs is valid for no name of the node, so the gate compares it with the live one.
     """
     if row["name"] == "etcd":
-        return flags["trusted-ca-file"]
+        return str(flags["trusted-ca-file"])
     return os.path.join(row["home"], "live", "ca.crt") if row["name"] == schema.API and "tls-cert-file" in flags else None

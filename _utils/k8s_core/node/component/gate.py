@@ -10,7 +10,6 @@ import os
 import ssl
 import time
 from collections.abc import Callable
-from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
@@ -18,6 +17,7 @@ from k8s_core.errors import suppress
 from k8s_core.model import net
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.config.schema import API
+from k8s_core.model.config.sections import Gate
 from k8s_core.node.component import endpoint, identity, process, space
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.generation import disk
@@ -97,7 +97,7 @@ def wait(
     Returns ``ok``, ``said`` (the last answer; on failure with the telling line of the journal), ``seconds``, and
     ``away_s``, the seconds in which it did not answer its probe, as far as this was seen.
     """
-    gate = row["gate"] if consecutive is None else {**row["gate"], "consecutive": consecutive, "window_s": 0}
+    gate: Gate = row["gate"] if consecutive is None else {**row["gate"], "consecutive": consecutive, "window_s": 0}
     thorough = consecutive is None if thorough is None else thorough
     started = time.monotonic()
     deadline = started + (gate["timeout_s"] if timeout_s is None else timeout_s)
@@ -140,7 +140,7 @@ class Streak:
             self.since = time.monotonic()
         self.answers = self.answers + 1 if ok else 0
 
-    def is_enough(self, gate: dict[str, Any]) -> bool:
+    def is_enough(self, gate: Gate) -> bool:
         """Tell whether there are enough good answers over a long enough time."""
         return self.answers >= gate["consecutive"] and time.monotonic() - self.since >= gate["window_s"]
 

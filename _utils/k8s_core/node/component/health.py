@@ -2,30 +2,17 @@
 
 import concurrent.futures
 import itertools
-from typing import Any
 
 from k8s_core.model.config import certificates, schema
-from k8s_core.model.config.rows import Components, Config, Row
+from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.node.component import endpoint, gate, neighbours, shared, space
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.etcd import backups, members, room
-from k8s_core.system import files, pillar, processes
-from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system import files, processes
 from k8s_core.system.pki import expiry
 
 
-def status() -> dict[str, Any]:
-    """Return a table of this node's components; see ``k8s_health.status``."""
-    cfg = pillar.load(fresh=True)
-    if "errors" in cfg:
-        __context__["retcode"] = 1
-        return {"pillar": cfg["errors"]}
-    table = answers(cfg)
-    __context__["retcode"] = int(not all(answer.ok for answer in table.values()))
-    return {name: f"{'ok' if answer.ok else 'NOT OK'}  {answer.said}" for name, answer in table.items()}
-
-
-def answers(cfg: Config) -> dict[str, Answer]:
+def answers(cfg: NodeConfig) -> dict[str, Answer]:
     """Return what each check of this node found, by its name."""
     api = cfg["components"].get("kube-apiserver")
     if not api:
@@ -33,12 +20,12 @@ def answers(cfg: Config) -> dict[str, Answer]:
     with concurrent.futures.ThreadPoolExecutor(max_workers=1) as beside:  # a neighbour that is gone costs seconds
         asked = beside.submit(neighbours.neighbours, api)
         table = _own(cfg)
-    if faults := neighbours.clock_faults(asked.result(), api["preflight"]["max_clock_skew_s"], here=__opts__["id"]):
+    if faults := neighbours.clock_faults(asked.result(), api["preflight"]["max_clock_skew_s"], here=api["minion"]):
         table["clock"] = Answer(False, "  ".join(faults.values()))
     return table
 
 
-def _own(cfg: Config) -> dict[str, Answer]:
+def _own(cfg: NodeConfig) -> dict[str, Answer]:
     """Return what each check found that asks no API server of another controller."""
     table = {name: with_room(row, gate.probe(row)) for name, row in cfg["components"].items()}
     if wanting := space.wanting(cfg["components"]):
@@ -46,7 +33,7 @@ def _own(cfg: Config) -> dict[str, Answer]:
     for component, ending in _ending(cfg).items():
         said = "; ".join(f"{file}: {expiry.said(facts)}" for file, facts in ending.items())
         table[f"certificates of {component}"] = Answer(False, said)
-    for number, fault in enumerate(itertools.chain(*member_faults(cfg["components"]).values()), 1):
+    for number, fault in enumerate(itertools.chain(*member_faults(cfg["components"])), 1):
         table[f"members of etcd ({number})"] = Answer(False, fault)
     if not cfg["etcd"]["managed"] and "kube-apiserver" in cfg["components"]:
         servers = endpoint.etcd_servers(cfg["components"]["kube-apiserver"])
@@ -58,7 +45,7 @@ def _own(cfg: Config) -> dict[str, Answer]:
     return table
 
 
-def _ending(cfg: Config) -> dict[str, dict[str, expiry.End]]:
+def _ending(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:
     """Return which certificates end soon, by component: also those of a component that goes on although it is switched off."""
     days = cfg["pki"]["days_warning"]
     found = expiry.expiry(cfg["components"], within_days=days, short_lived=True)
@@ -76,20 +63,14 @@ def with_room(row: Row, answer: Answer) -> Answer:
     return answer._replace(ok=told[0], said=f"{answer.said}  {told[1]}") if told else answer
 
 
-def member_faults(components: Components, patience_s: float = 0) -> dict[str, list[str]]:
+def member_faults(components: Components, patience_s: float = 0) -> members.Faults:
     """
-    Return what is wrong with the members of etcd: lists of sentences, ``lasting`` (somebody must act) and ``passing`` (it may
-    pass by itself). Of an external etcd, only whether its servers are of several clusters.
+    Return what is wrong with the members of etcd. Of an external etcd, only whether its servers are of several clusters.
 
-    patience_s
-        How long a member may be silent, in seconds (default 0).
-
-    The members of a managed etcd are those that etcd itself lists, whatever the pillar declares. If this node's member does
-    not run nothing is asked, as its own row says so.
+    The members of a managed etcd are those that etcd itself lists, whatever the pillar declares; one may be silent for
+    ``patience_s``. If this node's member does not run nothing is asked, as its own row says so.
     """
-    row, api, found = components.get("etcd"), components.get("kube-apiserver"), {}
+    row, api = components.get("etcd"), components.get("kube-apiserver")
     if api and not api["etcd_managed"]:
-        found = {"lasting": members.external_problems(api)}
-    elif row and endpoint.serves(row):
-        found = members.problems(row, patience_s)
-    return {"lasting": [], "passing": [], **found}
+        return members.Faults(members.external_problems(api), [])
+    return members.problems(row, patience_s) if row and endpoint.serves(row) else members.Faults([], [])

@@ -238,7 +238,7 @@ def same(one: Identity, other: Identity) -> bool:
     """
     for key in ("kube_system", "etcd_cluster"):
         if one.get(key) and other.get(key):
-            return one[key] == other[key]
+            return bool(one[key] == other[key])
     return True
 
 
@@ -269,7 +269,7 @@ def _is_empty(row: Row) -> bool:
     if row["name"] != "etcd" or not row["api"] or not disk.flags(row["api"]["home"]):
         return False
     try:
-        return _ask(row, etcdctl.environment(row), _prefix(row), "l").get("empty", False)
+        return bool(_ask(row, etcdctl.environment(row), _prefix(row), "l").get("empty"))
     except CommandExecutionError:
         return False
 
@@ -325,4 +325,5 @@ def _known(found: Identity, *names: str) -> Identity:
 
 def _uid_by_api(row: Row) -> str | None:
     """Return the UID of kube-system as this node's API server tells it, or None."""
-    return (endpoint.told(row, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")
+    uid: str | None = (endpoint.told(row, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")
+    return uid

@@ -6,13 +6,12 @@ from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import suppress
+from k8s_core.errors import ConfigError, suppress
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.config.schema import API
 from k8s_core.node.component import health, shared, space
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.system import pillar
-from k8s_core.system.loader import __context__
 from k8s_core.system.pki import expiry
 
 PREFIX = "kubernetes_controller"
@@ -40,9 +39,7 @@ class Metric(NamedTuple):
 
 def text() -> str:
     """Ask this node's components and return the answers as metrics; see ``k8s_health.metrics``."""
-    metrics = [*_collected(), Metric("asked_timestamp_seconds", {}, round(time.time()))]
-    __context__["retcode"] = 0  # the questions were answered, even if something is not healthy
-    return formatted(metrics)
+    return formatted([*_collected(), Metric("asked_timestamp_seconds", {}, round(time.time()))])
 
 
 def formatted(metrics: Iterable[Metric]) -> str:
@@ -59,10 +56,12 @@ def formatted(metrics: Iterable[Metric]) -> str:
 
 def _collected() -> Iterable[Metric]:
     pillar.refresh()  # generations are compared with what it has
-    cfg = pillar.load()
-    yield Metric("healthy", {"check": "pillar"}, "errors" not in cfg)
-    if "errors" in cfg:
+    try:
+        cfg = pillar.valid()
+    except ConfigError:
+        yield Metric("healthy", {"check": "pillar"}, False)
         return
+    yield Metric("healthy", {"check": "pillar"}, True)
     for check, answer in health.answers(cfg).items():
         yield Metric("healthy", {"check": check}, answer.ok)
     if cfg["endpoint"]["managed"]:

@@ -53,7 +53,8 @@ def listed(api: ApiRow, path: str) -> list[dict[str, Any]]:
         raise FormulaError(f"the API server of this node does not answer: {exc}") from exc
     if answer["status"] != 200:
         raise FormulaError(f"the API server said {answer['status']} to {path}")
-    return json.loads(answer["body"])["items"]
+    items: list[dict[str, Any]] = json.loads(answer["body"])["items"]
+    return items
 
 
 def _path(api: ApiRow, document: dict[str, Any], session: https.Session | None = None) -> str:

@@ -88,7 +88,7 @@ def tell(name: str, step: str, said: str, **facts: Any) -> bool:
 
     Sends the event ``kubernetes_controller/progress``, with the ``job`` that this is. It does not fail if no master listens.
     """
-    return __salt__["event.send"](PROGRESS, {"component": name, "step": step, "said": said, "job": _job(), **facts})
+    return bool(__salt__["event.send"](PROGRESS, {"component": name, "step": step, "said": said, "job": _job(), **facts}))
 
 
 def _job() -> str:

@@ -106,7 +106,7 @@ def _changed(item: Object) -> str:
     """Return when somebody made an object, or changed more than its status."""
     data = item["metadata"]
     changes = (one.get("time", "") for one in data.get("managedFields") or [] if one.get("subresource") != "status")
-    return max([data.get("creationTimestamp") or "", *changes])
+    return str(max([data.get("creationTimestamp") or "", *changes]))
 
 
 def _found(item: Object, said: str) -> Found:

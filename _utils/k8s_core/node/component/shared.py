@@ -3,7 +3,7 @@
 import os
 import time
 from collections.abc import Collection, Mapping
-from typing import Any
+from typing import Any, TypedDict
 
 from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Row
@@ -13,12 +13,17 @@ from k8s_core.system.pki import founding
 
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 FACTS = "endpoint.json"  # in each generation of HAProxy and keepalived
-WAITS = "waits until the other controllers know this one: `salt-run k8s_rollout.deploy` on the master"
+WAITING = Answer(True, "waits until the other controllers know this one: `salt-run k8s_rollout.deploy` on the master")
 HERE = "this node"
 VRRP = 112  # its IP protocol number
 HANDOVER_S = 5  # while the address moves, it may have no holder or two; keepalived needs less than 2 s
 REPLY_S, ADVERTISEMENT_S = 0.6, 3  # timeouts for ARP replies, and for the holder's next VRRP advertisement
 ALLOW_VRRP = f"Allow VRRP (IP protocol {VRRP}) between all controllers, in both directions."
+
+
+class Address(TypedDict):
+    address: str
+    port: int
 
 
 def home(api: Row) -> str:
@@ -31,7 +36,12 @@ def live(api: Row) -> dict[str, Any]:
     return files.load(os.path.join(home(api), "live", FACTS))
 
 
-def probe(shared: dict[str, Any], api: Row, others: bool = True) -> Answer:
+def live_address(api: Row) -> Address:
+    facts = live(api)
+    return {"address": facts["address"], "port": facts["port"]}
+
+
+def probe(shared: Address, api: Row, others: bool = True) -> Answer:
     """
     Ask for the API servers at the address that the controllers share, and at this node's own load balancer.
 
@@ -46,9 +56,10 @@ def probe(shared: dict[str, Any], api: Row, others: bool = True) -> Answer:
     """
     found = {name: processes.of_unit(name) for name in UNITS}
     if not any(one.pid for one in found.values()) and is_unknown(api):
-        return Answer(True, WAITS)
-    if idle := [f"{name} does not run (unit is {one.state})" for name, one in found.items() if not one.pid]:
-        return Answer(False, f"{'; '.join(idle)}: see journalctl -u {idle[0].split()[0]}")
+        return WAITING
+    if idle := [name for name, one in found.items() if not one.pid]:
+        states = "; ".join(f"{name} does not run (unit is {found[name].state})" for name in idle)
+        return Answer(False, f"{states}: see journalctl -u {idle[0]}")
     authority = os.path.join(api["home"], "live", "ca.crt")
     here = is_here(shared["address"])
     places = ["127.0.0.1", shared["address"]]  # this node's load balancer, and that of the node which has the address
@@ -63,7 +74,7 @@ def probe(shared: dict[str, Any], api: Row, others: bool = True) -> Answer:
     return Answer(True, where + "  this node has it" * here)
 
 
-def wait(shared: dict[str, Any], api: Row, timeout_s: float, others: bool = True) -> Answer:
+def wait(shared: Address, api: Row, timeout_s: float, others: bool = True) -> Answer:
     """Ask until the address answers, or until so many seconds passed; see ``probe``."""
     deadline = time.monotonic() + timeout_s
     while not (answer := probe(shared, api, others)).ok and time.monotonic() < deadline:
@@ -71,7 +82,7 @@ def wait(shared: dict[str, Any], api: Row, timeout_s: float, others: bool = True
     return answer
 
 
-def check(shared: dict[str, Any], api: Row, timeout_s: float = 0) -> Answer:
+def check(shared: Address, api: Row, timeout_s: float = 0) -> Answer:
     """
     Wait until the address answers and has exactly one holder; see ``probe``. A handover may always finish first.
 
@@ -80,7 +91,7 @@ def check(shared: dict[str, Any], api: Row, timeout_s: float = 0) -> Answer:
     first_failure = first_conflict = None
     while True:
         answer, names = probe(shared, api), []
-        if answer.said != WAITS and "holders" not in api["ignore"]:
+        if answer is not WAITING and "holders" not in api["ignore"]:
             try:
                 names = holders(shared["address"], api)
                 error = _holder_error(shared["address"], names, api["neighbours"])

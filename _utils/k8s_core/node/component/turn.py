@@ -15,7 +15,6 @@ from k8s_core.node.component import endpoint, process
 from k8s_core.node.etcd import etcdctl, members, room
 from k8s_core.node.generation import disk
 from k8s_core.system import https, run
-from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import founding
 
 PATIENCE_S = 5  # between two looks at who holds the turn
@@ -56,7 +55,7 @@ def take(row: Row, directory: str | None = None) -> run.Companion:
     holder = run.Companion(command, access, etcdctl.reader(access))
     try:
         _wait_for_turn(row, holder, directory)
-        etcdctl.put(row, f"{turn['key']}-holder", f"{__opts__['id']} for {row['name']}", directory)
+        etcdctl.put(row, f"{turn['key']}-holder", f"{row['minion']} for {row['name']}", directory)
     except BaseException as exc:
         holder.end()
         if not isinstance(exc, CommandExecutionError):

@@ -11,7 +11,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.encryption import configuration
 from k8s_core.node.component import endpoint
 from k8s_core.node.encryption import kms
@@ -47,7 +47,7 @@ WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers th
 def live() -> dict[str, Any]:
     """Return what this node's API server encrypts with; see ``k8s_encryption.live``."""
     cfg = pillar.valid(fresh=True)
-    row = _api(cfg)
+    row = _api(cfg["components"])
     providers, declared = configuration.flat(configured(row)), configuration.named(cfg["encryption"])
     return {"serves": endpoint.serves(row), "providers": providers, "elsewhere": _elsewhere(row), "declared": declared}
 
@@ -88,7 +88,7 @@ def unread(row: Row, access: etcdctl.Access, declared: bool) -> list[str]:
 
 def left(row: Row | None = None) -> dict[str, int]:
     """Return how many stored objects are not under the present key; see ``k8s_encryption.left``."""
-    row, begin = row or _api(), time.time()
+    row, begin = row or _api(pillar.valid(fresh=True)["components"]), time.time()
     live_pairs = configuration.flat(configured(row))
     found = {resource: len(_strangers(row, resource, pairs, begin)) for resource, pairs in live_pairs.items()}
     return {resource: number for resource, number in found.items() if number}
@@ -102,7 +102,7 @@ def rewrite(row: Row | None = None) -> dict[str, int]:
     (https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/#rotating-a-decryption-key). Raises
     CommandExecutionError when an object cannot be written.
     """
-    row, begin = row or _api(), time.time()
+    row, begin = row or _api(pillar.valid(fresh=True)["components"]), time.time()
     done: dict[str, int] = {}
     with https.Session() as session:
         for resource, pairs in configuration.flat(configured(row)).items():
@@ -114,8 +114,7 @@ def rewrite(row: Row | None = None) -> dict[str, int]:
     return done
 
 
-def _api(cfg: dict[str, Any] | None = None) -> Row:
-    components = (cfg or pillar.valid(fresh=True))["components"]
+def _api(components: Components) -> Row:
     if "kube-apiserver" not in components:
         raise FormulaError("this node runs no kube-apiserver")
     return components["kube-apiserver"]
@@ -250,7 +249,7 @@ def _asked(row: Row, resource: str, path: str, session: https.Session) -> dict[s
     answer = _answer(row, path, session)
     if answer["status"] != 200:
         raise FormulaError(f"{resource}: the API server said {answer['status']} to {path}")
-    return json.loads(answer["body"])
+    return dict(json.loads(answer["body"]))
 
 
 def _answer(row: Row, path: str, session: https.Session, **words: Any) -> https.Answer:

@@ -8,21 +8,21 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.config import schedule
-from k8s_core.model.config.rows import Config, Row
+from k8s_core.model.config.rows import NodeConfig
 from k8s_core.node.etcd import etcdctl
 
 HOUR_S = 3600
 AHEAD_S = 60  # how far another clock may be ahead; as in backup.sh
 
 
-def last(cfg: Config) -> dict[str, Any]:
+def last(cfg: NodeConfig) -> dict[str, Any]:
     """
     Return the last scheduled backup that came to its end: ``at`` (seconds since the epoch), ``node``, ``file``; {} for none.
 
     cfg
         The node's resolved configuration. Raises FormulaError if etcd cannot be asked.
     """
-    row: Row = cfg["components"].get("kube-apiserver") or next(iter(cfg["components"].values()))
+    row = cfg["components"].get("kube-apiserver") or next(iter(cfg["components"].values()))
     place = schedule.key(row["turn"]["key"])
     try:
         found = json.loads(etcdctl.get(row, place).get(place, "{}"))
@@ -31,7 +31,7 @@ def last(cfg: Config) -> dict[str, Any]:
     return found if isinstance(found, dict) and isinstance(found.get("at"), (int, float)) else {}
 
 
-def state(cfg: Config) -> tuple[bool, str] | None:
+def state(cfg: NodeConfig) -> tuple[bool, str] | None:
     """Return whether there is a new enough backup, and a sentence on it; None if the pillar declares none."""
     if not cfg["backups"]["schedule"] or not cfg["components"]:
         return None

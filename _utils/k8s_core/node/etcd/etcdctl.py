@@ -358,8 +358,8 @@ def hand_over(row: Row) -> str | None:
 
 def status(row: Row, access: Access) -> dict[str, Any]:
     """Return what a member says of itself, the only one that ``access`` names; raise FormulaError without an answer."""
-    (said,) = json.loads(ask(row, ["endpoint", "status", "--write-out=json"], access))
-    return said["Status"]
+    (endpoint,) = json.loads(ask(row, ["endpoint", "status", "--write-out=json"], access))
+    return dict(endpoint["Status"])
 
 
 def _own_status(row: Row, access: Access) -> tuple[dict[str, Any], Access]:
@@ -376,7 +376,7 @@ def _own_status(row: Row, access: Access) -> tuple[dict[str, Any], Access]:
 
 
 def _leads(said: dict[str, Any]) -> bool:
-    return said["leader"] == said["header"]["member_id"]
+    return bool(said["leader"] == said["header"]["member_id"])
 
 
 def _trouble(row: Row, server: str, access: Access) -> str | None:

@@ -7,7 +7,7 @@ The members of a managed etcd, as etcd itself lists them, and how a member witho
 import os
 import time
 from collections.abc import Callable, Collection
-from typing import Any
+from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
@@ -16,12 +16,12 @@ from k8s_core.model import messages
 from k8s_core.model.config import components
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
-from k8s_core.model.etcd.transition import Change
+from k8s_core.model.etcd.transition import Change, How
 from k8s_core.model.etcd.types import FirstStart, Me, State, Survey
 from k8s_core.node.etcd import datadir, etcdctl, membership, room, survey
 from k8s_core.node.generation import disk
 from k8s_core.system import files, pillar
-from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import expiry, founding
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
@@ -32,25 +32,26 @@ PATIENCE_S = 60  # etcd takes no change of its members before all of them have b
 MADE = ("member not found", "can only promote a learner member", "Peer URLs already exists")
 
 
-def problems(row: Row, patience_s: float = 0) -> dict[str, list[str]]:
-    """
-    Return what is not in order with the members of etcd: lists of sentences, ``lasting`` (those that the pillar does not
-    declare, that do not vote or hold other data) and ``passing`` (those that do not answer).
+class Faults(NamedTuple):
+    """What is wrong with the members of etcd."""
 
-    patience_s
-        How long a member may be silent, in seconds (default 0): another controller may be restarting its own.
-    """
+    persistent: list[str]  # somebody must act: members that are not declared, do not vote, or hold other data
+    transient: list[str]  # may pass by itself: members that do not answer
+
+
+def problems(row: Row, patience_s: float = 0) -> Faults:
+    """Return the faults of the members. One may be silent for ``patience_s``, as another controller may be restarting its own."""
     if not disk.links(row["home"])["live"]:
-        return {"lasting": [], "passing": []}
+        return Faults([], [])
     deadline = time.monotonic() + patience_s
     while True:
         try:
             found = survey.survey(row, hashes=True)
         except CommandExecutionError as exc:
-            return {"lasting": [], "passing": [f"etcd: the members could not be asked: {exc}."]}
-        lasting, passing = _faults(row, found)
-        if lasting or not passing or time.monotonic() >= deadline:
-            return {"lasting": lasting, "passing": passing}
+            return Faults([], [f"etcd: the members could not be asked: {exc}."])
+        faults = _faults(row, found)
+        if faults.persistent or not faults.transient or time.monotonic() >= deadline:
+            return faults
         time.sleep(1)
 
 
@@ -74,11 +75,8 @@ def status(name: str = "etcd") -> dict[str, Any]:
         raise FormulaError("kubernetes_controller:etcd:managed is false, so the members of etcd are not the formula's.")
     row = cfg["components"][name]
     found = survey.survey(row, hashes=True)
-    lasting, passing = _faults(row, found)
-    said = lasting + passing
-    if said:
-        __context__["retcode"] = 1
-    return {"members": found["members"], "faults": said}
+    faults = _faults(row, found)
+    return {"members": found["members"], "faults": faults.persistent + faults.transient}
 
 
 def refusals(row: Row, directory: str | None = None) -> list[str]:
@@ -165,11 +163,11 @@ def quorum_refusals(row: Row, directory: str | None = None) -> list[str]:
     if found["members"] is None:
         return []  # the neighbours say why
     controllers, known = _controllers(row), founding.traces(founding.mark(row))
-    mine = [one["id"] for one in found["members"] if transition.whose(one, controllers, known) == __opts__["id"]]
+    mine = [one["id"] for one in found["members"] if transition.whose(one, controllers, known) == row["minion"]]
     return membership.quorum_faults(found, mine)
 
 
-def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str) -> str:
+def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str) -> Literal["found", "join", "data"]:
     """
     Prepare the first start of a member without data: it joins the existing members, or founds the cluster with all others.
 
@@ -213,7 +211,7 @@ def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str
     return "found" if plan.state == "new" else "join"
 
 
-def to_come(row: Row, directory: str) -> str | None:
+def to_come(row: Row, directory: str) -> How | None:
     """
     Return what is to come for this node's member in a cluster that answers: ``add`` (it joins), ``vote``, ``move``, or None.
 
@@ -273,16 +271,18 @@ def make(row: Row, change: Change, found: Survey, directory: str | None = None) 
     if change.how == "release":
         _hand_over(row, change, found, access)
     peers = f"--peer-urls={','.join(_me(row)['peers'])}"
-    arguments = {
+    commands: dict[How, list[str]] = {
         "add": ["add", _me(row)["name"], "--learner", peers],
         "move": ["update", change.member, peers],
         "vote": ["promote", change.member],
-    }.get(change.how, ["remove", change.member])
+        "remove": ["remove", change.member],
+        "release": ["remove", change.member],
+    }
     patience_s = row["gate"]["timeout_s"] if change.how == "vote" else PATIENCE_S
     deadline, stood = time.monotonic() + patience_s, None
     while True:
         try:
-            etcdctl.ask(row, ["member", *arguments], access)
+            etcdctl.ask(row, ["member", *commands[change.how]], access)
             return
         except CommandExecutionError as exc:
             said = str(exc)
@@ -309,7 +309,7 @@ def planned(row: Row, found: Survey) -> list[Change]:
 
 def _own(row: Row, found: Survey) -> list[Change]:
     """Return the changes that are left for this node's member, which is there."""
-    return [change for change in planned(row, found) if change.how in ("move", "vote") and change.minion == __opts__["id"]]
+    return [change for change in planned(row, found) if change.how in ("move", "vote") and change.minion == row["minion"]]
 
 
 def _hand_over(row: Row, change: Change, found: Survey, access: etcdctl.Access) -> None:
@@ -333,9 +333,9 @@ def _me(row: Row) -> Me:
     """Return what ``membership`` has to know of this node."""
     first = row["first_start"]
     return {
-        "id": __opts__["id"],
+        "id": row["minion"],
         "address": row["address"],
-        "name": row["settings"].get("name", __opts__["id"]),
+        "name": row["settings"].get("name", row["minion"]),
         "controllers": _controllers(row),
         "initial_cluster": first.get("initial-cluster", ""),
         "data_dir": row["settings"].get("data-dir"),
@@ -357,7 +357,7 @@ def _of_another(row: Row, found: Survey | None) -> list[str]:
 
 def _parted(row: Row, there: bool) -> list[str]:
     """Return a sentence, as a list, if the members cannot find each other any more, as all have new addresses at once."""
-    known = (founding.mark(row).get("members") or {}).get(__opts__["id"])
+    known = (founding.mark(row).get("members") or {}).get(row["minion"])
     if not there or not founding.all_moved(row) or datadir.member(row) != known:  # restored data know the new addresses
         return []
     with suppress(CommandExecutionError):  # machines may have the former addresses, too, and then move one by one
@@ -366,7 +366,7 @@ def _parted(row: Row, there: bool) -> list[str]:
     return [
         "etcd: all controllers have new addresses, no member serves, and each knows only the former addresses of the others, so "
         "they would not find each other. Give all of them the data of one, which tells them the new addresses: "
-        f"`salt-run k8s_rollout.restore from={__opts__['id']}` ({MOVE})."
+        f"`salt-run k8s_rollout.restore from={row['minion']}` ({MOVE})."
     ]
 
 
@@ -376,19 +376,18 @@ def _first_start(row: Row, found: Survey | None) -> FirstStart:
     return membership.first_start(_me(row), mark, found, time.time(), has_master=remote, told=row["found"])
 
 
-def _faults(row: Row, found: Survey) -> tuple[list[str], list[str]]:
-    """Return the sentences on what lasts until somebody does something, and on what may pass by itself."""
+def _faults(row: Row, found: Survey) -> Faults:
     controllers = _controllers(row)
-    lasting, passing = membership.data_faults(found), membership.unwell(controllers, found)
+    persistent, transient = membership.data_faults(found), membership.unwell(controllers, found)
     known = founding.traces(founding.mark(row))
     if found["members"] is not None:
-        lasting += membership.strangers(controllers, found["members"], known)
+        persistent += membership.strangers(controllers, found["members"], known)
     for change in transition.changes(controllers, found, known):
         if not (change.how == "add" and change.member):  # which ``unwell`` reports
             said = f"etcd: {change}. `salt-run k8s_rollout.deploy` does that."
-            (passing if change.how in ("add", "vote") else lasting).append(said)
-    return lasting, passing
+            (transient if change.how in ("add", "vote") else persistent).append(said)
+    return Faults(persistent, transient)
 
 
 def _controllers(row: Row) -> dict[str, str]:
-    return {__opts__["id"]: row["address"], **row["neighbours"]}
+    return {row["minion"]: row["address"], **row["neighbours"]}

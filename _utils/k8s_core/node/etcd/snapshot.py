@@ -203,7 +203,7 @@ def _refuse_too_large(size: float, directory: str, max_mib: int | None) -> None:
 
 def _size_mib(row: Row, access: etcdctl.Access) -> float:
     """Return the size of the data of the only member that ``access`` names."""
-    return etcdctl.status(row, access)["dbSize"] / MIB
+    return int(etcdctl.status(row, access)["dbSize"]) / MIB
 
 
 @contextlib.contextmanager
@@ -263,7 +263,7 @@ def _verify(row: Row, path: str, place: str, account: run.Account) -> None:
 
 
 def _status(row: Row, name: str, place: str, account: run.Account) -> dict[str, Any]:
-    return json.loads(_of_all_data([etcdutl(row), "snapshot", "status", name, "--write-out=json"], place, account))
+    return dict(json.loads(_of_all_data([etcdutl(row), "snapshot", "status", name, "--write-out=json"], place, account)))
 
 
 def _of_all_data(command: list[str], place: str, account: run.Account, access: etcdctl.Access | None = None) -> str:

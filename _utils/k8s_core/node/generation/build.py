@@ -17,6 +17,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable
 from k8s_core.model import messages
+from k8s_core.model.config import sections
 from k8s_core.model.config.rows import Row
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.contents import public_part
@@ -132,7 +133,7 @@ def _entry(row: Row, text: str, mode: str) -> File:
     return File(text, mode, "root", row["group"], secret)
 
 
-def _file(row: Row, name: str, file: dict[str, Any]) -> Files:
+def _file(row: Row, name: str, file: sections.File) -> Files:
     """Return the entry of one row of files (a kubeconfig that names paths is four)."""
     mode = file.get("mode", "0640")
     references = _made_of(file)
@@ -160,7 +161,7 @@ def _file(row: Row, name: str, file: dict[str, Any]) -> Files:
     return {name: _entry(row, text, mode)}
 
 
-def _made_of(file: dict[str, Any]) -> list[str]:
+def _made_of(file: sections.File) -> list[str]:
     """Return the material that a certificate, a key or a kubeconfig consists of; [] for other files."""
     if "kubeconfig" in file:
         asked = file["kubeconfig"]
@@ -173,7 +174,7 @@ def _yaml(document: object) -> str:
     return yaml.safe_dump(json.loads(json.dumps(document)), sort_keys=True)
 
 
-def _kubeconfig(row: Row, name: str, asked: dict[str, Any], mode: str) -> Files:
+def _kubeconfig(row: Row, name: str, asked: sections.Kubeconfig, mode: str) -> Files:
     material = {
         "authority": "".join(_material(row, reference) for reference in asked["authority"]),
         "certificate": _material(row, asked["certificate"]),
@@ -187,7 +188,7 @@ def _kubeconfig(row: Row, name: str, asked: dict[str, Any], mode: str) -> Files:
     return {name: _entry(row, text, mode), **beside}
 
 
-def _encryption(row: Row, resources: list[dict[str, Any]]) -> dict[str, Any]:
+def _encryption(row: Row, resources: list[sections.EncryptionRule]) -> dict[str, Any]:
     """Return the EncryptionConfiguration with the names of keys replaced by keys."""
     filled = []
     for entry in resources:
@@ -235,5 +236,5 @@ def _pillar(reference: str) -> str | None:
 
 def _mode(row: Row, file: str) -> str:
     """Return the mode of a file of a generation (what lies beside a kubeconfig has the kubeconfig's)."""
-    known = {"start": {"mode": "0750"}, "unit": {"mode": "0644"}, **row["files"]}
+    known: dict[str, sections.File] = {"start": {"mode": "0750"}, "unit": {"mode": "0644"}, **row["files"]}
     return known.get(file, known.get(file.rpartition(".")[0], {})).get("mode", "0640")

@@ -9,7 +9,7 @@ import os
 import re
 import shlex
 import time
-from typing import NamedTuple, TypedDict
+from typing import Literal, NamedTuple, TypedDict
 
 from k8s_core.model.config import releases
 from k8s_core.model.config.rows import Settings
@@ -18,6 +18,7 @@ from k8s_core.system import files
 
 DIGITS = 16
 SECRET_MARKS = ("PRIVATE KEY", "client-key-data", "secret:")
+Link = Literal["live", "good"]
 
 
 class File(NamedTuple):
@@ -47,9 +48,9 @@ class Staged(TypedDict):
     settings: Settings
 
 
-def links(home: str) -> dict[str, str | None]:
+def links(home: str) -> dict[Link, str | None]:
     """Return the names of the generations that the links ``live`` and ``good`` below ``home`` lead to (None: no link)."""
-    return {name: target(home, name) for name in ("live", "good")}
+    return {"live": target(home, "live"), "good": target(home, "good")}
 
 
 def flags(home: str, link: str = "live") -> Settings:

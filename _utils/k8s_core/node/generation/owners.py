@@ -258,9 +258,9 @@ def _account(row: Row) -> Account:
     return Account((service.get("User") or "root").strip(), (service.get("Group") or "").strip() or row["group"])
 
 
-def _id(look_up: Callable[[str], Any], name: str) -> int | None:
+def _id(look_up: Callable[[str], pwd.struct_passwd | grp.struct_group], name: str) -> int | None:
     try:
-        return look_up(name)[2]
+        return int(look_up(name)[2])
     except KeyError:
         return int(name) if name.isdecimal() else None
 

@@ -1,7 +1,7 @@
 """Which flags, feature gates and admission plugins a binary accepts: its ``--help`` as data."""
 
 import re
-from typing import Any
+from typing import TypedDict
 
 import salt.utils.hashutils
 from salt.exceptions import CommandExecutionError
@@ -10,7 +10,7 @@ from k8s_core.model import messages
 from k8s_core.model.config.rows import Row, Settings
 from k8s_core.node.generation import coming, disk
 from k8s_core.node.preflight import dry_run
-from k8s_core.node.preflight.dry_run import Known
+from k8s_core.node.preflight.dry_run import Flag, Known
 from k8s_core.system import confined
 
 FLAG = re.compile(r"^ {2,6}(?:-\w, )?--([a-z0-9][\w.-]*)(?: (\S+))?(?: {2,}(.*))?$")
@@ -28,6 +28,13 @@ SEVERAL = ("auth-token", "host-whitelist", "initial-cluster")
 DEPRECATED_ON_PURPOSE = {("kube-scheduler", "profiling")}
 
 
+class Problems(TypedDict):
+    """Messages about a declaration, each naming its pillar key."""
+
+    errors: list[str]
+    warnings: list[str]
+
+
 def options(binary: str) -> Known:
     """
     Return what ``binary`` says in ``--help``.
@@ -38,19 +45,19 @@ def options(binary: str) -> Known:
     Raises FormulaError when it does not answer or is damaged.
     """
     answer = confined.run([binary, "--help"])
-    flags: dict[str, dict[str, Any]] = {}
+    flags: dict[str, Flag] = {}
     current = None
     for line in answer["said"].splitlines():
         if match := FLAG.match(line):
-            current = flags[match[1]] = {"type": match[2] or "bool", "help": match[3] or ""}
+            current = flags[match[1]] = {"type": match[2] or "bool", "help": match[3] or "", "deprecated": False}
         elif current is not None and line.startswith("    "):
             current["help"] = f"{current['help']} {line.strip()}".strip()
     if not flags:
         raise confined.Damaged(f"{binary} --help listed no flags (status {answer['status']}): is it damaged?")
     for flag in flags.values():
         flag["deprecated"] = bool(DEPRECATED.search(flag["help"]))
-    gates = GATE.findall(flags.get("feature-gates", {}).get("help", ""))
-    plugins = PLUGINS.search(flags.get(ADMISSION[0], {}).get("help", ""))
+    helps = {name: flag["help"] for name, flag in flags.items()}
+    gates, plugins = GATE.findall(helps.get("feature-gates", "")), PLUGINS.search(helps.get(ADMISSION[0], ""))
     return {
         "flags": flags,
         "gates": {name: {"stage": stage, "default": default == "true"} for name, stage, default in gates},
@@ -58,15 +65,14 @@ def options(binary: str) -> Known:
     }
 
 
-def problems(row: Row, directory: str) -> dict[str, list[str]]:
+def problems(row: Row, directory: str) -> Problems:
     """
     Return what the binary of ``row`` does not accept of its flags, and what it accepts but warns of.
 
     directory
         Where the files of its generation are staged (``build.draft``); the dry run reads them there.
 
-    A dictionary of lists of sentences, ``errors`` and ``warnings``; each names the pillar key. In a test run there are none for a
-    binary that is yet to be fetched.
+    A test run finds nothing for a binary that is yet to be fetched.
     """
     if coming.absent(row):
         return {"errors": [], "warnings": []}
@@ -102,7 +108,7 @@ def _starts_from(row: Row, link: str) -> bool:
     if not used or used.path != row["binary"]:
         return False
     try:
-        return salt.utils.hashutils.get_hash(used.path, "sha256") == used.sha256
+        return str(salt.utils.hashutils.get_hash(used.path, "sha256")) == used.sha256
     except OSError:
         return False
 
@@ -142,7 +148,7 @@ def _by_help(row: Row, known: Known) -> tuple[list[str], Settings]:
     return errors + _not_lists(row, known["flags"]), settings
 
 
-def _not_lists(row: Row, known: dict[str, dict[str, Any]]) -> list[str]:
+def _not_lists(row: Row, known: dict[str, Flag]) -> list[str]:
     """Return a sentence for each list that was joined by commas for a flag of one value, which would take it for that."""
     return [
         f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} takes one value, found several, which it would read as one. Give "
@@ -152,7 +158,7 @@ def _not_lists(row: Row, known: dict[str, dict[str, Any]]) -> list[str]:
     ]
 
 
-def _takes_several(row: Row, flag: str, known: dict[str, Any]) -> bool:
+def _takes_several(row: Row, flag: str, known: Flag) -> bool:
     """Tell whether a flag splits its value at commas, or says by itself that it cannot."""
     if row["name"] == "etcd":
         return flag in SEVERAL or flag.endswith("-urls") or bool(OF_ETCD.search(known["help"]))
@@ -164,5 +170,5 @@ def _deprecated(row: Row, known: Known) -> list[str]:
         f"{dry_run.pillar_key(row, flag)}: {row['name']} {row['release']} calls the flag deprecated: "
         f"{known['flags'][flag]['help'].removeprefix('DEPRECATED').lstrip(': ')[:200]}"
         for flag in row["settings"]
-        if known["flags"].get(flag, {}).get("deprecated") and (row["name"], flag) not in DEPRECATED_ON_PURPOSE
+        if flag in known["flags"] and known["flags"][flag]["deprecated"] and (row["name"], flag) not in DEPRECATED_ON_PURPOSE
     ]

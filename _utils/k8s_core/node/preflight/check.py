@@ -4,7 +4,7 @@ import os
 import re
 import urllib.parse
 from collections.abc import Callable
-from typing import Any
+from typing import ParamSpec
 
 from salt.exceptions import CommandExecutionError
 
@@ -12,6 +12,7 @@ from k8s_core.errors import NotYetAvailable, suppress
 from k8s_core.model import messages, net
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.config.sections import Pair
 from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
 from k8s_core.node.component import adoption, endpoint, identity, neighbours
@@ -22,9 +23,9 @@ from k8s_core.node.preflight import accepted, clients, host, peers, published, t
 from k8s_core.node.preflight.trust import Key
 from k8s_core.node.rehearsal import outside, stamps
 from k8s_core.system import files
-from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import founding, kubeconfig
 
+P = ParamSpec("P")
 CERTIFICATE_TROUBLE = re.compile(r"TLS|tls: |x509: |certificate|authentication|permission denied|user name")
 NO_ACCESS = (
     "An API server with it would reach no etcd: declare a certificate that a CA of etcd's (--trusted-ca-file) signed, and the CA "
@@ -32,7 +33,13 @@ NO_ACCESS = (
 )
 
 
-def compare(components: Components) -> tuple[Components, list[str], list[str]]:
+class Findings(accepted.Problems):
+    """The result of the preflight."""
+
+    notes: list[str]  # what could not be checked
+
+
+def compare(components: Components, test: bool) -> tuple[Components, list[str], list[str]]:
     """
     Return the rows whose declared generation is not the good one, what is wrong with others, and, in a test run, what cannot be
     known before a real one.
@@ -49,22 +56,20 @@ def compare(components: Components) -> tuple[Components, list[str], list[str]]:
             if build.digest(row) != disk.digest_in(good):
                 changing[name] = row
         except (CommandExecutionError, OSError) as exc:
-            (unknowable if __opts__["test"] and isinstance(exc, NotYetAvailable) else errors).append(str(exc))
+            (unknowable if test and isinstance(exc, NotYetAvailable) else errors).append(str(exc))
     if absent := [f"{name} {row['release']}" for name, row in changing.items() if coming.absent(row)]:
         unknowable.append(f"whether {', '.join(absent)} will accept the declared flags, as the rollout fetches it first")
     return changing, errors, unknowable
 
 
-def check(changing: Components, components: Components) -> dict[str, list[str]]:
+def check(changing: Components, components: Components, test: bool = False) -> Findings:
     """
     Return what is wrong with what this node is to run.
 
     changing
-        The rows (dict) of those components whose declared generation is not the good one. Nothing else is asked.
-
-    A dictionary of lists of sentences: ``errors``, ``warnings``, and ``notes`` (what could not be known).
+        The components whose declared generation is not the good one. Nothing else is checked.
     """
-    found: dict[str, list[str]] = {"errors": _told(host.unfit, changing), "warnings": [], "notes": []}
+    found: Findings = {"errors": _told(host.unfit, changing), "warnings": [], "notes": []}
     if found["errors"]:
         return found
     found["errors"] += _told(units.refusals, changing)
@@ -73,7 +78,7 @@ def check(changing: Components, components: Components) -> dict[str, list[str]]:
     found["errors"] += _told(host.room, changing) + _told(lambda: host.memory(components, stamps.due(components)))
     try:
         with published.drafted(changing) as drafts:
-            _judge(changing, components, drafts, found)
+            _judge(changing, components, drafts, found, test)
     except (CommandExecutionError, OSError) as exc:
         found["errors"].append(str(exc))
     return found
@@ -128,7 +133,7 @@ def etcd(components: Components, directory: str | None = None) -> list[str]:
 
 def _without_newcomers(row: Row, answers: dict[str, str | None]) -> dict[str, str | None]:
     """Return the answers without those of servers that are yet to join the others."""
-    places = {**row["neighbours"], __opts__["id"]: row["address"]}
+    places = {**row["neighbours"], row["minion"]: row["address"]}
     coming = [places[minion] for minion in founding.newcomers(row)] if row["etcd_managed"] else []
     return {server: answer for server, answer in answers.items() if urllib.parse.urlsplit(server).hostname not in coming}
 
@@ -146,7 +151,7 @@ def _unlike_others(components: Components, others: dict[str, Neighbour], drafts:
     return clients.others(components, drafts, {minion: records.get(minion, {}) for minion in serving})
 
 
-def _judge(changing: Components, components: Components, drafts: dict[str, str], found: dict[str, list[str]]) -> None:
+def _judge(changing: Components, components: Components, drafts: dict[str, str], found: Findings, test: bool) -> None:
     """Add to ``found`` what is wrong with generations that are drafted."""
     errors = found["errors"]
     for name, directory in drafts.items():
@@ -168,14 +173,14 @@ def _judge(changing: Components, components: Components, drafts: dict[str, str],
     if "etcd" in drafts or "etcd" in components and disk.links(components["etcd"]["home"])["live"]:
         errors += _told(members.refusals, components["etcd"], drafts.get("etcd"))
     errors += _told(identity.refusals, changing, drafts)
-    errors += _told(published.not_accepted, changing, others, drafts)
+    errors += _told(published.not_accepted, changing, others, drafts, test)
     errors += _told(_unlike_others, changing, others, drafts) + _told(clients.estranged, components, drafts)
-    errors += versions.clock_refusals(others, asked["preflight"]["max_clock_skew_s"], here=__opts__["id"])
+    errors += versions.clock_refusals(others, asked["preflight"]["max_clock_skew_s"], here=asked["minion"])
     if disk.links(asked["home"])["live"]:  # a first install has nobody to ask
         found["notes"] += [f"{minion} was not asked: {answer.said}" for minion, answer in others.items() if answer.said]
 
 
-def problems(row: Row, directory: str) -> dict[str, list[str]]:
+def problems(row: Row, directory: str) -> accepted.Problems:
     """
     Return what does not fit together in the generation that ``row`` declares and that is drafted in a directory: ``errors`` and
     ``warnings``, lists of sentences that name the pillar key.
@@ -205,14 +210,14 @@ def _unrooted(row: Row, directory: str) -> list[str]:
     ]
 
 
-def _told(part: Callable[..., list[str]], *args: Any) -> list[str]:
+def _told(part: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs) -> list[str]:
     """
     Return the sentences of a check; if it raises, the reason, so that the other checks are made, too.
 
     Of what is yet to come (``NotYetAvailable``) nothing is returned, as ``compare`` reports it.
     """
     try:
-        return part(*args)
+        return part(*args, **kwargs)
     except (CommandExecutionError, OSError) as exc:
         return [] if isinstance(exc, NotYetAvailable) else [str(exc)]
 
@@ -222,7 +227,7 @@ def _moved_ports(row: Row) -> list[str]:
     present, declared = disk.flags(row["home"]), row["settings"]
     if row["name"] != "etcd" or not present or "etcd-ports" in row["ignore"]:
         return []
-    if founding.former_address(row, __opts__["id"]) not in (None, row["address"]):
+    if founding.former_address(row, row["minion"]) not in (None, row["address"]):
         return []  # it moves: its clients have the other members meanwhile, and those learn its address
     found, once = [], messages.override("etcd-ports")
     old, new = (_urls(flags, "listen-client-urls") for flags in (present, declared))
@@ -312,7 +317,7 @@ def _passes_as_apiserver(row: Row, directory: str) -> list[str]:
     ]
 
 
-def _pair(directory: str, name: str, pair: dict[str, Any]) -> tuple[str, str | None]:
+def _pair(directory: str, name: str, pair: Pair) -> tuple[str, str | None]:
     """Return certificate and key of a pair; a kubeconfig holds both (or names files beside it)."""
     if os.path.exists(os.path.join(directory, f"{name}.certificate")):
         return files.text(f"{directory}/{name}.certificate"), files.text(f"{directory}/{name}.key")

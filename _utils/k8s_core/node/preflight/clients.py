@@ -15,7 +15,6 @@ from k8s_core.model.pki import pem
 from k8s_core.node.component import adoption, endpoint
 from k8s_core.node.generation import disk
 from k8s_core.system import files
-from k8s_core.system.loader import __opts__
 
 KINDS = ("issuers", "audiences", "service-cidr", "pod-cidr")  # also what rollout:ignore calls them
 BY_DOMAIN = re.compile(r"https://kubernetes\.default\.svc\.[^/]+")  # the formula's issuer
@@ -155,10 +154,11 @@ def others(components: Components, drafts: dict[str, str], records: dict[str, di
     """
     flags = {name: disk.staged_flags(row, drafts[name]) for name, row in components.items()}
     found: dict[str, str] = {}
-    ignore: list[str] = next((row["ignore"] for row in components.values()), [])
+    ignore: Collection[str] = next((row["ignore"] for row in components.values()), [])
     for minion, record in records.items():
-        for said in refusals(record, held(flags), ignore, f"is live on {minion}"):
-            found.setdefault(said.replace(f" on {minion}", ""), said)  # one controller that says it is enough
+        anonymous, named = (refusals(record, held(flags), ignore, where) for where in ("", f"is live on {minion}"))
+        for refusal, message in zip(anonymous, named, strict=True):
+            found.setdefault(refusal, message)  # one controller with that refusal is enough
     return list(found.values())
 
 
@@ -349,7 +349,7 @@ def _unnamed(row: Row, text: str, kept: list[str], others: list[str]) -> list[st
     lacking = dict.fromkeys([*needed, *(others if "names" not in row["ignore"] else [])])
     if not lacking:
         return []
-    own = {row["address"]: "{address}", __opts__["id"]: "{id}"}  # as the list has them
+    own = {row["address"]: "{address}", row["minion"]: "{id}"}  # as the list has them
     said = messages.some([own.get(name, name) for name in lacking], SOME)
     way = NAMES_WAY if needed else f"{NAMES_WAY} {messages.override('names')}"
     return [f"{NAMES}: the declared certificate is not valid for {said}, so clients would refuse it. {way}"]

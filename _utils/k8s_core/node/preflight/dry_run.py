@@ -31,10 +31,16 @@ CERTIFICATES = ".certificates"
 ITS_OWN = ("/dev/null", "/dev/stdout", "/dev/stderr")
 
 
+class Flag(TypedDict):
+    type: str
+    help: str
+    deprecated: bool
+
+
 class Known(TypedDict):
     """What a binary says in ``--help``."""
 
-    flags: dict[str, dict[str, Any]]  # by name: type, help and deprecated
+    flags: dict[str, Flag]
     gates: dict[str, dict[str, Any]]  # by name: stage and default
     plugins: list[str]  # of admission
 

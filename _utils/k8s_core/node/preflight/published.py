@@ -18,7 +18,6 @@ from k8s_core.node.generation import build, disk
 from k8s_core.node.preflight import trust
 from k8s_core.node.preflight.trust import Thing
 from k8s_core.system import files, pillar
-from k8s_core.system.loader import __opts__
 
 PUBLISHED = "published.json"
 EDITION = 2  # of the format of what is published: when it grows, each node publishes again at once
@@ -40,14 +39,14 @@ def publish(components: Components | None = None) -> bool:
     if components is not None and same and time.time() - known.get("at", 0) < REPUBLISH_S:
         return True
     text = json.dumps(trust.accepts(rows), sort_keys=True)
-    key = _record(row, __opts__["id"])
+    key = _record(row, row["minion"])
     if etcdctl.get(row, key).get(key) != text:
         etcdctl.put(row, key, text)
     files.write(memory, json.dumps({"live": live, "edition": EDITION, "at": time.time()}))
     return True
 
 
-def not_accepted(components: Components, others: dict[str, Neighbour], drafts: dict[str, str]) -> list[str]:
+def not_accepted(components: Components, others: dict[str, Neighbour], drafts: dict[str, str], test: bool = False) -> list[str]:
     """
     Return why the declared generations may not write or sign yet: what the other controllers do not accept, a sentence each.
 
@@ -75,7 +74,7 @@ def not_accepted(components: Components, others: dict[str, Neighbour], drafts: d
     serving = [minion for minion, answer in others.items() if answer.serves]
     if not live and not serving:
         return []  # nothing to protect
-    return _refused(row, things, serving, None if live else drafts.get("kube-apiserver"), live)
+    return _refused(row, things, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else PATIENCE_S)
 
 
 def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Thing]:
@@ -93,7 +92,7 @@ def _not_accepted_here(row: Row, things: dict[str, Thing], drafts: dict[str, str
     if row["name"] != "kube-apiserver":
         return []
     own = {what: thing for what, thing in things.items() if thing.kind in OWN}
-    return trust.refusals(own, {f"this node ({__opts__['id']})": trust.accepts({row["name"]: row}, drafts)})
+    return trust.refusals(own, {f"this node ({row['minion']})": trust.accepts({row["name"]: row}, drafts)})
 
 
 def read_records(row: Row, directory: str | None) -> dict[str, dict[str, list[str]]]:
@@ -123,16 +122,16 @@ def drafted(rows: Components) -> Iterator[dict[str, str]]:
             shutil.rmtree(directory, ignore_errors=True)
 
 
-def _refused(row: Row, things: dict[str, Thing], serving: list[str], directory: str | None, live: str | None) -> list[str]:
+def _refused(row: Row, things: dict[str, Thing], serving: list[str], directory: str | None, timeout_s: float) -> list[str]:
     """Return the refusals for ``things`` by what the others published; etcd is asked for it."""
-    deadline = time.monotonic() + (0 if live or __opts__["test"] else PATIENCE_S)
+    deadline = time.monotonic() + timeout_s
     kinds = {thing.kind for thing in things.values()}
     alike = trust.before_adoption(row) if row["name"] == "kube-apiserver" else {}
     while True:
         try:
             records = read_records(row, directory)
         except (CommandExecutionError, ValueError) as exc:
-            if row["api"] and not serving and not endpoint.serves({**row["api"], "probe": {"path": "/readyz"}}):
+            if row["api"] and not serving and not endpoint.serves({**row, **row["api"], "probe": {"path": "/readyz"}}):
                 return []  # a cluster that is down can always be repaired
             again = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."
             way = again if isinstance(exc, ValueError) else etcdctl.must_answer()

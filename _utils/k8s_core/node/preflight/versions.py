@@ -11,7 +11,6 @@ from k8s_core.node.component import neighbours
 from k8s_core.node.component.neighbours import Neighbour
 from k8s_core.node.etcd import etcdctl, survey
 from k8s_core.node.generation import disk
-from k8s_core.system.loader import __opts__
 
 # The oldest release from which etcd's upgrade guides allow a rolling upgrade to a minor release.
 # https://etcd.io/docs/v3.7/upgrades/
@@ -61,7 +60,7 @@ def check_etcd_upgrade(row: Row) -> list[str]:
         return []
     urls = [url for url in etcdctl.others(row) if not etcdctl.closed(url)]
     others = {url: status["version"] for url, status in survey.statuses(row, etcdctl.environment(row), urls).items()}
-    return etcd_upgrade_refusals(row["release"], {__opts__["id"]: live, **others}, row["ignore"])
+    return etcd_upgrade_refusals(row["release"], {row["minion"]: live, **others}, row["ignore"])
 
 
 def etcd_upgrade_refusals(release: str, members: Mapping[str, str], ignore: Collection[str] = ()) -> list[str]:

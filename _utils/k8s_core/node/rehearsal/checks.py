@@ -224,7 +224,7 @@ def _request_certificate(api: Row, name: str) -> None:
 
 
 def _is_signed(api: Row, name: str) -> bool:
-    return (_found(api, f"{CSRS}/{name}") or {}).get("status", {}).get("certificate")
+    return bool((_found(api, f"{CSRS}/{name}") or {}).get("status", {}).get("certificate"))
 
 
 def _create_pod(api: Row, name: str, profile: str, account: str | None, deadline: float) -> dict[str, Any]:
@@ -265,7 +265,7 @@ def _profile(row: Row) -> str:
     """Return the name by which pods ask for the scheduler."""
     for file in row["files"].values():
         for profile in (file.get("yaml") or {}).get("profiles") or []:
-            return profile.get("schedulerName", "default-scheduler")
+            return str(profile.get("schedulerName", "default-scheduler"))
     return "default-scheduler"
 
 
@@ -292,7 +292,7 @@ def _found(api: Row, path: str) -> dict[str, Any] | None:
 def _ask(api: Row, method: str, path: str, body: dict[str, Any] | None, why: str, **words: Any) -> dict[str, Any]:
     answer = _request(api, path, method=method, body=None if body is None else json.dumps(body), **words)
     if answer["status"] in (200, 201, 202):
-        return json.loads(answer["body"])
+        return dict(json.loads(answer["body"]))
     try:
         said = json.loads(answer["body"]).get("message", "")
     except ValueError:

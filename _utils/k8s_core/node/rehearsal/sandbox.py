@@ -195,7 +195,7 @@ def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: li
     with suppress(run.Failed):  # if a busy node takes too long, components read more than they need
         _delete(inside, environment, bulk)
     deleted = any(one["Response"]["response_delete_range"].get("deleted") for one in done["responses"])
-    return done["header"]["revision"] - deleted
+    return int(done["header"]["revision"]) - deleted
 
 
 def adapt(row: Row, generation: str, changed: dict[str, str | None]) -> Row:
@@ -397,7 +397,7 @@ def _delete(inside: list[str], environment: etcdctl.Access, keys: list[str]) -> 
     """Let etcd delete keys at once, as etcdctl's arguments name them; ``inside`` starts etcdctl. Returns the answer."""
     words = [*inside, "txn", f"--command-timeout={DELETE_S}s", "--write-out=json"]
     requests = "".join(f"del {key}\n" for key in keys)
-    return json.loads(_bounded(words, environment, told=f"\n{requests}\n\n"))  # after conditions, of which there are none
+    return dict(json.loads(_bounded(words, environment, told=f"\n{requests}\n\n")))  # a transaction without conditions
 
 
 def _bounded(command: list[str], env: dict[str, str] | None = None, **words: Any) -> str:

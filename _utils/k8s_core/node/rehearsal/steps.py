@@ -143,7 +143,7 @@ def data_mib(components: Components) -> int:
 
 def _taking_part(components: Components, names: list[str]) -> dict[str, str]:
     """Return the generation of each component that takes part: {component: name of the generation}."""
-    generations = {}
+    generations: dict[str, str] = {}
     for name in ORDER:
         if name in names:
             generations[name] = store.prepare(components[name])

@@ -13,7 +13,7 @@ import shutil
 import socket
 import tempfile
 import time
-from typing import Any
+from typing import Any, Literal
 
 import salt.utils.templates
 from salt.exceptions import CommandExecutionError
@@ -34,6 +34,7 @@ SOCKET = "/run/kubernetes-haproxy.sock"
 MARK = "\nglobal\n    stats socket {socket} mode 600 level admin\n    description {digest}\n"
 MOVE_S = 2  # until another node has the address
 FIRST_S, CHANGE_S = 75, 20  # how long the gate waits; shorter if clients may be waiting for the good generation
+Verb = Literal["start", "restart", "reload", "enable"]  # of systemctl
 
 
 def contents(api: Row, words: dict[str, Any]) -> Files:
@@ -82,20 +83,19 @@ def compare(api: Row, wanted: Files) -> dict[str, Any]:
     return changes
 
 
-def refuse(api: Row, wanted: Files) -> None:
+def refuse(api: Row, wanted: Files, test: bool) -> None:
     """
     Raise FormulaError if a generation failed its gate before, or if a program rejects its configuration.
 
-    api, wanted
-        See ``compare``. A test run passes over a program that is not installed yet.
+    A test run skips a program that is not installed yet.
     """
     if reason := store.failures(shared.home(api)).get(disk.digest_of(wanted)):
         raise FormulaError(
             f"generation {disk.digest_of(wanted)} failed before and is not tried again: {reason}. Change the declaration, or run "
-            f"`salt {__opts__['id']} k8s_component.retry endpoint`. Nothing was changed."
+            f"`salt {api['minion']} k8s_component.retry endpoint`. Nothing was changed."
         )
     with tempfile.TemporaryDirectory() as draft:
-        for program in [program for program in CHECKS if shutil.which(program) or not __opts__["test"]]:
+        for program in [program for program in CHECKS if shutil.which(program) or not test]:
             name = f"{program}.conf"
             files.write(f"{draft}/{name}", wanted[name].text)
             done = run.program([program, *CHECKS[program], f"{draft}/{name}"])
@@ -124,7 +124,7 @@ def change(api: Row, wanted: Files) -> str:
         store.write(home, name, wanted, "root")
     good = disk.links(home)["good"]
     former = good if good != name else None
-    served = bool(shared.live(api)) and shared.wait(shared.live(api), api, MOVE_S).ok
+    served = bool(shared.live(api)) and shared.wait(shared.live_address(api), api, MOVE_S).ok
     with turn.holding(api) if served and api["neighbours"] else contextlib.nullcontext():
         answer = _promote_and_gate(api, name, CHANGE_S if former else FIRST_S, served)
         if not answer.ok:
@@ -140,7 +140,7 @@ def _unit_file(program: str) -> str:
     return f"kubernetes-{program}.service"
 
 
-def _plans(home: str, wanted: Files) -> dict[str, str]:
+def _plans(home: str, wanted: Files) -> dict[str, Verb]:
     """
     Return what systemd has to do so that each program runs from a generation: {program: verb}.
 
@@ -148,7 +148,7 @@ def _plans(home: str, wanted: Files) -> dict[str, str]:
     """
     known = [disk.read(f"{home}/{link}") for link in ("live", "good")]
     other = {name for name, file in wanted.items() for one in known if disk.text_of(one, name) != file.text}
-    plans = {}
+    plans: dict[str, Verb] = {}
     for program in CHECKS:
         present, unit = processes.of_unit(f"kubernetes-{program}"), _unit_file(program)
         if not present.pid:
@@ -191,7 +191,7 @@ def _gate(api: Row, wanted: Files, deadline: float, served: bool) -> Answer:
         if time.monotonic() > deadline:
             return Answer(False, "HAProxy did not take up its configuration")
         time.sleep(api["gate"]["interval_s"])
-    answer = shared.wait(shared.live(api), api, deadline - time.monotonic(), others=served)
+    answer = shared.wait(shared.live_address(api), api, deadline - time.monotonic(), others=served)
     before = {unit: processes.of_unit(unit).pid for unit in shared.UNITS}
     time.sleep(api["gate"]["window_s"] if answer.ok else 0)
     ended = [unit for unit, pid in before.items() if not pid or processes.of_unit(unit).pid != pid]

@@ -5,7 +5,7 @@ It compares what is declared, what is live and what runs.
 """
 
 import os
-from typing import Any, NamedTuple
+from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
@@ -28,7 +28,7 @@ class Plan(NamedTuple):
     What happens to a process, and why. ``str`` gives the words for an operator, for instance ``restart (flag v)``.
     """
 
-    how: str  # start, restart, reload, or none
+    how: Literal["start", "restart", "reload", "none"]
     why: str = ""
     cut_off: bool = False  # an earlier run promoted a generation and did not reach its gate
     adopted: bool = False  # the process was not started by this formula
@@ -128,7 +128,7 @@ def _rests(row: Row) -> bool:
         return False
 
 
-def _to_another(row: Row, links: dict[str, str | None], changes: Changes, present: Process) -> Plan:
+def _to_another(row: Row, links: dict[disk.Link, str | None], changes: Changes, present: Process) -> Plan:
     """Return what it takes to bring a process to a generation with these ``changes``."""
     if links["live"] is None:
         return Plan("restart", adopted=True) if present.pid else Plan("start")

@@ -9,12 +9,11 @@ from k8s_core.errors import FormulaError
 from k8s_core.model import messages
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
-from k8s_core.model.etcd.transition import Change
+from k8s_core.model.etcd.transition import Change, How
 from k8s_core.node.component import process, turn
 from k8s_core.node.etcd import datadir, members, survey
 from k8s_core.node.generation import disk
 from k8s_core.system import files, processes
-from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import founding
 
 OURS = ("generations", "live", "good", "rehearsed.json", "failed.json", "identity.json", "published.json", founding.FILE)
@@ -38,11 +37,12 @@ def due(row: Row, release: bool) -> list[Change]:
     release
         False: members that are gone leave. True: those that answer, too, as nobody needs them any more, and learners get a vote.
     """
-    hows, found = ("remove", "vote", "release") if release else ("remove",), survey.survey(row)
+    hows: tuple[How, ...] = ("remove", "vote", "release") if release else ("remove",)
+    found = survey.survey(row)
     if release and found["members"] is None:
         raise FormulaError(
             "etcd: no member returns the list of members, so there is no quorum. Start etcd on the others. If their data are "
-            f"lost for good, run `salt-run k8s_rollout.restore from={__opts__['id']}`"
+            f"lost for good, run `salt-run k8s_rollout.restore from={row['minion']}`"
         )
     return [change for change in members.planned(row, found) if change.how in hows]
 
@@ -84,7 +84,7 @@ def own_member(row: Row) -> Change | None:
         return None
     if len(found["members"]) == 1:
         raise FormulaError(f"etcd: member {data} of this node is the last one: the cluster would end with it. {once}")
-    change = Change("release", __opts__["id"], data, "its node is cleaned")
+    change = Change("release", row["minion"], data, "its node is cleaned")
     if transition.is_gone(mine, found["asked"]):
         change = change._replace(how="remove")
     why = transition.hindrance(change, found)

@@ -26,7 +26,6 @@ from k8s_core.node.rehearsal import stamps, steps
 from k8s_core.node.rollout import decision
 from k8s_core.node.rollout.decision import Changes, Plan
 from k8s_core.system import pillar, processes
-from k8s_core.system.loader import __opts__
 from k8s_core.system.run import Companion
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
@@ -59,21 +58,21 @@ class Taken(NamedTuple):
     holder: Companion | None  # see ``turn.take``; None if the operator said to ignore it
 
 
-def run(row: Row) -> dict[str, Any]:
+def run(row: Row, test: bool) -> dict[str, Any]:
     """Bring one component to its declared generation. Returns ``result``, ``changes`` and ``comment`` as a state does."""
     foreign = adoption.foreign(row)
     if foreign:
         return {"result": False, "comment": foreign}
-    owned, fault = _own(row)
+    owned, fault = _fix_owners(row, test)
     if fault:
         return {"result": False, "comment": f"{row['name']}: {fault}"}
-    answer = {"result": True, "changes": {}, **_run(row, owned)}
-    if owned and answer["result"] and __opts__["test"]:
+    answer = {"result": True, "changes": {}, **_run(row, owned, test)}
+    if owned and answer["result"] and test:
         answer["result"] = None
     return answer | {"changes": {**owned, **answer["changes"]}}
 
 
-def _own(row: Row) -> tuple[Changes, str]:
+def _fix_owners(row: Row, test: bool) -> tuple[Changes, str]:
     """
     Give the live generation's files the declared owners and modes, whatever else is declared or refused. No restart is needed.
 
@@ -85,32 +84,32 @@ def _own(row: Row) -> tuple[Changes, str]:
         return {}, ""
     try:
         astray = owners.wrong(row)
-        if astray and not __opts__["test"]:
+        if astray and not test:
             owners.belong(row)
     except (CommandExecutionError, OSError) as exc:
         return {}, str(exc)
     return ({"owners": astray} if astray else {}), ""
 
 
-def _run(row: Row, owned: Changes) -> dict[str, Any]:
+def _run(row: Row, owned: Changes, test: bool) -> dict[str, Any]:
     """Compare, refuse, change; return what is then known of a state's answer."""
     name = row["name"]
     try:
         plan, changes = decision.compare(row)
     except (CommandExecutionError, OSError) as exc:
-        if __opts__["test"] and isinstance(exc, NotYetAvailable):
+        if test and isinstance(exc, NotYetAvailable):
             return {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
         return {"result": False, "comment": f"{name}: {exc}"}
     if plan is None and not owned:
-        return _still_serves(row)
+        return _still_serves(row, test)
     plan = plan or Plan("none", "owners")
     changes = {**changes, "process": str(plan)}
     before = disk.links(row["home"])["live"]
     try:
-        _refuse(row, plan, changes)
-        if __opts__["test"] and decision.needs_the_operator(row, plan, changes):
-            return _leave_it_to_the_operator(row, plan, changes, "would be")
-        if __opts__["test"]:
+        _refuse(row, plan, changes, test)
+        if test and decision.needs_the_operator(row, plan, changes):
+            return _leave_it_to_the_operator(row, plan, changes, test=True)
+        if test:
             return {"result": None, "changes": changes, "comment": f"{name} would change: {plan}."}
         return _change(row, plan, changes)
     except (CommandExecutionError, OSError) as exc:
@@ -124,7 +123,7 @@ def _change(row: Row, plan: Plan, changes: Changes) -> dict[str, Any]:
     generation = _prepare(row, plan)
     _rehearse(row, generation)
     if decision.needs_the_operator(row, plan, changes):
-        return _leave_it_to_the_operator(row, plan, changes, "is")
+        return _leave_it_to_the_operator(row, plan, changes, test=False)
     _snapshot(row, changes)
     with _turn(row, plan, generation) as taken, _join(row, generation):
         answer = _promote_and_gate(row, plan, generation)
@@ -151,20 +150,20 @@ def _promote_and_gate(row: Row, plan: Plan, generation: str) -> Answer:
         return Answer(False, str(exc), blameless=True)
 
 
-def _refuse(row: Row, plan: Plan, changes: Changes) -> None:
+def _refuse(row: Row, plan: Plan, changes: Changes, test: bool) -> None:
     """Refuse a generation that failed its gate before by its own fault, and a component that is newer than its API server."""
     # In test mode the API server, which comes first in a whole run, is still the old one. So it is if both wait for the operator.
-    waits = __opts__["test"] or decision.needs_the_operator(row, plan, changes)
+    waits = test or decision.needs_the_operator(row, plan, changes)
     newer = "release" in changes and not waits and versions.newer_than_api(row)
     if newer:
         raise FormulaError(newer)
     wanted = changes.get("generation", {}).get("new") or ""
     reason = store.failures(row["home"]).get(disk.digest_in(wanted))
     if reason:
-        revived = None if __opts__["test"] else _revive(row)
+        revived = None if test else _revive(row)
         raise FormulaError(
             f"generation {wanted} failed before and is not tried again: {reason}. Change the declaration, or run "
-            f"`salt {__opts__['id']} k8s_component.retry {row['name']}`. "
+            f"`salt {row['minion']} k8s_component.retry {row['name']}`. "
             f"{revived.said if revived else 'The good generation keeps running.'}"
         )
 
@@ -183,18 +182,18 @@ def _revive(row: Row) -> Answer | None:
     return answer._replace(said=f"The component was down: generation {good} was started and {serves}: {answer.said}")
 
 
-def _still_serves(row: Row) -> dict[str, Any]:
+def _still_serves(row: Row, test: bool) -> dict[str, Any]:
     """Answer for a component that is as declared: it must also pass a short gate. A test run asks for a moment only."""
-    patience = ELECTION_S if __opts__["test"] else CATCH_UP_S
+    patience = ELECTION_S if test else CATCH_UP_S
     answer = gate.wait(row, timeout_s=patience, consecutive=1)
     if answer.ok:
-        if not __opts__["test"]:
+        if not test:
             identity.learn(row)
             if row["name"] == "kube-apiserver":
                 _publish()
         return {"comment": f"{row['name']} runs as declared: {answer.said}"}
     said = f"{row['name']} is as declared but does not serve: {answer.said}"
-    if __opts__["test"] and _waits(row):
+    if test and _waits(row):
         return {"result": None, "comment": f"{said}. Nor does a component that it needs; a real run would start that one first."}
     return {"result": False, "comment": said}
 
@@ -244,15 +243,15 @@ def _rehearse(row: Row, generation: str) -> None:
         raise FormulaError(f"the rehearsal failed: {steps.way_out(exc)}") from exc
 
 
-def _leave_it_to_the_operator(row: Row, plan: Plan, changes: Changes, verb: str) -> dict[str, Any]:
+def _leave_it_to_the_operator(row: Row, plan: Plan, changes: Changes, test: bool) -> dict[str, Any]:
     """Answer for a generation that is ready, if only the operator promotes."""
-    generation = changes.get("generation", {}).get("new", "as live")
+    generation, verb = changes.get("generation", {}).get("new", "as live"), "would be" if test else "is"
     said = (
         f"{row['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is manual "
         f"({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this node alone with "
         f"{messages.once({'mode': 'automatic'})}."
     )
-    revived = None if __opts__["test"] else _revive(row)
+    revived = None if test else _revive(row)
     if revived:
         said = f"{said} {revived.said}"
         return {"comment": said, "warnings": [said], "changes": {"process": "start"}, "result": revived.ok}
