@@ -172,6 +172,7 @@ def top_level_pillar(root: Path, *patterns: str) -> set[str]:
 def rollout_ignore(root: Path) -> list[str]:
     """Return the checks that ``rollout:ignore`` can name."""
     lists = definitions(root, "_modules/k8s_declared.py:IGNORABLE")
+    lists += definitions(root, f"{CORE}/model/config/sections.py:Override")
     for table in definitions(root, f"{CORE}/config/schema.py:TABLE"):
         lists += [node for node in ast.walk(table) if isinstance(node, ast.Call) and ast.unparse(node.func) == "kinds.refusals"]
     return sorted(str(node.value) for names in lists for node in ast.walk(names) if isinstance(node, ast.Constant))

@@ -1,7 +1,7 @@
 """One row for each component of a node, with everything that its states need."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, cast
 
 from k8s_core.model.config import certificates, consistency, election, flags, placeholders, schema, work
 from k8s_core.model.config.rows import ApiRow, Common, Components, InRehearsal, Row, Settings
@@ -9,6 +9,7 @@ from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, listed
 from k8s_core.model.config.sections import (
     ComponentKey,
     ComponentName,
+    ComponentRollout,
     Declared,
     File,
     Probe,
@@ -56,19 +57,7 @@ def _common(cfg: Declared, minion: str) -> Common:
         "neighbours": {other: where for other, where in cfg["controllers"].items() if other != minion},
         "log_dir": cfg["log_dir"],
         "pki": {"pillar": pki["pillar"], "files": pki["files"], "directory": pki["directory"]},
-        "gate": rollout["gate"],
-        "adopt": rollout["adopt"],
-        "found": rollout["found"],
-        "replace": rollout["replace"],
-        "delete_data": rollout["delete_data"],
-        "drop_encryption_keys": rollout["drop_encryption_keys"],
-        "mode": rollout["mode"],
-        "rehearsal": rollout["rehearsal"],
-        "turn": rollout["turn"],
-        "snapshots": rollout["snapshots"],
-        "ignore": rollout["ignore"],
-        "preflight": rollout["preflight"],
-        "keep_generations": rollout["keep_generations"],
+        **cast(ComponentRollout, {key: value for key, value in rollout.items() if key in ComponentRollout.__annotations__}),
     }
 
 
