@@ -9,6 +9,7 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.errors import log_ignored
 from k8s_core.model.config.rows import Download, Releases
 from k8s_core.node.component import binaries
 from k8s_core.system import mirror
@@ -37,7 +38,8 @@ def reachable(name: str, rows: list[Download]) -> dict[str, Any]:
     ret = {"name": name, "result": True, "changes": {}, "comment": f"{name}: nothing to download."}
     try:
         wanted = next((row for row in rows if binaries.missing(row, not __opts__["test"]) and not mirror.at_hand(row)), None)
-    except CommandExecutionError:  # each row's own state tells
+    except CommandExecutionError as exc:  # each row's own state tells
+        log_ignored(exc)
         wanted = None
     if wanted is None:
         return ret

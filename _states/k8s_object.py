@@ -9,6 +9,7 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.errors import suppress
 from k8s_core.model.config.rows import ApiRow
 from k8s_core.node.component import discovery, objects
 from k8s_core.node.generation import difference
@@ -90,7 +91,6 @@ def _not_knowable(exc: Exception) -> str:
     if isinstance(exc, OSError):
         return "no API server answers here"
     row = pillar.components().get("kube-apiserver")
-    try:
+    with suppress(CommandExecutionError, OSError):
         return "the API server is to change" if row and difference.differences(row) else ""
-    except (CommandExecutionError, OSError):
-        return "the API server is to change"
+    return "the API server is to change"

@@ -14,7 +14,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.rows import Row
 from k8s_core.node.etcd import snapshot
 from k8s_core.node.generation import owners
@@ -145,10 +145,9 @@ def _account(row: Row, place: str) -> run.Account:
     there = os.stat(place)
     if there.st_uid:
         return run.Account(there.st_uid, there.st_gid)
-    try:
+    with suppress(CommandExecutionError):
         return run.Account(*owners.ids(owners.Account(row["user"], row["group"])))
-    except CommandExecutionError:
-        return run.NOBODY
+    return run.NOBODY
 
 
 def _take_over(made: str) -> None:

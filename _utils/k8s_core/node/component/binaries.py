@@ -9,7 +9,7 @@ import tarfile
 import tempfile
 from collections.abc import Iterator
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.rows import Download, Releases
 from k8s_core.node.generation import disk, owners
 from k8s_core.system import checksums, files, mirror
@@ -130,7 +130,8 @@ def stale(row: Releases) -> list[str]:
         found = [
             entry for entry in os.scandir(row["directory"]) if os.path.exists(os.path.join(entry.path, "bin", checksums.RECORD))
         ]
-    except FileNotFoundError:
+    except FileNotFoundError as exc:
+        log_ignored(exc)
         return []
     used: set[str | None] = {row["declared"]}
     for home in row["homes"]:

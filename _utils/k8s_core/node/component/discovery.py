@@ -7,7 +7,7 @@ import json
 import yaml
 from cryptography import x509
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import ApiRow
 from k8s_core.model.pki import pem
 from k8s_core.node.component import endpoint
@@ -45,7 +45,8 @@ def with_authorities(kubeconfig: str, bundle: str, former: str = "") -> str | No
             present = base64.b64decode(cluster[FIELD]).decode()
             if _subjects(present) <= names and {*pem.authorities(present)} != {*pem.authorities(bundle)}:
                 outdated.append(cluster)
-    except (yaml.YAMLError, TypeError, KeyError, ValueError):
+    except (yaml.YAMLError, TypeError, KeyError, ValueError) as exc:
+        log_ignored(exc)
         return None
     for cluster in outdated:
         cluster[FIELD] = base64.b64encode(bundle.encode()).decode()

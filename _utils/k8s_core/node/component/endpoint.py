@@ -9,7 +9,7 @@ from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import net
 from k8s_core.model.config import election, schema
 from k8s_core.model.config.rows import ApiRow, Row, Settings
@@ -81,11 +81,10 @@ def api(
 
 def told(row: ApiRow, path: str) -> dict[str, Any] | None:
     """Return what this node's API server says at a path (dict), or None if it does not answer with 200; see ``api``."""
-    try:
+    with suppress(OSError, ValueError, CommandExecutionError):
         answer = api(row, path, probe=True)
         return json.loads(answer["body"]) if answer["status"] == 200 else None
-    except (OSError, ValueError, CommandExecutionError):
-        return None
+    return None
 
 
 def collection(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> str | None:
@@ -239,6 +238,7 @@ def foreign_serves(row: Row, directory: str) -> bool:
             if https.request(address, row["port"], row["probe"]["path"], None, pair)["status"] < 500:
                 return True
         except https.NoAnswer as exc:
+            log_ignored(exc)
             if exc.hung_up:  # it wants another client than this one
                 return True
     return False

@@ -14,6 +14,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
@@ -268,10 +269,9 @@ def _is_empty(row: Row) -> bool:
     """
     if row["name"] != "etcd" or not row["api"] or not disk.flags(row["api"]["home"]):
         return False
-    try:
+    with suppress(CommandExecutionError):
         return bool(_ask(row, etcdctl.environment(row), _prefix(row), "l").get("empty"))
-    except CommandExecutionError:
-        return False
+    return False
 
 
 def _places(flags: Settings, flag: str) -> set[str]:
@@ -291,7 +291,8 @@ def _ask_etcd(row: Row, directory: str | None = None) -> Identity:
     """Ask etcd, as a generation of this node does, for its cluster ids and the namespace kube-system (see ``_ask``)."""
     try:
         access = etcdctl.environment(row, directory)
-    except CommandExecutionError:
+    except CommandExecutionError as exc:
+        log_ignored(exc)
         return {}
     return _ask(row, access, _prefix(row, directory))
 
@@ -303,7 +304,8 @@ def _ask(row: Row, access: etcdctl.Access, prefix: str, consistency: str = "s") 
         try:
             if not etcdctl.closed(server):
                 told.append(json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, server))))
-        except (CommandExecutionError, ValueError):
+        except (CommandExecutionError, ValueError) as exc:
+            log_ignored(exc)
             continue  # other checks report what etcd lacks
     if not told:
         return {}

@@ -92,10 +92,9 @@ def _of_generations(components: Components) -> Iterable[Metric]:
 
 def _changes(row: Row) -> dict[str, Any]:
     """Return how the declaration differs from what is live. If it cannot be built yet, for want of its release, it differs."""
-    try:
+    with suppress(CommandExecutionError, OSError):
         return difference.differences(row)
-    except (CommandExecutionError, OSError):
-        return {"declared": "cannot be built yet"}
+    return {"declared": "cannot be built yet"}
 
 
 def _escaped(value: str) -> str:

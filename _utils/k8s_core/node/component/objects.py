@@ -4,7 +4,7 @@ import json
 import urllib.parse
 from typing import Any
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import ApiRow
 from k8s_core.node.component import endpoint
@@ -80,7 +80,8 @@ def _parsed(answer: https.Answer, document: dict[str, Any]) -> dict[str, Any]:
     text = _checked(answer, document)
     try:
         found = json.loads(text)
-    except ValueError:
+    except ValueError as exc:
+        log_ignored(exc)
         found = None
     if not isinstance(found, dict):
         raise FormulaError(f"{_said(document)}: the API server answered with something else: {text[:300]}")

@@ -6,7 +6,7 @@ from typing import Any
 import salt.payload
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.rows import ApiRow
 from k8s_core.node.component import shared
 from k8s_core.node.generation import disk, store
@@ -25,10 +25,9 @@ def unit_differs(row: ApiRow) -> bool:
 
 def unit_exposed(row: ApiRow) -> bool:
     """Tell whether others than root may read the unit file that systemd has."""
-    try:
+    with suppress(OSError):
         return bool(os.stat(f"{UNITS}/{row['name']}.service").st_mode & 0o177)
-    except OSError:
-        return False
+    return False
 
 
 def replaced(row: ApiRow, pid: int) -> bool:
@@ -43,7 +42,8 @@ def replaced(row: ApiRow, pid: int) -> bool:
         return False
     try:
         started_from = checksums.checksum(f"/proc/{pid}/exe")
-    except (CommandExecutionError, OSError):  # it ended meanwhile
+    except (CommandExecutionError, OSError) as exc:  # it ended meanwhile
+        log_ignored(exc)
         return False
     binary = disk.binary(row["home"])
     return binary is not None and started_from != binary.sha256

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config.rows import ApiRow, Row
 from k8s_core.node.component import endpoint, process
@@ -160,6 +160,7 @@ def _wait_for_turn(row: Row, waiting: run.Companion, directory: str | None) -> N
         try:
             who, heard = etcdctl.get(row, key, directory).get(key) or "somebody", time.monotonic()
         except CommandExecutionError as exc:
+            log_ignored(exc)
             if time.monotonic() - heard > SILENCE_S:
                 raise FormulaError(f"etcd does not give the turn: {exc}") from exc
         if time.monotonic() >= deadline:

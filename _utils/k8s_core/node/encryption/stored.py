@@ -9,7 +9,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.encryption import configuration
@@ -54,18 +54,16 @@ def live() -> dict[str, Any]:
 
 def resources(row: Row) -> list[str]:
     """Return the resources that the live configuration names, also those that it stores plain; [] if it cannot be read."""
-    try:
+    with suppress(OSError, CommandExecutionError):  # what is live may be what is to be repaired
         return list(configuration.flat(configured(row)))
-    except (OSError, CommandExecutionError):  # what is live may be what is to be repaired
-        return []
+    return []
 
 
 def joins(row: Row) -> bool:
     """Tell whether the declared configuration differs from the live one by nothing but further keys to read with."""
-    try:
+    with suppress(OSError, CommandExecutionError):
         return configuration.joins(_declared(row), configuration.flat(configured(row)))
-    except (OSError, CommandExecutionError):
-        return False
+    return False
 
 
 def unread(row: Row, access: etcdctl.Access, declared: bool) -> list[str]:
@@ -259,6 +257,7 @@ def _answer(row: Row, path: str, session: https.Session, **words: Any) -> https.
         try:
             return endpoint.api(row, path, session=session, **words)
         except OSError as exc:
+            log_ignored(exc)
             if tries == TRIES:
                 raise FormulaError(f"{path}: the API server does not answer: {exc}. Run this again.") from exc
         tries += 1

@@ -7,6 +7,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import log_ignored
 from k8s_core.model.config import schedule
 from k8s_core.model.config.rows import NodeConfig
 from k8s_core.node.etcd import etcdctl
@@ -26,7 +27,8 @@ def last(cfg: NodeConfig) -> dict[str, Any]:
     place = schedule.key(row["turn"]["key"])
     try:
         found = json.loads(etcdctl.get(row, place).get(place, "{}"))
-    except ValueError:
+    except ValueError as exc:
+        log_ignored(exc)
         return {}
     return found if isinstance(found, dict) and isinstance(found.get("at"), (int, float)) else {}
 
@@ -41,7 +43,8 @@ def state(cfg: NodeConfig) -> tuple[bool, str] | None:
         return False, f"not known when the last one was taken: {exc}"
     try:
         since = os.stat(f"{schedule.UNIT}.timer").st_mtime
-    except OSError:
+    except OSError as exc:
+        log_ignored(exc)
         return False, "none is scheduled on this node yet. Apply kubernetes_controller here"
     return judged(found, since, time.time(), cfg["backups"]["max_age_h"])
 

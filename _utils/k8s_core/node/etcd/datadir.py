@@ -8,6 +8,7 @@ import glob
 import os
 import re
 
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.config.rows import Row, Settings
 from k8s_core.node.etcd import membership
 from k8s_core.node.generation import disk
@@ -78,7 +79,8 @@ def member(row: Row) -> str | None:
         with open(logs[-1], "rb") as handle:
             head = handle.read(4096)  # a checksum and the metadata begin each file
         found = _metadata(head)
-    except (OSError, IndexError, ValueError):
+    except (OSError, IndexError, ValueError) as exc:
+        log_ignored(exc)
         return None
     return format(found, "x") if found else None
 
@@ -128,10 +130,9 @@ def _place(pid: int, unit: str) -> str | None:
         found = KEY.search(files.text(file[1]))
     if not found or not pid:
         return found[1] if found and found[1].startswith("/") else None
-    try:
+    with suppress(OSError):
         return os.path.normpath(os.path.join(os.readlink(f"/proc/{pid}/cwd"), found[1]))
-    except OSError:
-        return None
+    return None
 
 
 def _has_log(directory: str) -> bool:

@@ -16,7 +16,7 @@ from typing import Any
 from cryptography.x509.oid import NameOID
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import net
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.etcd.types import State
@@ -170,7 +170,8 @@ def reader(access: Access) -> run.Account:
     """
     try:
         there = os.stat(access["ETCDCTL_KEY"])
-    except (KeyError, OSError):  # etcdctl says what it lacks
+    except (KeyError, OSError) as exc:  # etcdctl says what it lacks
+        log_ignored(exc)
         return run.NOBODY
     return run.Account(run.NOBODY.user if there.st_gid and not there.st_uid else there.st_uid, there.st_gid)
 
@@ -313,18 +314,16 @@ def must_answer() -> str:
 
 def leads(row: Row) -> bool:
     """Return whether this node's member is the leader; False also if that is not known. ``row`` is etcd's."""
-    try:
+    with suppress(KeyError, ValueError, CommandExecutionError):
         return _leads(_own_status(row, environment(row))[0])
-    except (KeyError, ValueError, CommandExecutionError):
-        return False
+    return False
 
 
 def is_isolated(row: Row) -> bool:
     """Return whether this node's member answers, and knows no leader. ``row`` is etcd's."""
-    try:
+    with suppress(KeyError, ValueError, CommandExecutionError):
         return not _own_status(row, environment(row))[0].get("leader")
-    except (KeyError, ValueError, CommandExecutionError):
-        return False
+    return False
 
 
 def hand_over(row: Row) -> str | None:
@@ -343,7 +342,8 @@ def hand_over(row: Row) -> str | None:
         own, access = _own_status(row, environment(row))
         if not _leads(own):
             return None
-    except (KeyError, ValueError, CommandExecutionError):
+    except (KeyError, ValueError, CommandExecutionError) as exc:
+        log_ignored(exc)
         return None
     for server in neighbours(row):
         with suppress(KeyError, ValueError, CommandExecutionError):
@@ -405,7 +405,8 @@ def _reason(said: str) -> str:
     for line in lines:
         try:
             found.append(json.loads(line)["error"] if line.startswith("{") else line)
-        except (ValueError, KeyError, TypeError):
+        except (ValueError, KeyError, TypeError) as exc:
+            log_ignored(exc)
             found.append(line)
     telling = [line for line in found if "desc = " in line] or found or ["no reason given"]
     return re.sub(r"^Error: ", "", telling[0].rpartition("desc = ")[2].replace('\\"', '"').strip().strip('"'))

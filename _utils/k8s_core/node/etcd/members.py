@@ -11,7 +11,7 @@ from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import components
 from k8s_core.model.config.rows import Row
@@ -59,7 +59,8 @@ def external_problems(row: Row) -> list[str]:
     """Return a sentence, as a list, if the servers of an external etcd that the live API server asks are of several clusters."""
     try:
         access = etcdctl.environment(row)
-    except CommandExecutionError:
+    except CommandExecutionError as exc:
+        log_ignored(exc)
         return []  # no API server is live, which other checks report
     urls = etcdctl.servers(access)
     there = [url for url in urls if len(urls) > 1 and etcdctl.reach(url)["state"] == State.ANSWERS]
@@ -226,7 +227,8 @@ def to_come(row: Row, directory: str) -> How | None:
         return None  # a founder that started first has no answer before this one starts, and each question to it takes 6 s
     try:
         found = survey.survey(row, directory)
-    except CommandExecutionError:
+    except CommandExecutionError as exc:
+        log_ignored(exc)
         return None
     if found["members"] is None:
         return None
@@ -285,6 +287,7 @@ def make(row: Row, change: Change, found: Survey, directory: str | None = None) 
             etcdctl.ask(row, ["member", *commands[change.how]], access)
             return
         except CommandExecutionError as exc:
+            log_ignored(exc)
             said = str(exc)
         if said.endswith(MADE):
             return

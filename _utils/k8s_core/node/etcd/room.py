@@ -7,6 +7,7 @@ from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.config.rows import Row
 from k8s_core.node.etcd import etcdctl, survey
 
@@ -57,10 +58,9 @@ def of(status: Mapping[str, Any]) -> Room:
 
 def limit(quota: Any) -> int:
     """Return in bytes what a value of the flag means (int): 0 if nothing bounds the data."""
-    try:
+    with suppress(ValueError):
         return max(int(quota or 0) or DEFAULT, 0)
-    except ValueError:
-        return DEFAULT  # the binary reports what is no number
+    return DEFAULT  # the binary reports what is no number
 
 
 def too_small(row: Row) -> list[str]:
@@ -87,7 +87,8 @@ def ask(row: Row, everybody: bool = True) -> list[Room]:
     """
     try:
         access = etcdctl.whole(row) if everybody else etcdctl.environment(row)
-    except CommandExecutionError:
+    except CommandExecutionError as exc:
+        log_ignored(exc)
         return []
     return [of(status) for status in survey.statuses(row, access).values()]
 
@@ -172,6 +173,7 @@ def compact(row: Row) -> None:
     try:
         etcdctl.ask(row, ["compact", "--physical", str(revision)], access, timeout_s=MOST_S)
     except CommandExecutionError as exc:
+        log_ignored(exc)
         if "has been compacted" not in str(exc):
             raise
 

@@ -14,7 +14,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Row
 from k8s_core.node.etcd import etcdctl
@@ -61,6 +61,7 @@ def save(row: Row, target: str, max_mib: int | None = None, directory: str | Non
         except etcdctl.PermissionDenied:
             raise
         except CommandExecutionError as exc:
+            log_ignored(exc)
             complaint = str(exc)
             continue
         _refuse_too_large(size, os.path.dirname(target), max_mib)
@@ -68,6 +69,7 @@ def save(row: Row, target: str, max_mib: int | None = None, directory: str | Non
             try:
                 _of_all_data([row["etcdctl"], "snapshot", "save", DRAFT], place, account, asked)
             except run.Failed as exc:
+                log_ignored(exc)
                 etcdctl.raise_if_denied(row, asked, exc.reason)
                 complaint = exc.reason
                 continue

@@ -7,6 +7,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import net
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd.types import Answers, Look, Member, State, Survey
@@ -110,7 +111,8 @@ def _members(row: Row, access: Access, asked: Answers) -> list[Member] | None:
             arguments = ("member", "list", f"--consistency={consistency}", "--write-out=json")
             try:
                 said = json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, url)))
-            except (CommandExecutionError, ValueError):
+            except (CommandExecutionError, ValueError) as exc:
+                log_ignored(exc)
                 continue
             return [_member(one) for one in said["members"]]
     return None
@@ -163,14 +165,14 @@ def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
         arguments = ["get", "any", f"--rev={revision}", "--keys-only", "--consistency=s"]
         etcdctl.ask(row, arguments, etcdctl.at(access, url))
     except CommandExecutionError as exc:
+        log_ignored(exc)
         return "compacted" in str(exc)
     return False  # it had no time for so many keys
 
 
 def _tell(row: Row, access: Access, urls: list[str], *arguments: str) -> list[dict[str, Any]]:
     """Return what etcdctl tells of several endpoints (list), those left out that do not answer."""
-    try:
+    with suppress(CommandExecutionError, ValueError):
         said = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True)
         return json.loads(said) or []
-    except (CommandExecutionError, ValueError):
-        return []
+    return []

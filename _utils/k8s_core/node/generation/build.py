@@ -15,7 +15,7 @@ from typing import Any
 import yaml
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, NotYetAvailable
+from k8s_core.errors import FormulaError, NotYetAvailable, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import sections
 from k8s_core.model.config.rows import Row
@@ -75,10 +75,9 @@ def draft(row: Row) -> str:
 
 def group_id(row: Row) -> int:
     """Return the number of the group that a component has; before it is made, that of nobody."""
-    try:
+    with suppress(KeyError):
         return grp.getgrnam(row["group"]).gr_gid
-    except KeyError:
-        return run.NOBODY.group
+    return run.NOBODY.group
 
 
 def sweep_drafts() -> None:

@@ -6,6 +6,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import suppress
 from k8s_core.model.config import releases
 from k8s_core.model.config.rows import Row
 from k8s_core.model.pki import pem
@@ -133,8 +134,7 @@ def _is_public(text: str) -> bool:
 def _described(text: str) -> str:
     """Return a line for each certificate of a text; a text without any is only said to be another."""
     end = "-----END CERTIFICATE-----"
-    try:
+    with suppress(CommandExecutionError):
         parts = [part + end for part in text.split(end) if part.strip()]
         return "; ".join(pem.describe(part) for part in parts)
-    except CommandExecutionError:
-        return "not a certificate"
+    return "not a certificate"

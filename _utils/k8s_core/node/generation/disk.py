@@ -11,6 +11,7 @@ import shlex
 import time
 from typing import Literal, NamedTuple, TypedDict
 
+from k8s_core.errors import suppress
 from k8s_core.model.config import releases
 from k8s_core.model.config.rows import Settings
 from k8s_core.node.generation import script
@@ -112,10 +113,9 @@ def promoted_at(home: str) -> float | None:
     Return when the link ``live`` below ``home`` was last moved (in seconds of ``time.monotonic``, less than 0 for before
     this boot, never later than now), or None.
     """
-    try:
+    with suppress(OSError):
         return time.monotonic() - max(0, time.time() - os.lstat(os.path.join(home, "live")).st_mtime)
-    except OSError:
-        return None
+    return None
 
 
 def sha256(home: str, file: str, link: str = "live") -> str:
@@ -125,10 +125,9 @@ def sha256(home: str, file: str, link: str = "live") -> str:
 
 
 def target(home: str, link: str) -> str | None:
-    try:
+    with suppress(OSError):
         return os.path.basename(os.readlink(os.path.join(home, link)))
-    except OSError:
-        return None
+    return None
 
 
 def read(directory: str) -> Files:
@@ -176,10 +175,9 @@ def flags_in(start: str) -> Settings:
 
 def _start(home: str, link: str) -> str:
     """Return the text of the ``start`` that ``link`` leads to, "" without one. It is asked for dozens of times in each run."""
-    try:
+    with suppress(FileNotFoundError, NotADirectoryError, IsADirectoryError):
         return _content(os.path.join(home, link, "start"))
-    except (FileNotFoundError, NotADirectoryError, IsADirectoryError):
-        return ""
+    return ""
 
 
 def _content(path: str) -> str:

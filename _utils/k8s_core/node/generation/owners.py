@@ -19,7 +19,7 @@ from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Row
 from k8s_core.model.paths import holds
@@ -222,7 +222,8 @@ def _below(directory: str, owner: Account, needed: list[str], most: int | None) 
     for path, name, handle in itertools.islice(_entries(directory), most):
         try:
             there = os.stat(name, dir_fd=handle, follow_symlinks=False)
-        except FileNotFoundError:  # it is in use, and things come and go
+        except FileNotFoundError as exc:  # it is in use, and things come and go
+            log_ignored(exc)
             continue
         if not modes.S_ISDIR(there.st_mode) and not (modes.S_ISREG(there.st_mode) and there.st_nlink == 1):
             continue
@@ -259,10 +260,9 @@ def _account(row: Row) -> Account:
 
 
 def _id(look_up: Callable[[str], pwd.struct_passwd | grp.struct_group], name: str) -> int | None:
-    try:
+    with suppress(KeyError):
         return int(look_up(name)[2])
-    except KeyError:
-        return int(name) if name.isdecimal() else None
+    return int(name) if name.isdecimal() else None
 
 
 def _known_ids(owner: Account) -> tuple[int | None, int | None]:

@@ -6,6 +6,7 @@ from typing import TypedDict
 import salt.utils.hashutils
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import suppress
 from k8s_core.model import messages
 from k8s_core.model.config.rows import Row, Settings
 from k8s_core.node.generation import coming, disk
@@ -107,10 +108,9 @@ def _starts_from(row: Row, link: str) -> bool:
     used = disk.binary(row["home"], link)
     if not used or used.path != row["binary"]:
         return False
-    try:
+    with suppress(OSError):
         return str(salt.utils.hashutils.get_hash(used.path, "sha256")) == used.sha256
-    except OSError:
-        return False
+    return False
 
 
 def _other_release(row: Row) -> str | None:

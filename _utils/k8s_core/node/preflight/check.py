@@ -8,7 +8,7 @@ from typing import ParamSpec
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import NotYetAvailable, suppress
+from k8s_core.errors import NotYetAvailable, log_ignored, suppress
 from k8s_core.model import messages, net
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
@@ -146,7 +146,8 @@ def _unlike_others(components: Components, others: dict[str, Neighbour], drafts:
         return []
     try:
         records = published.read_records(row, drafts["kube-apiserver"])
-    except (CommandExecutionError, ValueError):
+    except (CommandExecutionError, ValueError) as exc:
+        log_ignored(exc)
         return []  # which ``published.not_accepted`` reports
     return clients.others(components, drafts, {minion: records.get(minion, {}) for minion in serving})
 

@@ -8,6 +8,7 @@ import os
 import re
 from collections.abc import Collection
 
+from k8s_core.errors import suppress
 from k8s_core.model import messages, net
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
@@ -263,10 +264,9 @@ def _taken_pods(row: Row, old: dict[str, list[str]], new: dict[str, list[str]]) 
 
 
 def _networks(ranges: list[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network] | None:
-    try:
+    with suppress(ValueError):
         return [ipaddress.ip_network(one) for one in ranges]
-    except ValueError:
-        return None  # the binary reports it
+    return None  # the binary reports it
 
 
 def _lost_key(row: Row, before: Settings, after: Settings) -> list[str]:

@@ -7,6 +7,7 @@ import stat
 import subprocess
 from typing import Any, TypedDict
 
+from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Row, Settings
@@ -128,7 +129,8 @@ def _start(row: Row, directory: str, settings: Settings) -> str | None:
     arguments = script.arguments(_without_effect(row, directory, settings, places))
     try:
         said = confined.run([row["binary"], *arguments], writable=directory, account=account)["said"]
-    except subprocess.SubprocessError:
+    except subprocess.SubprocessError as exc:
+        log_ignored(exc)
         return None
     for path, place in places.items():
         said = said.replace(place, path)
@@ -183,7 +185,8 @@ def _logged(said: str) -> list[str]:
     for line in said.splitlines():
         try:
             entry = json.loads(line) if line.startswith("{") else {}
-        except ValueError:
+        except ValueError as exc:
+            log_ignored(exc)
             continue
         error = entry.get("error") or entry.get("err")
         if error and (entry.get("level") in ("warn", "error", "fatal", "panic") or entry.get("msg") == "command failed"):

@@ -7,7 +7,7 @@ import socket
 import urllib.parse
 from collections.abc import Collection
 
-from k8s_core.errors import suppress
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import messages, net
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.paths import holds
@@ -96,10 +96,9 @@ def _groups(row: Row) -> list[str]:
 
 def _has_list(path: str) -> bool:
     """Tell whether an access list says more than the mode of a directory."""
-    try:
+    with suppress(OSError):
         return "system.posix_acl_access" in os.listxattr(path)
-    except OSError:
-        return False
+    return False
 
 
 def _unmounted() -> dict[str, str]:
@@ -207,7 +206,8 @@ def _cannot_bind(address: str, port: int) -> int | None:
         found = socket.getaddrinfo(
             address or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE | socket.AI_NUMERICHOST
         )
-    except socket.gaierror:
+    except socket.gaierror as exc:
+        log_ignored(exc)
         return None  # a name, or no address at all: the binary says what it thinks of it
     for family, kind, _, _, where in found:
         try:

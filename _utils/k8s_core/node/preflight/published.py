@@ -9,6 +9,7 @@ from collections.abc import Iterator
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.component import endpoint
@@ -131,6 +132,7 @@ def _refused(row: Row, things: dict[str, Thing], serving: list[str], directory: 
         try:
             records = read_records(row, directory)
         except (CommandExecutionError, ValueError) as exc:
+            log_ignored(exc)
             if row["api"] and not serving and not endpoint.serves({**row, **row["api"], "probe": {"path": "/readyz"}}):
                 return []  # a cluster that is down can always be repaired
             again = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."

@@ -12,6 +12,7 @@ from typing import Any, NamedTuple, TypedDict
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
@@ -188,7 +189,8 @@ def encryption(row: Row, directory: str | None = None) -> dict[str, list[Key]]:
     where = f"kubernetes_controller:{row['key']}:files:{name}" if directory and name in row["files"] else path
     try:
         entries = configuration.parse(text, where) if text else []
-    except CommandExecutionError:
+    except CommandExecutionError as exc:
+        log_ignored(exc)
         if directory:
             raise
         return {}  # what is live may be what is to be repaired

@@ -3,6 +3,7 @@
 import os
 import re
 
+from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config import consistency, schema
 from k8s_core.model.config.rows import Components, Row
@@ -56,7 +57,8 @@ def misread(row: Row, directory: str) -> list[str]:
         handle.write(text)
     try:
         said = run.program(["systemd-analyze", "verify", "--man=no", path]).stderr
-    except run.Failed:  # no such program, or it has no time: systemd says the same in its journal
+    except run.Failed as exc:  # no such program, or it has no time: systemd says the same in its journal
+        log_ignored(exc)
         return []
     finally:
         os.unlink(path)

@@ -14,7 +14,7 @@ from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.config.schema import MANAGER, SCHEDULER
 from k8s_core.node.component import endpoint
@@ -94,6 +94,7 @@ def unreadable(api: Row, resources: list[str], revision: int) -> str | None:
         try:
             _read_all(api, resource, revision)
         except Failed as exc:
+            log_ignored(exc)
             if "StorageError" in str(exc):
                 return str(exc)
     return None
@@ -111,7 +112,8 @@ def kms(api: Row) -> None:
     """
     try:
         answer = _request(api, "/readyz/kms-providers")
-    except Failed:
+    except Failed as exc:
+        log_ignored(exc)
         return
     if answer["status"] == 500:
         said = f"its KMS does not answer: {answer['body'].strip()[:500]}"
@@ -135,7 +137,8 @@ def tokens(api: Row, row: Row) -> None:
         return
     try:
         answer = endpoint.api(row, f"{ACCOUNT}/token", "POST", json.dumps({"spec": {"expirationSeconds": TOKEN_S}}))
-    except (OSError, CommandExecutionError):
+    except (OSError, CommandExecutionError) as exc:
+        log_ignored(exc)
         return
     if answer["status"] != 201:
         return
@@ -163,7 +166,8 @@ def controllers(api: Row, rows: Components, timeout_s: float) -> None:
     while checks:
         try:
             checks = [check for check in checks if not check[2]()]
-        except Failed:  # on a busy node one answer may come too late
+        except Failed as exc:  # on a busy node one answer may come too late
+            log_ignored(exc)
             if time.monotonic() > deadline:
                 raise
         if checks and time.monotonic() > deadline:
@@ -250,6 +254,7 @@ def _create_pod(api: Row, name: str, profile: str, account: str | None, deadline
         try:
             return _ask(api, "POST", f"/api/v1/namespaces/{name}/pods", pod, "a Pod cannot be created")
         except Failed as exc:
+            log_ignored(exc)
             told_late = "serviceaccount" in str(exc) or "PriorityClass" in str(exc)  # admission learns of both a bit later
             if not told_late or time.monotonic() > deadline:
                 raise
@@ -295,7 +300,8 @@ def _ask(api: Row, method: str, path: str, body: dict[str, Any] | None, why: str
         return dict(json.loads(answer["body"]))
     try:
         said = json.loads(answer["body"]).get("message", "")
-    except ValueError:
+    except ValueError as exc:
+        log_ignored(exc)
         said = answer["body"].strip()
     raise Failed(api["name"], f"{why}: {answer['status']} {said[:300]}")
 

@@ -14,7 +14,7 @@ from typing import Any
 
 import yaml
 
-from k8s_core.errors import suppress
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Row, Settings
 from k8s_core.model.paths import holds
@@ -113,7 +113,8 @@ def _document(path: str) -> dict[str, Any]:
     """Return the content of a file; {} if none can be read, as the API server says itself."""
     try:
         found = yaml.safe_load(files.text(path))
-    except yaml.YAMLError:
+    except yaml.YAMLError as exc:
+        log_ignored(exc)
         return {}
     return found if isinstance(found, dict) else {}
 

@@ -7,7 +7,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.rows import ApiRow, Components, Row
 from k8s_core.model.config.schema import API, API_CLIENTS
 from k8s_core.node.component import endpoint
@@ -138,10 +138,9 @@ def _is_as_then(row: Row, generation: str, before: str | None) -> bool:
     live = live_name(row)
     if live == generation or live != before or _failed(row, generation):
         return live == generation
-    try:
+    with suppress(CommandExecutionError):
         return build.digest(row) == generation
-    except CommandExecutionError:
-        return False
+    return False
 
 
 def _failed(row: Row, generation: str) -> bool:

@@ -9,7 +9,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row
@@ -182,6 +182,7 @@ def _data(components: Components, generations: dict[str, str], names: list[str],
         try:
             return snapshot.save(row, f"{place}/snapshot.db", asked["max_mib"], directory=declared)
         except CommandExecutionError as exc:
+            log_ignored(exc)
             reasons.append(exc)
     if reasons and stamps.data_serves(components):
         given = [reason for reason in reasons if not isinstance(reason, snapshot.Unanswered)]
@@ -286,7 +287,8 @@ def _start_apiserver(
         try:
             _wait(staged, min(deadline, time.monotonic() + SLOW_S))
             return staged, revision
-        except Failed:
+        except Failed as exc:
+            log_ignored(exc)
             # One that cannot decrypt what is stored is alive and never ready: its answer to a list says why.
             if not processes.of_unit(staged["unit_name"]).pid:
                 raise

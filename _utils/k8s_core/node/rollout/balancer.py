@@ -18,7 +18,7 @@ from typing import Any, Literal
 import salt.utils.templates
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import Row
 from k8s_core.node.component import process, shared, turn
 from k8s_core.node.component.endpoint import Answer
@@ -207,7 +207,8 @@ def _haproxy_has(wanted: Files) -> bool:
             connection.connect(SOCKET)
             connection.sendall(b"show info\n")
             return f"description: {digest}" in lines
-    except OSError:
+    except OSError as exc:
+        log_ignored(exc)
         return False
 
 

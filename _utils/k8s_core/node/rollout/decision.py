@@ -9,6 +9,7 @@ from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.errors import suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.component import adoption, gate, identity, process
@@ -120,12 +121,11 @@ def reasons(components: Components) -> str:
 
 
 def _rests(row: Row) -> bool:
-    try:
+    with suppress(CommandExecutionError, OSError):
         as_declared = not adoption.foreign(row) and not owners.wrong(row) and compare(row) == (None, {})
         takes_writes = row["name"] != "etcd" or room.outlook(row)[0] == "none"
         return as_declared and takes_writes and identity.is_known(row) and gate.probe(row).ok
-    except (CommandExecutionError, OSError):
-        return False
+    return False
 
 
 def _to_another(row: Row, links: dict[disk.Link, str | None], changes: Changes, present: Process) -> Plan:

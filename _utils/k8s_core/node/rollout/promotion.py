@@ -14,7 +14,7 @@ from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, NotYetAvailable, suppress
+from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config.rows import Row
 from k8s_core.node.component import adoption, endpoint, gate, identity, process, turn
@@ -206,7 +206,8 @@ def _waits(row: Row) -> bool:
         if row["name"] == "kube-apiserver":
             return row["etcd_managed"] and any(said is not None for said in etcdctl.complaints(row).values())
         return row["api"] is not None and endpoint.api(row["api"], "/readyz", probe=True)["status"] != 200
-    except Exception:  # noqa: BLE001 (whatever it is, what it needs does not answer)
+    except Exception as exc:  # noqa: BLE001 (whatever it is, what it needs does not answer)
+        log_ignored(exc)
         return True
 
 
