@@ -28,13 +28,8 @@ LEFT = "lost+found"
 
 def noted(row: Row, name: str) -> dict[str, Any]:
     """
-    Return the progress of a restore on this node (dict): ``step`` (ready, aside, in; missing before), and what else was
-    recorded.
-
-    row
-        etcd's row of the configuration's ``components``.
-    name
-        Of the restore.
+    Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and what else was recorded.
+    ``row`` is etcd's.
     """
     found = files.load(os.path.join(row["home"], NOTE))
     return found if found.get("name") == name else {"name": name}
@@ -63,10 +58,6 @@ def prepare(row: Row, path: str, name: str, bump: int, token: str) -> None:
     """
     Make the member's new data from a snapshot, beside the present ones.
 
-    path
-        Of the snapshot.
-    name
-        Of the restore.
     bump
         How many revisions are added, so that watches notice.
     token

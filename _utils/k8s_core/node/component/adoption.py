@@ -11,7 +11,7 @@ from k8s_core.system import files, processes
 
 
 def adopted(row: Row) -> Settings:
-    """Return the flags (dict) of the process that is to be adopted, of a unit or a static pod; {} for none."""
+    """Return the flags of the process that is to be adopted, of a unit or a static pod; {} for none."""
     if not row["adopt"] or row["name"] not in (API, MANAGER):
         return {}
     unit = processes.of_unit(row["name"])

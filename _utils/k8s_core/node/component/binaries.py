@@ -38,10 +38,8 @@ def missing(row: Download, update_record: bool = True) -> dict[str, str]:
 
 def closed(row: Download) -> dict[str, str]:
     """
-    Return the directories and files of a row of ``downloads`` that some accounts cannot enter or execute: {path: mode}.
-
-    row
-        See ``install``. A release is nobody's secret, and components that are not root start from it.
+    Return the directories and files of a row of ``downloads`` that some accounts cannot enter or execute: {path: mode}. A release
+    is nobody's secret, and components that are not root start from it.
     """
     found, places = {}, [row["directory"]]
     while places[0] not in (row["release_dir"], "/"):
@@ -61,10 +59,8 @@ def open_up(row: Download) -> None:
 
 def links(row: Download) -> dict[str, str | None]:
     """
-    Return the row's ``links`` that are wrong: {link: its present target, or None}.
-
-    row
-        See ``install``; ``links`` (dict of link to target) are for people, nothing that runs goes through them.
+    Return the row's ``links`` that are wrong: {link: its present target, or None}. Links are for people: nothing that runs goes
+    through them.
     """
     present = {path: _leads_to(path) for path in row["links"]}
     return {path: found for path, found in present.items() if found != row["links"][path]}
@@ -72,10 +68,8 @@ def links(row: Download) -> dict[str, str | None]:
 
 def in_the_way(row: Download) -> str | None:
     """
-    Return a sentence if a file that is not a link is in the place of one of the row's ``links``, or None.
-
-    row
-        See ``links``; if its ``adopt`` is true, nothing is in the way.
+    Return a sentence if a file that is not a link is in the place of one of the row's ``links``, or None. Nothing is in the way
+    of an adoption.
     """
     for path, present in links(row).items():
         if present and not os.path.islink(path) and not row["adopt"]:
@@ -84,13 +78,7 @@ def in_the_way(row: Download) -> str | None:
 
 
 def awaited(row: Download) -> str | None:
-    """
-    Return a sentence if the row's ``links`` must wait because their release does not run here yet, or None.
-
-    row
-        A row of ``downloads``; ``runs`` is the component (``name``, ``home``, ``release``) whose live generation must be of
-        that release, or None if none has to.
-    """
+    """Return a sentence if the row's ``links`` must wait because their release does not run here yet, or None."""
     runs = row["runs"]
     if not runs or disk.release(runs["home"]) == runs["release"]:
         return None
@@ -120,11 +108,8 @@ def link(row: Download) -> list[str]:
 
 def stale(row: Releases) -> list[str]:
     """
-    Return the directories of releases beyond the number to keep, the oldest first, and the remains of killed downloads.
-
-    row
-        A row of ``releases``: ``directory`` that has one directory for each release, ``declared`` (release), ``homes`` of
-        the components' generations, ``keep`` (how many). What is declared or what a generation runs from always stays.
+    Return the directories of releases beyond the number to keep, the oldest first, and the remains of killed downloads. What is
+    declared, or what a generation runs from, always stays.
     """
     try:
         found = [
@@ -152,12 +137,7 @@ def remove(paths: list[str]) -> None:
 
 
 def traces(rows: list[Download]) -> list[str]:
-    """
-    Return what the formula fetched on this node, whatever the release, and the links that lead to it (list of paths).
-
-    rows
-        The configuration's ``downloads``.
-    """
+    """Return what the formula fetched on this node, whatever the release, and the links that lead to it (list of paths)."""
     found = []
     for directory in sorted({row["release_dir"] for row in rows}):
         installed = glob.glob(os.path.join(glob.escape(directory), "*", "bin", checksums.RECORD))
@@ -187,8 +167,8 @@ def install(row: Download) -> list[str]:
         messages; ``release_dir``, in or below which ``directory`` is; ``homes``: of the components' generations, whose
         binaries are not replaced by others.
 
-    Returns the names installed (list). Raises FormulaError that names the pillar key, or the path that cannot be
-    written; nothing that was in place is changed then.
+    Returns the names installed. Raises FormulaError that names the pillar key, or the path that cannot be written; nothing that
+    was in place is changed then.
     """
     with _told(row["directory"]):
         owners.make(row["directory"])

@@ -25,8 +25,6 @@ def answer(row: ApiRow, name: str, certificate: str, refusal: str) -> None:
     """
     Store the certificate of a request, or why it gets none, as the controller manager does.
 
-    name
-        Of the request.
     certificate
         PEM; "" if it gets none.
     refusal

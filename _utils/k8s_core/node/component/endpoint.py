@@ -50,8 +50,6 @@ def api(
     """
     Ask this node's API server with the formula's rights, by its front proxy certificate. Returns status and body.
 
-    path, method, body, content_type
-        The request; ``body`` is a str.
     session
         An ``https.Session``, for many requests (default: a connection for this one).
     accept
@@ -80,7 +78,7 @@ def api(
 
 
 def told(row: ApiRow, path: str) -> dict[str, Any] | None:
-    """Return what this node's API server says at a path (dict), or None if it does not answer with 200; see ``api``."""
+    """Return what this node's API server says at a path, or None if it does not answer with 200; see ``api``."""
     with suppress(OSError, ValueError, CommandExecutionError):
         answer = api(row, path, probe=True)
         return json.loads(answer["body"]) if answer["status"] == 200 else None
@@ -94,7 +92,7 @@ def collection(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> st
     resource
         As an EncryptionConfiguration names it, for instance ``secrets`` or ``deployments.apps``.
     ask
-        Returns what the API server says at a path (dict), or None.
+        Returns what the API server says at a path, or None.
     """
     name, _, group = resource.partition(".")
     if not group:
@@ -166,11 +164,6 @@ def place(row: ApiRow, flags: Settings) -> tuple[str, int]:
 def probe(row: Row, flags: Settings, verify: bool = True) -> https.Answer:
     """
     Ask a component for its ``probe``, at the address that its live flags bind.
-
-    flags
-        What ``live_flags`` returned.
-    verify
-        Whether its certificate counts (default True).
 
     Raises https.NoAnswer.
     """

@@ -34,15 +34,13 @@ RELEASED_S = 5  # kube-scheduler gives its lease back when it stops; then it has
 
 def probe(row: Row, since: float | None = None, thorough: bool = False) -> Answer:
     """
-    Ask one component once. Returns ``ok`` (bool) and ``said`` (str: what was found, fit for an operator).
+    Ask one component once. Flags are read from the live generation.
 
-    row
-        A row of the configuration's ``components``; flags are read from the generation that is live.
     since
         The main process must have started after this moment (in seconds of ``time.monotonic``, which no clock that is
         set can move).
     thorough
-        Ask also what costs the component something: which encryption configuration is in use (default False).
+        Ask also what costs the component something: which encryption configuration is in use.
     """
     flags = endpoint.live_flags(row)
     if not flags:
@@ -83,10 +81,6 @@ def wait(
     """
     Ask a component until it gave ``consecutive`` good answers in a row, or until ``timeout_s`` seconds have passed.
 
-    row
-        A row of the configuration's ``components``; its ``gate`` has the defaults.
-    since
-        See ``probe``.
     timeout_s, consecutive
         Other than the gate's; with ``consecutive`` the probes are not thorough and no window has to pass.
     thorough

@@ -33,11 +33,8 @@ Identity = dict[str, Any]  # what is known of the data: see ``remembered`` and `
 
 def remembered(row: Row) -> Identity:
     """
-    Return whose data the good generation of a component serves (dict): ``kube_system``, ``etcd_cluster``, of etcd also
-    ``member`` and ``data_dir``; what is not known is missing.
-
-    row
-        A row of the configuration's ``components``. What the node does not remember itself the mark of the cluster tells.
+    Return whose data the good generation of a component serves: ``kube_system``, ``etcd_cluster``, of etcd also ``member`` and
+    ``data_dir``; what is not known is missing. What the node does not remember itself is taken from the mark of the cluster.
     """
     told = _known(founding.mark(row), "kube_system", "etcd_cluster")
     return {**told, **files.load(os.path.join(row["home"], FILE))}
@@ -45,10 +42,8 @@ def remembered(row: Row) -> Identity:
 
 def remember(row: Row) -> Identity:
     """
-    Remember whose data the live generation of a component serves. Returns it (dict); {} if that is not known.
-
-    row
-        A row of the configuration's ``components``. Components without data of their own have nothing to remember.
+    Remember whose data the live generation of a component serves. Returns it; {} if that is not known. Components without data of
+    their own have nothing to remember.
     """
     found = served(row)
     if row["name"] == "kube-apiserver":
@@ -75,12 +70,7 @@ def is_known(row: Row) -> bool:
 
 
 def renumber(row: Row) -> None:
-    """
-    Forget etcd's ids of the cluster and of this node's member, because a restore changes them.
-
-    row
-        A row of the configuration's ``components``.
-    """
+    """Forget etcd's ids of the cluster and of this node's member, because a restore changes them."""
     path = os.path.join(row["home"], FILE)
     known = files.load(path)
     left = {name: value for name, value in known.items() if name not in ("etcd_cluster", "member")}
@@ -91,10 +81,8 @@ def renumber(row: Row) -> None:
 
 def served(row: Row) -> Identity:
     """
-    Return whose data a component serves now (dict, see ``remembered``); unknown keys are missing.
-
-    row
-        A row of the configuration's ``components``. One without data of its own returns {}.
+    Return whose data a component serves now (dict, see ``remembered``); unknown keys are missing. One without data of its own
+    returns {}.
     """
     if row["name"] == "kube-apiserver":
         return _known({"kube_system": _uid_by_api(row), "prefix": _prefix(row)}, "kube_system", "prefix")
@@ -109,8 +97,6 @@ def refusals(changing: Components, drafts: dict[str, str]) -> list[str]:
     """
     Return why declared generations must not take the place of the live ones: they would serve other data (list of sentences).
 
-    changing
-        Rows (dict) of those components that are to change.
     drafts
         {component: directory} where their declared generations are drafted.
     """
@@ -133,7 +119,7 @@ def refusals(changing: Components, drafts: dict[str, str]) -> list[str]:
 
 def judged(known: Identity, declared: Identity, live: Settings, settings: Settings) -> list[str]:
     """
-    Compare the data of the cluster with those that a declared API server would serve (list of sentences). Plain function.
+    Compare the data of the cluster with those that a declared API server would serve (list of sentences).
 
     known
         Whose data the cluster has (see ``remembered``); {} if there is nothing to compare with.
@@ -141,7 +127,7 @@ def judged(known: Identity, declared: Identity, live: Settings, settings: Settin
         What etcd says at the declared servers: ``clusters`` (ids, list), ``empty`` (no namespace ``kube-system`` there), and
         ``kube_system``; {} without an answer.
     live, settings
-        Flags (dict) of the live generation ({} for none) and of the declared one.
+        Flags of the live generation ({} for none) and of the declared one.
     """
     found = []
     old, new = (schema.prefix(flags) for flags in (live, settings))
@@ -173,13 +159,8 @@ def judged(known: Identity, declared: Identity, live: Settings, settings: Settin
 
 def unlike(known: Identity, declared: Identity, process: Settings, settings: Settings) -> list[str]:
     """
-    Compare the flags of an API server that is to be adopted with the declared ones, if its data or the declared ones could
-    not be asked (list of sentences). Plain function.
-
-    known, declared, settings
-        See ``judged``.
-    process
-        Flags (dict) of the process to be adopted.
+    Compare the flags of an API server that is to be adopted with the declared ones, if its data or the declared ones could not be
+    asked (list of sentences).
     """
     if known and declared:
         return []
@@ -198,7 +179,7 @@ def unlike(known: Identity, declared: Identity, process: Settings, settings: Set
 def copied(serving: Identity, declared: Identity) -> list[str]:
     """
     Return a sentence, as a list, if the declared servers have a copy of the data that the API server serves: the UID is the same,
-    and what was written since is missing. Plain function.
+    and what was written since is missing.
 
     serving, declared
         What etcd says at the servers of the API server that serves, and at the declared ones; {} without an answer, or if none
@@ -232,7 +213,7 @@ def differs(row: Row) -> str | None:
 
 def same(one: Identity, other: Identity) -> bool:
     """
-    Tell whether two identities can be those of the same data. Plain function.
+    Tell whether two identities can be those of the same data.
 
     one, other
         See ``remembered``. Facts that only one side knows are ignored; the UID counts more than etcd's id.
@@ -275,7 +256,7 @@ def _is_empty(row: Row) -> bool:
 
 
 def _places(flags: Settings, flag: str) -> set[str]:
-    """Return the servers (set) that flags name, or the prefix."""
+    """Return the servers that flags name, or the prefix."""
     if flag == "etcd-prefix":
         return {schema.prefix(flags)}
     return {one.strip().rstrip("/") for text in schema.listed(flags.get(flag, "")) for one in text.split(",") if one.strip()}

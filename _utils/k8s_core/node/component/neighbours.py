@@ -30,11 +30,9 @@ class Neighbour(NamedTuple):
 
 def neighbours(row: Row, directory: str | None = None) -> dict[str, Neighbour]:
     """
-    Return what the API servers of the other controllers say: {minion: answer}.
+    Return what the API servers of the other controllers say: {minion: answer}. All are asked at once, with this node's front
+    proxy identity.
 
-    row
-        A row of the configuration's ``components``; its ``neighbours`` are asked, all at once, with this node's front
-        proxy identity (all trust the same front proxy CA).
     directory
         Where the API server's declared generation is staged; for a node on which none is live yet.
     """
@@ -47,16 +45,7 @@ def neighbours(row: Row, directory: str | None = None) -> dict[str, Neighbour]:
 
 
 def clock_faults(answers: dict[str, Neighbour], limit_s: float, here: str) -> dict[str, str]:
-    """
-    Return {minion: sentence} of the neighbours whose clock differs from this node's by more than ``limit_s`` seconds.
-
-    answers
-        What ``neighbours`` returned.
-    limit_s
-        Seconds (``rollout:preflight:max_clock_skew_s``).
-    here
-        The name of this node.
-    """
+    """Return {minion: sentence} of the neighbours whose clock differs from this node's by more than ``limit_s`` seconds."""
     return {
         minion: f"the clock of {here} is {abs(answer.behind_s):.0f} s {'ahead of' if answer.behind_s > 0 else 'behind'} that of "
         f"{minion} (at most {limit_s} s, kubernetes_controller:rollout:preflight:max_clock_skew_s): certificates, tokens and "

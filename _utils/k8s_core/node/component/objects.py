@@ -13,10 +13,8 @@ from k8s_core.system import https
 
 def differences(api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
     """
-    Return how the cluster's object differs from ``document``: a dictionary of field to old and new, {} when it does not.
-
-    document
-        The object (dict). Fields that it does not name may have any value.
+    Return how the cluster's object differs from ``document``: a dictionary of field to old and new, {} when it does not. Fields
+    that ``document`` does not name may have any value.
     """
     with https.Session() as session:
         answer = endpoint.api(api, _path(api, document, session), session=session)
@@ -30,12 +28,7 @@ def differences(api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
 
 
 def apply(api: ApiRow, document: dict[str, Any]) -> None:
-    """
-    Apply ``document`` by server-side apply (https://kubernetes.io/docs/reference/using-api/server-side-apply/).
-
-    api, document
-        See ``differences``.
-    """
+    """Apply ``document`` by server-side apply (https://kubernetes.io/docs/reference/using-api/server-side-apply/)."""
     path = f"{_path(api, document)}?fieldManager={schema.FORMULA}&force=true"
     answer = endpoint.api(api, path, method="PATCH", body=json.dumps(document), content_type="application/apply-patch+yaml")
     _checked(answer, document)
@@ -43,7 +36,7 @@ def apply(api: ApiRow, document: dict[str, Any]) -> None:
 
 def listed(api: ApiRow, path: str) -> list[dict[str, Any]]:
     """
-    Return the objects (list of dict) at a path of the API.
+    Return the objects at a path of the API.
 
     Raises FormulaError if the API server does not answer, or refuses.
     """
@@ -76,7 +69,7 @@ def _checked(answer: https.Answer, document: dict[str, Any]) -> str:
 
 
 def _parsed(answer: https.Answer, document: dict[str, Any]) -> dict[str, Any]:
-    """Return the object (dict) that the API server answered with."""
+    """Return the object that the API server answered with."""
     text = _checked(answer, document)
     try:
         found = json.loads(text)

@@ -34,9 +34,6 @@ def replaced(row: ApiRow, pid: int) -> bool:
     """
     Tell whether process ``pid`` was started from another binary than the live generation's: the file was replaced, the
     process started from that, and the right one was put back since. Read only if the file of the process is gone.
-
-    pid
-        Its process (0 for none).
     """
     if not pid or not (processes.executable(pid) or "").endswith(" (deleted)"):
         return False
@@ -76,8 +73,6 @@ def tell(name: str, step: str, said: str, **facts: Any) -> bool:
     """
     Tell the master at once how far a component's change is; the return of a run comes only at its end.
 
-    name
-        The component.
     step
         The step of ``k8s_component.running`` or ``k8s_rehearsal.passed`` that ended: prepare, rehearse, turn, promote,
         go_back, done ...

@@ -44,8 +44,6 @@ def listed(row: ApiRow, since: str = "") -> dict[str, list[str]]:
     """
     Return what gives somebody power over the cluster: {what: list of lines, the latest first}.
 
-    row
-        The API server's row of the configuration's ``components``.
     since
         Only what was made or changed at this moment (UTC, such as ``2026-12-17`` or ``2026-12-17T20:00:00Z``) or later (default:
         all).
@@ -64,7 +62,7 @@ def listed(row: ApiRow, since: str = "") -> dict[str, list[str]]:
 
 
 def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Found]:
-    """Return the bindings to roles that may do everything somewhere, or give themselves more. Plain function."""
+    """Return the bindings to roles that may do everything somewhere, or give themselves more."""
     strong = {_name(role): _changed(role) for role in roles if any(map(_counts, role.get("rules") or []))}
     found = []
     for one in bindings:
@@ -80,7 +78,7 @@ def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Found]
 
 
 def judged(item: Object) -> list[Found]:
-    """Return an object as something to look at, or [] for one that needs no look. Plain function."""
+    """Return an object as something to look at, or [] for one that needs no look."""
     spec, status = item.get("spec") or {}, item.get("status") or {}
     if "signerName" in spec:
         approved = any(one["type"] == "Approved" for one in status.get("conditions") or [])

@@ -45,12 +45,10 @@ def probe(shared: Address, api: Row, others: bool = True) -> Answer:
     """
     Ask for the API servers at the address that the controllers share, and at this node's own load balancer.
 
-    shared
-        The configuration's ``endpoint`` (dict).
     api
         The row of this node's API server, whose CA counts.
     others
-        False: the address is not asked if another node has it (default True).
+        False: the address is not asked if another node has it.
 
     While the port moves (``rollout:ignore: [api-port]``), another node that has the address may still listen at the former one.
     """
@@ -157,14 +155,12 @@ def is_unknown(api: Row) -> bool:
 
 def peers(api: Row, left: Collection[str] = ()) -> list[str]:
     """
-    Return the addresses (list) of the other machines that may have the address.
+    Return the addresses of the other machines that may have the address.
 
     Former controllers stay among them: one that comes back after it was off hears who has the address, and does not take it.
 
-    api
-        The row of this node's API server.
     left
-        Addresses at which none of them is any more (list).
+        Addresses at which none of them is any more.
     """
     declared = [*api["neighbours"].values()]
     known = {*live(api).get("peers", ()), *founding.former(api).values()}

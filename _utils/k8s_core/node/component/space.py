@@ -14,10 +14,8 @@ NEXT_LOG_MIB = 64
 
 def short(directories: Iterable[str], least_mib: int) -> list[str]:
     """
-    Return a sentence for each file system of some directories that has too little free space.
-
-    least_mib
-        What must be free; 0: nothing is asked.
+    Return a sentence for each file system of some directories that has too little free space. With ``least_mib`` 0 nothing is
+    checked.
     """
     found: list[str] = []
     places: dict[int, tuple[str, dict[str, None]]] = {}

@@ -40,8 +40,6 @@ def take(row: Row, directory: str | None = None) -> run.Companion:
     """
     Take the turn for a component of this node, waiting for it up to the pillar's deadline.
 
-    row
-        A row of the configuration's ``components``; its ``turn`` has the lock's ``key``, ``timeout_s`` and ``ttl_s``.
     directory
         Where its generation is prepared, if nothing of it is live yet and something else is to be adopted.
 
@@ -72,12 +70,8 @@ def take(row: Row, directory: str | None = None) -> run.Companion:
 
 def refusals(row: Row, directory: str | None = None) -> list[str]:
     """
-    Return a sentence for each neighbour that is not ready, so that nothing may be interrupted here now.
-
-    row
-        A row of the configuration's ``components``; its ``neighbours`` are asked (API servers, or etcd members for etcd).
-    directory
-        See ``take``.
+    Return a sentence for each neighbour that is not ready, so that nothing may be interrupted here now. Neighbours are API
+    servers, or for etcd its members.
     """
     flags = disk.staged_flags(row, directory) if directory else disk.flags(row["home"])
     if row["name"] == "etcd":
@@ -117,11 +111,6 @@ def neighbours_ready(row: Row, directory: str | None = None) -> None:
     """
     Wait until every neighbour is ready; raise FormulaError naming those that are not, and the override. If the operator
     gave that already, nobody is asked.
-
-    row
-        See ``refusals``; its ``turn`` has ``neighbours_timeout_s``, how long to wait, in seconds.
-    directory
-        See ``take``.
     """
     if "neighbours" in row["ignore"]:
         return

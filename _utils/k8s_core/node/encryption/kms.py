@@ -18,7 +18,7 @@ KEY_ID = 2  # field of EncryptedObject in pkg/storage/value/encrypt/envelope/kms
 
 def in_use(row: Row, name: str, since: float) -> str:
     """
-    Return the fingerprint (str) of the key under which this node's API server has a KMS write now.
+    Return the fingerprint of the key under which this node's API server has a KMS write now.
 
     name
         Of the provider in the encryption configuration.
@@ -64,7 +64,7 @@ def _last_told(row: Row, name: str) -> tuple[float, str]:
 
 def of_value(stored: bytes) -> str:
     """
-    Return the fingerprint (str) of the key that a stored value is under; "" if that is not known.
+    Return the fingerprint of the key that a stored value is under; "" if that is not known.
 
     stored
         What stands in etcd behind the name of the provider.
@@ -77,5 +77,5 @@ def of_value(stored: bytes) -> str:
 
 
 def fingerprint(key_id: bytes) -> str:
-    """Return the hash by which the API server names a key id in its metrics (str)."""
+    """Return the hash by which the API server names a key id in its metrics."""
     return f"sha256:{hashlib.sha256(key_id).hexdigest()}"

@@ -68,12 +68,8 @@ def joins(row: Row) -> bool:
 
 def unread(row: Row, access: etcdctl.Access, declared: bool) -> list[str]:
     """
-    Return the keys (list of str) with which objects in an etcd are encrypted, and which an API server would lack.
+    Return the keys with which objects in an etcd are encrypted, and which an API server would lack. ``row`` is the API server's.
 
-    row
-        The row of kube-apiserver in the configuration's ``components``.
-    access
-        How etcdctl reaches that etcd.
     declared
         Whether the API server has the declared configuration, not the live one.
     """
@@ -119,7 +115,7 @@ def _api(components: Components) -> Row:
 
 
 def configured(row: Row) -> list[configuration.Entry]:
-    """Return the resources of the live EncryptionConfiguration (list), with names of keys only."""
+    """Return the resources of the live EncryptionConfiguration, with names of keys only."""
     path = disk.flags(row["home"]).get(FLAG)
     if not path:
         return []

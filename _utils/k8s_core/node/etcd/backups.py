@@ -19,9 +19,7 @@ AHEAD_S = 60  # how far another clock may be ahead; as in backup.sh
 def last(cfg: NodeConfig) -> dict[str, Any]:
     """
     Return the last scheduled backup that came to its end: ``at`` (seconds since the epoch), ``node``, ``file``; {} for none.
-
-    cfg
-        The node's resolved configuration. Raises FormulaError if etcd cannot be asked.
+    Raises FormulaError if etcd cannot be asked.
     """
     row = cfg["components"].get("kube-apiserver") or next(iter(cfg["components"].values()))
     place = schedule.key(row["turn"]["key"])
@@ -51,16 +49,12 @@ def state(cfg: NodeConfig) -> tuple[bool, str] | None:
 
 def judged(found: dict[str, Any], since: float, now: float, max_age_h: float) -> tuple[bool, str]:
     """
-    Return whether the last backup is new enough, and a sentence on it. Plain function.
+    Return whether the last backup is new enough, and a sentence on it.
 
-    found
-        What ``last`` returned.
     since
         When the schedule was declared (seconds since the epoch): until its first backup is due none is missing.
     now
         Seconds since the epoch.
-    max_age_h
-        Hours.
     """
     newest = found.get("at", 0)
     told = f"{(now - newest) / HOUR_S:.1f} h old: {found.get('file')} on {found.get('node')}" if newest else "none was taken yet"

@@ -43,7 +43,7 @@ def unclaimed(row: Row) -> str | None:
 
 def other_place(row: Row, pid: int, unit: str = "") -> str | None:
     """
-    Return the data directory of an etcd that this formula did not start (str), or None if it is the declared one.
+    Return the data directory of an etcd that this formula did not start, or None if it is the declared one.
 
     pid
         Its process; 0 for none.
@@ -56,8 +56,8 @@ def other_place(row: Row, pid: int, unit: str = "") -> str | None:
 
 def beside(row: Row) -> list[str]:
     """
-    Return the directories (list) with the data of a member that are below the declared data directory, or beside it, and
-    that etcd would not start with.
+    Return the directories with the data of a member that are below the declared data directory, or beside it, and that etcd would
+    not start with.
     """
     declared = row["settings"].get("data-dir", "")
     own, parent = os.path.realpath(declared), os.path.dirname(os.path.realpath(declared))
@@ -95,12 +95,7 @@ def has_data(row: Row) -> bool:
 
 
 def wal_directory(settings: Settings) -> str:
-    """
-    Return the directory (str) of the write-ahead log that etcd's flags name.
-
-    settings
-        Flags of etcd (dict).
-    """
+    """Return the directory of the write-ahead log that etcd's flags name."""
     return settings.get("wal-dir") or f"{settings.get('data-dir', '')}/member/wal"
 
 
@@ -118,7 +113,7 @@ def _foreign(row: Row) -> tuple[str | None, bool]:
 
 
 def _place(pid: int, unit: str) -> str | None:
-    """Return the data directory (str) that a process of etcd has, or that a unit would give it; None if it is not known."""
+    """Return the data directory that a process of etcd has, or that a unit would give it; None if it is not known."""
     if pid:
         words = " ".join(files.text(f"/proc/{pid}/cmdline").split("\0"))
         text = f"{words}\n" + "\n".join(files.text(f"/proc/{pid}/environ").split("\0"))
@@ -141,7 +136,7 @@ def _has_log(directory: str) -> bool:
 
 def _metadata(head: bytes) -> int | None:
     """
-    Return the member's id (int) from the first bytes of a write-ahead log, or None.
+    Return the member's id from the first bytes of a write-ahead log, or None.
 
     https://github.com/etcd-io/etcd, server/storage/wal: records are protocol buffers, and so is the metadata in one.
     """

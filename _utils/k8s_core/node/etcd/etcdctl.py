@@ -42,7 +42,7 @@ class PermissionDenied(FormulaError):
 
 def environment(row: Row, directory: str | None = None) -> Access:
     """
-    Return the environment (dict) in which etcdctl reaches the cluster.
+    Return the environment in which etcdctl reaches the cluster.
 
     row
         A row of the configuration's ``components``. The identity is that of the node's API server, or the member's own
@@ -83,14 +83,7 @@ def at(access: Access, *urls: str) -> Access:
 
 
 def own_urls(row: ApiRow, flags: Settings) -> list[str]:
-    """
-    Return the URLs (list) at which this node's member can be asked: for one of all addresses, the node's own.
-
-    row
-        etcd's row of the configuration's ``components``.
-    flags
-        The member's flags (dict).
-    """
+    """Return the URLs at which this node's member can be asked: for one of all addresses, the node's own. ``row`` is etcd's."""
     found = []
     for url in filter(None, flags.get("listen-client-urls", "").split(",")):
         where = urllib.parse.urlsplit(url)
@@ -101,7 +94,7 @@ def own_urls(row: ApiRow, flags: Settings) -> list[str]:
 
 def whole(row: Row, directory: str | None = None) -> Access:
     """
-    Return the environment (dict) in which etcdctl reaches the cluster by whichever member answers.
+    Return the environment in which etcdctl reaches the cluster by whichever member answers.
 
     row, directory
         See ``environment``, which for etcd's own row has this node's member alone: that one may be about to restart, and
@@ -117,46 +110,25 @@ def whole(row: Row, directory: str | None = None) -> Access:
 
 def others(row: Row) -> list[str]:
     """
-    Return the URLs (list) of the members of all other controllers: of the declared ones, and of those that have yet to leave.
-
-    row
-        etcd's row of the configuration's ``components``.
+    Return the URLs of the members of all other controllers: of the declared ones, and of those that have yet to leave. ``row`` is
+    etcd's.
     """
     return [*neighbours(row), *(net.url(address, row["port"]) for address in founding.former(row).values())]
 
 
 def neighbours(row: Row) -> list[str]:
-    """
-    Return the URLs (list) of the members of the other declared controllers.
-
-    row
-        etcd's row of the configuration's ``components``.
-    """
+    """Return the URLs of the members of the other declared controllers. ``row`` is etcd's."""
     return [net.url(address, row["port"]) for address in row["neighbours"].values()]
 
 
 def get(row: Row, prefix: str, directory: str | None = None) -> dict[str, str]:
-    """
-    Return {key: value} of all keys that begin with ``prefix``.
-
-    row, directory
-        See ``environment``.
-    prefix
-        Beginning of the keys.
-    """
+    """Return {key: value} of all keys that begin with ``prefix``."""
     answer = json.loads(ask(row, ["get", "--prefix", "--write-out=json", prefix], whole(row, directory)))
     return {_plain(pair["key"]): _plain(pair.get("value", "")) for pair in answer.get("kvs", [])}
 
 
 def put(row: Row, key: str, value: str, directory: str | None = None) -> None:
-    """
-    Set a key.
-
-    row, directory
-        See ``environment``.
-    key, value
-        Texts; no secrets, as they are arguments of a process.
-    """
+    """Set a key. The value is an argument of a process, so it must not be secret."""
     ask(row, ["put", key, value], whole(row, directory))
 
 
@@ -164,9 +136,6 @@ def reader(access: Access) -> run.Account:
     """
     Return whose rights etcdctl gets: nobody's, with the group that reads the key; if the key is a user's own, that user's.
     Only a component that runs as root has a key of root's alone.
-
-    access
-        What ``environment`` or ``whole`` returned.
     """
     try:
         there = os.stat(access["ETCDCTL_KEY"])
@@ -180,16 +149,8 @@ def ask(row: Row, arguments: Sequence[str], access: Access, partly: bool = False
     """
     Run etcdctl and return what it prints.
 
-    row
-        A row of the configuration's ``components``, which says where etcdctl is.
-    arguments
-        Of the program (list).
-    access
-        What ``environment`` or ``whole`` returned.
     partly
-        True: what it prints counts although some of several endpoints did not answer (default False).
-    timeout_s
-        How long etcd may take, in seconds (default 3).
+        True: what it prints counts although some of several endpoints did not answer.
 
     Raises FormulaError with etcd's own reason; PermissionDenied with the permissions that the formula needs.
     """
@@ -245,12 +206,7 @@ def _installed(program: str) -> str:
 
 
 def complaints(row: Row, directory: str | None = None) -> dict[str, str | None]:
-    """
-    Return for each etcd server why it does not answer or has no quorum; None if it is well, full or not: {url: reason}.
-
-    row, directory
-        See ``environment``.
-    """
+    """Return for each etcd server why it does not answer or has no quorum; None if it is well, full or not: {url: reason}."""
     access = environment(row, directory)
     urls = servers(access)
     with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
@@ -258,14 +214,7 @@ def complaints(row: Row, directory: str | None = None) -> dict[str, str | None]:
 
 
 def reach(server: str, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
-    """
-    Tell whether somebody listens at a URL, whether at least its machine answers, or neither: ``state``, and ``said`` (why).
-
-    server
-        The URL of a member.
-    timeout_s
-        How long to wait for its machine, in seconds (default 3).
-    """
+    """Tell whether somebody listens at a URL, whether at least its machine answers, or neither: ``state``, and ``said`` (why)."""
     where = urllib.parse.urlsplit(server)
     try:
         socket.create_connection((where.hostname, where.port or 2379), timeout=timeout_s).close()
@@ -277,12 +226,7 @@ def reach(server: str, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
 
 
 def closed(server: str) -> str | None:
-    """
-    Return why nothing can be asked at a URL (str), or None. etcdctl would wait out its time.
-
-    server
-        The URL of a member.
-    """
+    """Return why nothing can be asked at a URL, or None. etcdctl would wait out its time."""
     found = reach(server)
     return None if found["state"] == State.ANSWERS else found["said"]
 
@@ -292,20 +236,13 @@ def greeting(server: str, access: Access, timeout_s: float = 1) -> tuple[https.G
     Return how a member takes this node's identity, and why: ``("refused", reason)`` if one of them does not believe the other's
     certificate or it is no TLS, ``("taken", "")``, or ``("none", reason)`` without an answer (a member that is not ready listens,
     and says nothing).
-
-    server
-        The URL of a member.
-    access
-        What ``environment`` or ``whole`` returned.
-    timeout_s
-        How long to wait for each answer, in seconds (default 1).
     """
     where, pair = urllib.parse.urlsplit(server), (access["ETCDCTL_CERT"], access["ETCDCTL_KEY"])
     return https.greet(where.hostname or "", where.port or 2379, access["ETCDCTL_CACERT"], pair, timeout_s)
 
 
 def must_answer() -> str:
-    """Return a sentence (str) on how to make etcd answer, for steps that cannot go on without it."""
+    """Return a sentence on how to make etcd answer, for steps that cannot go on without it."""
     return (
         "This step needs an answer from etcd. `salt 'controller-*' k8s_health.status` says which member or API server does not "
         "serve, and why. Repair that, then run this again."
@@ -328,14 +265,12 @@ def is_isolated(row: Row) -> bool:
 
 def hand_over(row: Row) -> str | None:
     """
-    Let another member lead if this node's does. Returns that member (str, hex), or None if this one did not lead.
+    Let another member lead if this node's does. Returns that member (str, hex), or None if this one did not lead. ``row`` is
+    etcd's.
 
     A leader that stops hands over by itself, but is gone a tenth of a second later. What a member that has not heard of
     it by then passes on to the former leader is lost, and the API answers that write with 500 after 7 s. A leader that
     stays passes it on. None, too, if no other member takes over: the restart does what it can.
-
-    row
-        etcd's row of the configuration's ``components``.
     """
     found = []
     try:

@@ -85,9 +85,6 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
     Return why etcd must not be changed on this node now (list of sentences): this member would lose its data, or the members
     are not those that the pillar declares.
 
-    directory
-        See ``survey``.
-
     A member that does not answer is no reason (the turn counts those), nor is a change of ``controllers``, which a rollout makes.
     If no member can be asked there is nothing to compare.
     """
@@ -144,7 +141,7 @@ def ids(row: Row) -> dict[str, str]:
 
 
 def own_peers(row: Row) -> list[str]:
-    """Return the peer URLs (list) by which the other members know this node's; [] if that cannot be asked."""
+    """Return the peer URLs by which the other members know this node's; [] if that cannot be asked."""
     with suppress(CommandExecutionError):
         for one in survey.survey(row)["members"] or []:
             if row["address"] in transition.addresses(one):
@@ -156,9 +153,6 @@ def quorum_refusals(row: Row, directory: str | None = None) -> list[str]:
     """
     Return why this node's member must not be interrupted now (list of sentences): etcd would lose its quorum, by the members
     that it really has.
-
-    directory
-        See ``survey``.
     """
     found = survey.survey(row, directory)
     if found["members"] is None:
@@ -216,9 +210,6 @@ def to_come(row: Row, directory: str) -> How | None:
     """
     Return what is to come for this node's member in a cluster that answers: ``add`` (it joins), ``vote``, ``move``, or None.
 
-    row, directory
-        See ``allow_first_start``.
-
     Raises FormulaError if it must not join.
     """
     if row["name"] != "etcd":
@@ -247,9 +238,6 @@ def complete(row: Row, tell: Callable[[str], Any]) -> list[Change]:
     Make the changes of membership that this node's member waits for since it serves, and return them: the others learn its new
     address, and a learner gets its vote as soon as it has caught up.
 
-    tell
-        See ``allow_first_start``.
-
     Raises FormulaError if etcd does not take one of them in time.
     """
     done: list[Change] = []
@@ -262,12 +250,7 @@ def complete(row: Row, tell: Callable[[str], Any]) -> list[Change]:
 
 def make(row: Row, change: Change, found: Survey, directory: str | None = None) -> None:
     """
-    Make one change of membership; raise FormulaError if etcd does not take it.
-
-    row, directory
-        See ``allow_first_start``; without a directory the live identity is used.
-    change
-        One of those that ``transition.changes`` returned for ``found``.
+    Make one change of membership; raise FormulaError if etcd does not take it. Without a ``directory`` the live identity is used.
     """
     access = etcdctl.whole(row, directory)
     if change.how == "release":

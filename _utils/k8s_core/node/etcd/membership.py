@@ -39,8 +39,6 @@ def unwell(controllers: dict[str, str], found: Survey) -> list[str]:
 
     controllers
         {minion: address} of all that the pillar declares.
-    found
-        What ``survey`` returned.
     """
     if found["members"] is None:
         reasons = "; ".join(f"{url}: {answer['said']}" for url, answer in found["asked"].items() if answer["said"])
@@ -58,14 +56,7 @@ def unwell(controllers: dict[str, str], found: Survey) -> list[str]:
 
 
 def strangers(controllers: dict[str, str], members: list[Member], known: transition.Known) -> list[str]:
-    """
-    Return a sentence for each member that neither the pillar declares nor the cluster had as a controller.
-
-    controllers, known
-        See ``transition.changes``.
-    members
-        What etcd lists (the key ``members`` of ``survey``).
-    """
+    """Return a sentence for each member that neither the pillar declares nor the cluster had as a controller."""
     return [
         f"etcd: member {one['id']} ({one['name'] or 'no name'}, {', '.join(one['peer_urls'])}) is not in "
         "kubernetes_controller:controllers and never was, but it counts for the quorum. If nobody needs it, run on a controller: "
@@ -80,10 +71,8 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
     Return why this node's member must not start with the data that it has (a sentence), or None. Another member may have written
     them.
 
-    me
-        See ``first_start``; ``address`` is this node's.
     data
-        Id (str) of the member that wrote the data; None if unknown.
+        Id of the member that wrote the data; None if unknown.
     members
         What etcd lists (the key ``members`` of ``survey``); None if nobody could be asked.
     """
@@ -109,9 +98,6 @@ def data_faults(found: Survey) -> list[str]:
     """
     Return a list with a sentence if the members that answer are several clusters or hold different data, or if one answers at
     the address of another.
-
-    found
-        What ``survey`` returned.
     """
     clusters: dict[str, list[str]] = {}
     hashes: dict[str, list[str]] = {}
@@ -135,12 +121,7 @@ def data_faults(found: Survey) -> list[str]:
 
 
 def is_open(asked: Answers, looks: list[Look]) -> bool:
-    """
-    Tell whether it takes one more look to decide if the members hold the same data.
-
-    asked, looks
-        Keys of what ``survey`` returned.
-    """
+    """Tell whether it takes one more look to decide if the members hold the same data."""
     hashes = {answer["hash"] for answer in asked.values() if answer.get("hash")}
     if len(hashes) > 1 or _are_several(asked):
         return False
@@ -154,8 +135,6 @@ def quorum_faults(found: Survey, mine: Collection[str]) -> list[str]:
     """
     Return why this node's member must not be interrupted (list of sentences): etcd would lose its quorum.
 
-    found
-        What ``survey`` returned.
     mine
         Ids of this node's members: one, or none.
 
@@ -180,13 +159,9 @@ def unclaimed(declared: str, found: dict[str, Any], adopt: bool) -> str | None:
     """
     Return why no cluster is founded here (a sentence), or None. There may be data of a member that this formula did not create.
 
-    declared
-        The declared data directory.
     found
-        {"there": whether it has data, "foreign": another directory with data, which an etcd has that the formula did not
-        start (None for none), "runs": whether that etcd runs, "beside": directories with data that nothing names (list)}.
-    adopt
-        Whether the operator said to adopt what is there.
+        {"there": whether it has data, "foreign": another directory with data, which an etcd has that the formula did not start
+        (None for none), "runs": whether that etcd runs, "beside": directories with data that nothing names}.
     """
     if found["foreign"] and (found["runs"] or not found["there"]):
         places = [found["foreign"]]
@@ -210,10 +185,9 @@ def first_start(
     Decide how a member without data may start.
 
     me
-        {"id": minion, "name": the member's name, "address": str, "controllers": {minion: address}, "peers": its peer URLs (list),
+        {"id": minion, "name": the member's name, "address": str, "controllers": {minion: address}, "peers": its peer URLs,
         "initial_cluster": str, "data_dir": str, "known": see ``transition.changes``, "blank": whether no member was ever good
-        here, "replace": minions (list) of which the operator said that their data are lost, "ignore": the pillar's
-        ``rollout:ignore``}.
+        here, "replace": minions of which the operator said that their data are lost, "ignore": the pillar's ``rollout:ignore``}.
     mark
         What is known of the cluster (``founding.mark``); {} for nothing.
     found
@@ -221,7 +195,7 @@ def first_start(
     now
         Seconds since the epoch.
     has_master
-        False: there is no master and so no mark; only the other declared controllers are asked (default True).
+        False: there is no master and so no mark; only the other declared controllers are asked.
     told
         Whether the operator said that there is no cluster yet (``rollout:found``). This counts only without a master.
 
@@ -243,16 +217,10 @@ def first_start(
 
 def moved_data(row: Row, before: Settings, has_data: bool, once: str) -> list[str]:
     """
-    Return why etcd's declared data directory must not be used (list of sentences).
+    Return why etcd's declared data directory must not be used (list of sentences). ``row`` is etcd's.
 
-    row
-        etcd's row of the configuration's ``components``.
     before
-        Flags (dict) of the good generation, which had data; {} for none.
-    has_data
-        Whether the declared directory has the data of a member.
-    once
-        The sentence that names the override.
+        Flags of the good generation, which had data; {} for none.
     """
     found = []
     for flag in ("data-dir", "wal-dir") if before else ():
@@ -277,7 +245,7 @@ def _are_several(asked: Answers) -> bool:
 
 
 def _parted(look: Look) -> set[tuple[str, str]]:
-    """Return the pairs of URLs (set) whose members have applied the same log, the first of them with more data."""
+    """Return the pairs of URLs whose members have applied the same log, the first of them with more data."""
     pairs = set()
     for url, one in look.items():
         for other_url, other in look.items():

@@ -50,14 +50,14 @@ class Room(NamedTuple):
 
 
 def of(status: Mapping[str, Any]) -> Room:
-    """Return the room of a member by what ``etcdctl endpoint status`` has of it (dict)."""
+    """Return the room of a member by what ``etcdctl endpoint status`` has of it."""
     full = any(etcdctl.NO_SPACE.search(error) for error in status.get("errors") or [])
     size = status.get("dbSize", 0)
     return Room(size, status.get("dbSizeInUse", size), limit(status.get("dbSizeQuota", 0)), full)
 
 
 def limit(quota: Any) -> int:
-    """Return in bytes what a value of the flag means (int): 0 if nothing bounds the data."""
+    """Return in bytes what a value of the flag means: 0 if nothing bounds the data."""
     with suppress(ValueError):
         return max(int(quota or 0) or DEFAULT, 0)
     return DEFAULT  # the binary reports what is no number
@@ -78,12 +78,11 @@ def too_small(row: Row) -> list[str]:
 
 def ask(row: Row, everybody: bool = True) -> list[Room]:
     """
-    Return the room of each member that answers (list); [] also if this node has no identity to ask with.
+    Return the room of each member that answers; [] also if this node has no identity to ask with. ``row`` is etcd's or, if etcd
+    is not managed, the API server's.
 
-    row
-        A row of the configuration's ``components``: etcd's, or, if etcd is not managed, the API server's.
     everybody
-        False: only this node's member (default True).
+        False: only this node's member.
     """
     try:
         access = etcdctl.whole(row) if everybody else etcdctl.environment(row)
@@ -97,8 +96,6 @@ def way(rooms: list[Room], declared: int | None) -> Way:
     """
     Return the next step out of an alarm.
 
-    rooms
-        What ``ask`` returned.
     declared
         The quota that the pillar declares, in bytes (see ``limit``); None if etcd is not managed.
     """
@@ -141,12 +138,7 @@ def judged(room: Room) -> tuple[bool, str]:
 
 
 def disarm(row: Row) -> None:
-    """
-    Disarm the alarm, and check that etcd takes a write.
-
-    row
-        etcd's row of the configuration's ``components``. Raises FormulaError if etcd takes none.
-    """
+    """Disarm the alarm, and check that etcd takes a write. ``row`` is etcd's. Raises FormulaError if etcd takes none."""
     etcdctl.ask(row, ["alarm", "disarm"], etcdctl.whole(row))
     etcdctl.put(row, f"{os.path.dirname(row['turn']['key'])}/written", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
 
@@ -161,12 +153,7 @@ def with_its_alarms(row: Row) -> Row:
 
 
 def compact(row: Row) -> None:
-    """
-    Compact etcd, so that only present versions stay. API servers do this every five minutes, but not in a full etcd.
-
-    row
-        See ``disarm``.
-    """
+    """Compact etcd, so that only present versions stay. API servers do this every five minutes, but not in a full etcd."""
     access = etcdctl.whole(row)
     told = survey.statuses(row, access)
     revision = max((one["header"]["revision"] for one in told.values()), default=0)

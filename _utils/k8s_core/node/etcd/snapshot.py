@@ -81,12 +81,7 @@ def save(row: Row, target: str, max_mib: int | None = None, directory: str | Non
 
 
 def size_mib(row: Row) -> int | None:
-    """
-    Return the size of the cluster's data in MiB (int), or None if no server of etcd says.
-
-    row
-        A row of the configuration's ``components``; its live identity is used.
-    """
+    """Return the size of the cluster's data in MiB, or None if no server of etcd says."""
     environment = etcdctl.environment(row)
     for server in etcdctl.servers(environment):
         with suppress(CommandExecutionError):
@@ -98,8 +93,6 @@ def keep(row: Row, label: str) -> str | None:
     """
     Save and verify a snapshot to keep, and remove the oldest ones. Returns its path, or None if the pillar keeps none.
 
-    row
-        A row of the configuration's ``components``; its ``snapshots`` has ``directory`` and ``keep``.
     label
         What it was taken before, a part of the file's name.
 
@@ -154,12 +147,7 @@ def of_files(directory: str, target: str) -> str:
 def facts(row: Row, path: str) -> dict[str, Any]:
     """
     Return what ``etcdutl`` says of a snapshot, or of the file ``db`` of a member that does not run: ``revision``, ``totalKey``,
-    ``totalSize`` (int) and ``hash``.
-
-    row
-        A row of the configuration's ``components``, which says where ``etcdutl`` is.
-    path
-        Path of the file. Raises system.run.Failed if it is damaged.
+    ``totalSize`` and ``hash``. Raises system.run.Failed if the file is damaged.
     """
     directory, name = os.path.split(path)
     there = os.stat(directory)
@@ -173,10 +161,6 @@ def restore(row: Row, path: str, flags: dict[str, str], account: run.Account) ->
     """
     Make the data of a member from a snapshot, which is verified. Raises system.run.Failed.
 
-    row
-        See ``facts``.
-    path
-        Of the snapshot.
     flags
         Of ``etcdutl snapshot restore`` (dict of str; "" for a switch).
     account

@@ -19,15 +19,13 @@ LOOKS = 3  # at data that could not be compared at once
 
 def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Survey:
     """
-    Ask the members of etcd, as this node, who they are and how they are.
+    Ask the members of etcd, as this node, who they are and how they are. ``row`` is etcd's.
 
-    row
-        etcd's row of the configuration's ``components``.
     directory
         Where the row's generation is drafted or prepared, if that is the identity to ask with (default: the live one).
     hashes
-        Let the members compare their data at one revision, too (default False). It reads all keys once; if that decides
-        nothing, it looks again, a second later, at most twice.
+        Let the members compare their data at one revision, too. It reads all keys once; if that decides nothing, it looks again,
+        a second later, at most twice.
 
     Returns a dictionary:
 
@@ -171,7 +169,7 @@ def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
 
 
 def _tell(row: Row, access: Access, urls: list[str], *arguments: str) -> list[dict[str, Any]]:
-    """Return what etcdctl tells of several endpoints (list), those left out that do not answer."""
+    """Return what etcdctl tells of several endpoints, those left out that do not answer."""
     with suppress(CommandExecutionError, ValueError):
         said = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True)
         return json.loads(said) or []

@@ -41,9 +41,6 @@ def secret(row: Row, name: str) -> str | None:
     """
     Return what stands for an encryption key that the master would make or exchange; None if it is known. With it
     the preflight can judge another key.
-
-    name
-        Of the key.
     """
     file = row["pki"]["files"].get(name, name)
     return base64.b64encode(hashlib.sha256(file.encode()).digest()).decode() if file in _told() else None
@@ -53,8 +50,6 @@ def texts(row: Row, name: str, references: Iterable[str]) -> dict[str, str]:
     """
     Return the texts that stand for a file of a generation, and for those beside it, by name; {} if the file is known as it is.
 
-    name
-        Of the file.
     references
         Names of the material that it is made of.
     """

@@ -56,7 +56,7 @@ def links(home: str) -> dict[Link, str | None]:
 
 def flags(home: str, link: str = "live") -> Settings:
     """
-    Return the flags (dict) of the generation that ``link`` leads to, read from its ``start``; {} without one.
+    Return the flags of the generation that ``link`` leads to, read from its ``start``; {} without one.
 
     A value is a str, and a list of str if the flag is there more than once.
     """
@@ -65,10 +65,8 @@ def flags(home: str, link: str = "live") -> Settings:
 
 def staged_flags(row: Staged, directory: str) -> Settings:
     """
-    Return the flags (dict) that ``row`` declares, with the paths that its files have in ``directory``.
+    Return the flags that ``row`` declares, with the paths that its files have in ``directory``.
 
-    row
-        A row of the configuration's ``components``.
     directory
         Where its generation is drafted or prepared, but not live.
     """
@@ -83,8 +81,6 @@ def with_flags(start: str, changed: Settings) -> str:
     """
     Return the text of a ``start`` with some flags changed.
 
-    start
-        Text of the script.
     changed
         Flags (dict, as of ``flags``); None takes a flag away. All that ``start`` has of such a flag is changed.
     """
@@ -95,7 +91,7 @@ def with_flags(start: str, changed: Settings) -> str:
 
 
 def release(home: str, link: str = "live") -> str | None:
-    """Return the release of the generation that ``link`` leads to (str), or None."""
+    """Return the release of the generation that ``link`` leads to, or None."""
     return releases.of_start(_start(home, link))
 
 

@@ -54,12 +54,7 @@ ROOT = Account("root", "root")
 def make(path: str, mode: str = "0755") -> None:
     """
     Make a directory that is missing, and its missing parents with mode 0755, whatever the umask is; each is on disk before
-    anything is put there.
-
-    path
-        Absolute path.
-    mode
-        Its mode (octal, in quotes). A directory that is there stays as it is.
+    anything is put there. ``mode`` is octal. A directory that exists stays as it is.
     """
     missing: list[str] = []
     at = path
@@ -74,10 +69,8 @@ def make(path: str, mode: str = "0755") -> None:
 
 def provide(row: Row) -> None:
     """
-    Make the directories of a component that are missing, for the account that is live, or else declared.
-
-    row
-        A row of the configuration's ``components``. Its directories that are there stay as they are, whoever's.
+    Make the directories of a component that are missing, for the account that is live, or else declared. Those that exist stay as
+    they are.
     """
     for directory in (row["home"], f"{row['home']}/generations"):
         make(directory, f"{PASSABLE:04o}")
@@ -90,12 +83,7 @@ def provide(row: Row) -> None:
 
 
 def restore(row: Row, name: str) -> None:
-    """
-    Restore the owners and modes of a generation and its files, if their content has not changed.
-
-    name
-        Name of a generation below its home.
-    """
+    """Restore the owners and modes of a generation and its files, if their content has not changed."""
     for one in _generation(row, name):
         one.mend()
 
@@ -206,7 +194,7 @@ def _judge(path: str, owner: Account, mode: int) -> Iterator[Astray]:
 
 
 def _named_by_flags(home: str) -> list[str]:
-    """Return the paths (list) that flags of the live generation name, such as an audit log and the data of etcd."""
+    """Return the paths that flags of the live generation name, such as an audit log and the data of etcd."""
     values = disk.flags(home).values()
     return [path for value in values for path in schema.listed(value) if str(path).startswith("/")]
 

@@ -11,23 +11,14 @@ SECRET_SOURCES = ("encryption", "kubeconfig", "pillar")
 
 
 def arguments(flags: Settings) -> list[str]:
-    """
-    Return the command line (list of str) that ``flags`` mean, in their order; one with a list is there once per element.
-
-    flags
-        Flags (dict of str, or of a list of str if a flag is repeated).
-    """
+    """Return the command line that ``flags`` mean, in their order; one with a list is there once per element."""
     return [f"--{flag}={one}" for flag, value in flags.items() for one in schema.listed(value)]
 
 
 def start_script(row: Row, checksum: str) -> str:
     """
-    Return the text of a generation's ``start``: the exact binary and one flag per line.
-
-    row
-        A row of ``components``.
-    checksum
-        SHA-256 of the binary, so that the generation's digest covers it.
+    Return the text of a generation's ``start``: the exact binary and one flag per line. The binary's ``checksum`` is in it, so
+    that the digest covers it.
     """
     command = " \\\n  ".join(map(shlex.quote, [row["binary"], *arguments(row["settings"])]))
     secret = " ".join(sorted(name for name, file in row["files"].items() if set(file) & set(SECRET_SOURCES)))
@@ -36,12 +27,7 @@ def start_script(row: Row, checksum: str) -> str:
 
 
 def unit_text(unit: dict[str, dict[str, Any]]) -> str:
-    """
-    Return the text of a component's systemd unit.
-
-    unit
-        Its sections, as a row of ``components`` has them; an option whose value is a list is written once per entry.
-    """
+    """Return the text of a component's systemd unit. An option whose value is a list is written once per entry."""
     lines = ["# Written by the formula kubernetes_controller; a copy of live/unit."]
     # Not the order of the dictionary: rendering an SLS sorts it, and the digest must not change.
     for section in [section for section in (*schema.SECTIONS, "Slice", "Mount") if section in unit]:

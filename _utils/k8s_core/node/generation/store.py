@@ -46,8 +46,6 @@ def name_for(home: str, wanted: disk.Files, read: Callable[[str], disk.Files]) -
     """
     Return the name of a generation: its digest, with a number if a damaged one has that name. It may be there already.
 
-    wanted
-        Its files.
     read
         Returns the files of a generation that is there, by its name.
     """
@@ -63,8 +61,6 @@ def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
     """
     Write a new generation: as a whole, or not at all. Raises FormulaError.
 
-    name, wanted
-        Its name and its files.
     group
         Name of the group that may enter its directory.
     """
@@ -86,12 +82,7 @@ def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
 
 
 def promote(home: str, name: str, link: str = "live") -> None:
-    """
-    Let ``link`` below ``home`` lead to generation ``name``, by one rename.
-
-    name
-        Name of the generation.
-    """
+    """Let ``link`` below ``home`` lead to generation ``name``, by one rename."""
     target = os.path.join("generations", name)
     if not os.path.isdir(os.path.join(home, target)):
         raise FormulaError(f"{home}/{target}: there is no such generation.")
@@ -113,15 +104,7 @@ def failures(home: str) -> dict[str, str]:
 
 
 def remember_failure(home: str, name: str, reason: str) -> None:
-    """
-    Remember that generation ``name`` failed its gate, so that a scheduled run does not try it again.
-
-    name
-        Name of the generation.
-
-    reason
-        Why it failed, for the operator.
-    """
+    """Remember that generation ``name`` failed its gate, so that a scheduled run does not try it again."""
     text = json.dumps({**failures(home), disk.digest_in(name): reason}, indent=1)
     files.write(os.path.join(home, FAILED), text)
 
@@ -135,12 +118,7 @@ def forget_failures(home: str) -> list[str]:
 
 
 def prune(home: str, keep: int) -> None:
-    """
-    Remove the oldest generations but ``keep`` of them, never one that is live or good.
-
-    keep
-        How many generations are left, live and good included.
-    """
+    """Remove the oldest generations but ``keep`` of them, never one that is live or good. Those two count towards ``keep``."""
     parent, linked = os.path.join(home, "generations"), set(disk.links(home).values())
     idle = [name for name in os.listdir(parent) if not name.startswith(".") and name not in linked]
     idle.sort(key=lambda name: os.stat(os.path.join(parent, name)).st_ctime, reverse=True)

@@ -40,9 +40,6 @@ def options(binary: str) -> Known:
     """
     Return what ``binary`` says in ``--help``.
 
-    binary
-        Absolute path.
-
     Raises FormulaError when it does not answer or is damaged.
     """
     answer = confined.run([binary, "--help"])

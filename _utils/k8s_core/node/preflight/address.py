@@ -18,7 +18,7 @@ def refusals(
     address: str, interface: str, controllers: Collection[str], port: int, live_port: int | None, ignore: Collection[str] = ()
 ) -> list[str]:
     """
-    Return a sentence (list) for each reason why the controllers cannot share an address as declared.
+    Return a sentence for each reason why the controllers cannot share an address as declared.
 
     address, port
         What they are to share, and where clients find the API servers there.
@@ -28,8 +28,6 @@ def refusals(
         The addresses of the other controllers, one of which may have it; former ones, too.
     live_port
         Where this node's load balancer listens now; None if it has none.
-    ignore
-        What the operator overrides for one run (list).
     """
     moved = [] if "api-port" in ignore else _moved_port(address, port, live_port)
     return moved + _not_free(address, interface, controllers, may_be_held="holders" in ignore)

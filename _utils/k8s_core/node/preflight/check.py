@@ -85,12 +85,7 @@ def check(changing: Components, components: Components, test: bool = False) -> F
 
 
 def release_refusals(components: Components, others: dict[str, Neighbour]) -> list[str]:
-    """
-    Return why the declared releases may not follow what is live on this node and on the other controllers.
-
-    others
-        What ``neighbours.neighbours`` returned.
-    """
+    """Return why the declared releases may not follow what is live on this node and on the other controllers."""
     declared = {name: row["release"] for name, row in components.items()}
     live = {name: disk.release(row["home"]) for name, row in components.items()}
     ignore = next((row["ignore"] for row in components.values()), [])
@@ -104,8 +99,6 @@ def etcd(components: Components, directory: str | None = None) -> list[str]:
     """
     Return a sentence when a majority of etcd does not answer the declared client certificate.
 
-    components
-        The configuration's ``components`` (dict of rows), with the API server's.
     directory
         Where the API server's declared generation is drafted; without it the live one counts.
 

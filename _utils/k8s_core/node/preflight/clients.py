@@ -66,8 +66,6 @@ def refusals(
 
     old, new
         What ``held`` returned. Only keys that are in both are compared.
-    ignore
-        What the operator overrides for one run (list), see ``KINDS``.
     where
         Where ``old`` applies, in words (default "is live").
     """
@@ -116,9 +114,6 @@ def unheard(row: Row, directory: str) -> list[str]:
     """
     Return a sentence, as a list, if the API server listens at all addresses of the node now, and would only at one. Clients that
     use the others cannot be known, so it is a warning.
-
-    directory
-        See ``cut_off``.
     """
     known = before(row) if row["name"] == schema.API else {}
     old, new = (flags.get("bind-address", "") for flags in (known, disk.staged_flags(row, directory)))
@@ -133,8 +128,8 @@ def unheard(row: Row, directory: str) -> list[str]:
 
 def before(row: Row) -> Settings:
     """
-    Return the flags (dict) by which clients know a component: those of the good generation, or of the process that is to be
-    adopted; {} for none.
+    Return the flags by which clients know a component: those of the good generation, or of the process that is to be adopted; {}
+    for none.
     """
     good = disk.flags(row["home"], link="good")
     if good:
@@ -146,8 +141,6 @@ def others(components: Components, drafts: dict[str, str], records: dict[str, di
     """
     Return a sentence for each way in which a controller without a good generation would cut off clients of the others.
 
-    components
-        Rows (dict) of the components that are to change.
     drafts
         {component: directory} where their declared generations are drafted.
     records
@@ -168,8 +161,6 @@ def estranged(components: Components, drafts: dict[str, str]) -> list[str]:
     Return a sentence, as a list, if pods would get a CA that does not vouch for this node's API server. Where it is so already,
     nothing is said.
 
-    components
-        The configuration's ``components`` (dict of rows).
     drafts
         {component: directory} where the declared generations of those that are to change are drafted.
     """
@@ -340,8 +331,6 @@ def _unnamed(row: Row, text: str, kept: list[str], others: list[str]) -> list[st
     """
     Return a list with one sentence on all names that the API server's certificate lacks; it is the same on each node.
 
-    text
-        The declared certificate.
     kept, others
         What it lacks beside what the node itself needs; ``others`` may be overridden.
     """

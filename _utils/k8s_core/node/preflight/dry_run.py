@@ -154,7 +154,7 @@ def _without_effect(row: Row, directory: str, settings: Settings, places: dict[s
 
 
 def _moved(value: Any, places: dict[str, str]) -> Any:
-    """Return the value of a flag (a string, or a list of them) with paths below ``places`` (dict) at theirs."""
+    """Return the value of a flag (a string, or a list of them) with paths below ``places`` at theirs."""
     if isinstance(value, list):
         return [_moved(one, places) for one in value]
     for path, place in places.items():  # the deepest first

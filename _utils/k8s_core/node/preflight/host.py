@@ -77,7 +77,7 @@ def _out_of_reach(components: Components) -> list[str]:
 
 
 def _of_release(binary: str) -> list[str]:
-    """Return the directories (list) that the formula itself opens to all: RELEASE_DIR/RELEASE/bin and those above it."""
+    """Return the directories that the formula itself opens to all: RELEASE_DIR/RELEASE/bin and those above it."""
     inner = os.path.dirname(binary)
     return [inner, os.path.dirname(inner), os.path.dirname(os.path.dirname(inner))]
 

@@ -51,10 +51,6 @@ def not_accepted(components: Components, others: dict[str, Neighbour], drafts: d
     """
     Return why the declared generations may not write or sign yet: what the other controllers do not accept, a sentence each.
 
-    components
-        Rows (dict) of those components that are to change.
-    others
-        What ``neighbours.neighbours`` returned.
     drafts
         {component: directory} where their declared generations are drafted.
 

@@ -126,7 +126,7 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
     Return what this node accepts: {kind: list of fingerprints}, from its live generations.
 
     components
-        The configuration's ``components`` (dict of rows); those of etcd and of the API server count.
+        The configuration's ``components``; those of etcd and of the API server count.
     drafts
         {component: directory} of declared generations that count in the place of the live ones.
     """
@@ -177,9 +177,6 @@ def encryption(row: Row, directory: str | None = None) -> dict[str, list[Key]]:
     """
     Return what a generation of kube-apiserver reads stored objects with: {resource: list of kind, name and fingerprint}.
 
-    row, directory
-        See ``writes``.
-
     The first of a resource is what it writes with. Raises FormulaError if the declared file is not an
     EncryptionConfiguration. If the live one is not, the answer is {}.
     """
@@ -225,8 +222,6 @@ def refusals(things: dict[str, Thing], records: dict[str, dict[str, list[str]]])
     """
     Return a sentence for each of ``things`` that not all accept, naming who does not and the safe way.
 
-    things
-        What ``differing`` returned.
     records
         {minion: what ``accepts`` returned there}. A kind that a record lacks is not judged by it.
     """

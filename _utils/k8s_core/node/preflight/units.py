@@ -19,12 +19,7 @@ MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
 
 
 def refusals(components: Components) -> list[str]:
-    """
-    Return a sentence for each thing that makes the units of components differ from what is declared and rehearsed.
-
-    components
-        Rows (dict) of those that are to change.
-    """
+    """Return a sentence for each thing that makes the units of components differ from what is declared and rehearsed."""
     found = []
     for row in components.values():
         unit = f"{row['name']}.service"

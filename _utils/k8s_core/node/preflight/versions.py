@@ -23,14 +23,12 @@ def version_refusals(
     """
     Return why the declared releases may not follow the live ones, a sentence each.
 
-    declared
-        {component: release} of this node's declaration.
     live
         {component: release} of what is live on this node; None, or no entry, if nothing is.
     others
         {minion: release} of the API servers on the other controllers; None if it is not known.
     ignore
-        What the operator said to ignore for one run (list): ``skew``, ``downgrade``.
+        What the operator said to ignore for one run: ``skew``, ``downgrade``.
     """
     found = []
     moves: dict[tuple[str, str, str], list[str]] = {}
@@ -94,8 +92,6 @@ def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[st
     """
     Return a sentence, as a list, if a new controller would get the formula's default release, and the others have another.
 
-    declared, others
-        See ``version_refusals``.
     unsaid
         Components of which the pillar names no release, and none is live here.
     """
@@ -111,10 +107,8 @@ def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[st
 
 def newer_than_api(row: Row) -> str | None:
     """
-    Return why a component must not start yet: it would be newer than its node's API server is (a sentence), or None.
-
-    row
-        A row of the configuration's ``components``. Only what is live counts, so an API server has to be first.
+    Return why a component must not start yet: it would be newer than its node's API server is (a sentence), or None. Only what is
+    live counts, so an API server has to be first.
     """
     if row["name"] in (API, "etcd") or not row["api"] or "skew" in row["ignore"]:
         return None

@@ -62,8 +62,8 @@ def apiserver(api: Row, resources: list[str], revision: int) -> None:
     api
         The row that stands for kube-apiserver (see ``sandbox.adapt``).
     resources
-        Resources (list) as an EncryptionConfiguration names them, for instance ``secrets`` or ``deployments.apps``. A
-        wrong encryption key shows here and nowhere else.
+        Resources as an EncryptionConfiguration names them, for instance ``secrets`` or ``deployments.apps``. A wrong encryption
+        key shows here and nowhere else.
     revision
         Of etcd, at which all of them are there; see ``sandbox.leave_out``.
 
@@ -83,12 +83,9 @@ def apiserver(api: Row, resources: list[str], revision: int) -> None:
 
 def unreadable(api: Row, resources: list[str], revision: int) -> str | None:
     """
-    Return why stored objects cannot be read (str), or None if they can or nothing is known.
+    Return why stored objects cannot be read, or None if they can or nothing is known.
 
     An API server that cannot decrypt what is stored is alive, but never ready; its answer to a list says why.
-
-    api, resources, revision
-        See ``apiserver``.
     """
     for resource in resources:
         try:
@@ -103,9 +100,6 @@ def unreadable(api: Row, resources: list[str], revision: int) -> str | None:
 def kms(api: Row) -> None:
     """
     Ask an API server that does not become ready whether its KMS answers. Without that it takes all that is stored for damaged.
-
-    api
-        See ``apiserver``.
 
     Raises FormulaError if the plugin has to be started: no declaration helps then. Raises Failed if it is the API server
     that may not ask it.
@@ -156,8 +150,6 @@ def controllers(api: Row, rows: Components, timeout_s: float) -> None:
 
     rows
         The rows that stand for the components which take part (dict by name). Only those are checked.
-    timeout_s
-        How long they may take together, in seconds.
 
     Raises Failed.
     """

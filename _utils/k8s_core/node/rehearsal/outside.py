@@ -28,7 +28,7 @@ PORTS = {"https": 443, "http": 80}
 
 
 def changed(flags: Settings) -> Settings:
-    """Return the flags (dict) that differ in a rehearsal, so that no request waits for an audit webhook that cannot answer."""
+    """Return the flags that differ in a rehearsal, so that no request waits for an audit webhook that cannot answer."""
     return {AUDIT: "batch"} if str(flags.get(AUDIT, "")).startswith("blocking") else {}
 
 
@@ -69,8 +69,6 @@ def unreached(row: Row, directory: str) -> list[str]:
     """
     Return a sentence for each webhook that does not answer, and without which the declared API server would serve nobody.
 
-    row
-        The row of a component; others than kube-apiserver ask no webhooks.
     directory
         Where its generation is drafted, and its files name each other.
 

@@ -94,8 +94,6 @@ def build(addresses: Iterable[str], patience_s: float, directory: str = "") -> s
     Make an empty sandbox: the directory, and the network namespace with ``addresses`` on its loopback. Returns the directory for
     a snapshot of the data.
 
-    addresses
-        Of the node (list of str).
     patience_s
         One rehearsal has the sandbox at a time. Another one of this node waits for it for so many seconds, and ``SPARE_S`` more.
     directory
@@ -122,10 +120,7 @@ def build(addresses: Iterable[str], patience_s: float, directory: str = "") -> s
 
 def bound(memory_max_mib: int) -> None:
     """
-    Limit memory, CPU and disk of everything that runs in the sandbox.
-
-    memory_max_mib
-        MiB. Who takes more is ended; nothing of it is swapped out.
+    Limit memory, CPU and disk of everything that runs in the sandbox. What takes more memory is killed; nothing is swapped out.
     """
     limits = {"CPUWeight": run.LITTLE, "IOWeight": run.LITTLE, "MemoryMax": f"{memory_max_mib}M", "MemorySwapMax": 0}
     text = script.unit_text({"Unit": {"Description": "Rehearsal"}, "Slice": limits})
@@ -133,7 +128,7 @@ def bound(memory_max_mib: int) -> None:
 
 
 def out_of_memory() -> list[str]:
-    """Return what of the sandbox, units and programs (list), was ended as there was no memory left, for it or on the machine."""
+    """Return what of the sandbox, units and programs, was ended as there was no memory left, for it or on the machine."""
     names = [os.path.basename(path) for path in sorted(glob.glob(f"{UNITS}/{UNIT.format('*')}.service"))]
     shown = {name: run.program(["systemctl", "show", "--value", "-p", "Result", name]).stdout.strip() for name in names}
     return [*__context__.get("k8s_sandbox_short", []), *(name for name, result in shown.items() if result == "oom-kill")]
@@ -153,10 +148,6 @@ def restore(row: Row, snapshot: str | None, member: str, peer_url: str = PEER_UR
 
     row
         The row of the component as whose user that etcd will run.
-    snapshot
-        Path of the snapshot, or None.
-    member, peer_url
-        Name and peer URL of the only member.
     """
     account, place = run.Account(*owners.ids(owners.Account(row["user"], row["group"]))), f"{room.WHERE}/copy"
     os.mkdir(place, mode=0o700)
@@ -178,14 +169,10 @@ def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: li
     etcd; and most ConfigMaps and Secrets, so that time and memory do not grow with them. Returns the revision of etcd at which
     all of it can still be read.
 
-    environment
-        What etcdctl needs to reach the rehearsal's etcd.
-    program
-        Path of etcdctl.
     prefix
         What precedes the keys of the API server's objects; see ``schema.prefix``.
     leases
-        The leases of leaders (list), each as NAMESPACE/NAME.
+        The leases of leaders, each as NAMESPACE/NAME.
     """
     inside = _etcdctl(program, environment)
     _bounded([*inside, "alarm", "disarm"], environment)
@@ -202,8 +189,6 @@ def adapt(row: Row, generation: str, changed: dict[str, str | None]) -> Row:
     """
     Put a copy of a prepared generation on the sandbox, its flags changed as asked. Returns the row that stands for it.
 
-    generation
-        Name of the generation below the row's home.
     changed
         Flags to change (dict of str; None takes one away).
 
@@ -230,12 +215,10 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
     """
     Start a component on the sandbox, without waiting for it.
 
-    row
-        What ``adapt`` returned.
     data
         Path of etcd's data (see ``restore``), for etcd itself.
     environment
-        Flags of etcd (dict) that it takes from its environment, in the place of those of its unit.
+        Flags of etcd that it takes from its environment, in the place of those of its unit.
 
     The unit is the component's own, with the sandbox in the place of its home, its log directories and its network.
     """
@@ -273,8 +256,6 @@ def start_plain_etcd(row: Row, data: str) -> str:
 
     row
         The row of kube-apiserver: its user and its sandbox are used.
-    data
-        What ``restore`` returned.
 
     A snapshot carries etcd's users and whether it authenticates them, and a client without TLS has no user. So authentication is
     disabled in the copy, through a second listener, as the user root, which every etcd with authentication has.
@@ -314,12 +295,7 @@ def start_plain_etcd(row: Row, data: str) -> str:
 
 
 def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """
-    Call a function in the sandbox's network and return what it returns.
-
-    function, args, kwargs
-        The function and its arguments.
-    """
+    """Call a function in the sandbox's network and return what it returns."""
     return confined.in_network(f"/run/netns/{NAMESPACE}", function, *args, **kwargs)
 
 

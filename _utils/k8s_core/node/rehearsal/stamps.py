@@ -44,9 +44,6 @@ def needed(row: Row, generation: str) -> bool:
     """
     Tell whether a prepared generation must pass a rehearsal before it may be promoted.
 
-    generation
-        Its name.
-
     It need not if nothing of the component is live that a fault could stop, if it is live itself, if it passed before with the
     others as they are or are declared, on the data that what is live has written, or if it is a controller without an API server.
     """

@@ -50,9 +50,9 @@ def perform(components: Components, names: list[str]) -> dict[str, Any]:
     Rehearse the declared generations of ``names`` together, the other components as they are live.
 
     components
-        Rows of the configuration's ``components`` (dict): all of this node.
+        Rows of the configuration's ``components``: all of this node.
     names
-        Components (list) whose declared generation is rehearsed; it is prepared first.
+        Components whose declared generation is rehearsed; it is prepared first.
 
     Returns ``seconds`` and ``said``. Raises Failed if a component is at fault, NoSandbox if the machine could not hold it, and
     CommandExecutionError with any other reason.
@@ -67,10 +67,8 @@ def on_snapshot(components: Components, path: str, look: Callable[[Access], None
     """
     Rehearse the live generations of this node on a snapshot of etcd, before a cluster is restored from it.
 
-    components
-        See ``perform``.
     names
-        Components (list) of which the declared generation takes part, not the live one.
+        Components of which the declared generation takes part, not the live one.
     path
         Of the snapshot, which stays as it is.
     look
@@ -118,11 +116,8 @@ def _hold(
 
 def way_out(error: Exception) -> str:
     """
-    Return the sentences (str) that tell why a rehearsal failed and what leads on. An override is among them only where the
-    machine had no sandbox for it: what failed there by its own fault, or on this cluster's data, would fail beside them, too.
-
-    error
-        What ``perform`` raised.
+    Return the sentences that tell why a rehearsal failed and what leads on. An override is among them only where the machine had
+    no sandbox for it: what failed there by its own fault, or on this cluster's data, would fail beside them, too.
     """
     said = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
@@ -131,7 +126,7 @@ def way_out(error: Exception) -> str:
 
 
 def data_mib(components: Components) -> int:
-    """Return the size in MiB (int) of the data that a rehearsal would copy to memory; 0 for none, also if etcd does not say."""
+    """Return the size in MiB of the data that a rehearsal would copy to memory; 0 for none, also if etcd does not say."""
     for row in stamps.sources(components):
         if row["rehearsal"]["data"] == "empty" or row["rehearsal"]["directory"]:
             return 0
@@ -153,7 +148,7 @@ def _taking_part(components: Components, names: list[str]) -> dict[str, str]:
 
 
 def _addresses(components: Components) -> list[str]:
-    """Return the addresses (list of str) for the sandbox: all of the node, as a component may listen at any of them."""
+    """Return the addresses for the sandbox: all of the node, as a component may listen at any of them."""
     own = [*__salt__["network.ip_addrs"](), *__salt__["network.ip_addrs6"]()]
     found = {row["address"] for row in components.values()} | set(own)
     return sorted(address for address in found if not address.lower().startswith("fe80"))

@@ -41,11 +41,6 @@ def contents(api: Row, words: dict[str, Any]) -> Files:
     """
     Return the files of the declared generation.
 
-    api
-        The row of this node's API server.
-    words
-        The values for the templates (dict).
-
     Raises FormulaError if a template is missing or cannot be rendered.
     """
     saltenv, values = __opts__.get("saltenv") or "base", {**words, "directory": f"{shared.home(api)}/live"}
@@ -64,12 +59,7 @@ def contents(api: Row, words: dict[str, Any]) -> Files:
 
 
 def compare(api: Row, wanted: Files) -> dict[str, Any]:
-    """
-    Return what has to change, fit for a state's ``changes``; {} for nothing.
-
-    api, wanted
-        The row of this node's API server, and what ``contents`` returned.
-    """
+    """Return what has to change, fit for a state's ``changes``; {} for nothing."""
     home = shared.home(api)
     links, live = disk.links(home), disk.read(f"{home}/live")
     changes: dict[str, Any] = {}
@@ -111,9 +101,6 @@ def refuse(api: Row, wanted: Files, test: bool) -> None:
 def change(api: Row, wanted: Files) -> str:
     """
     Let both programs run from a generation, under the turn if they serve. Returns what the gate said.
-
-    api, wanted
-        See ``compare``.
 
     Raises FormulaError if it does not pass its gate, with what runs now, and OSError if it cannot be written.
     """

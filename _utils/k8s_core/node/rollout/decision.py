@@ -78,9 +78,6 @@ def needs_the_operator(row: Row, plan: Plan, changes: Changes) -> bool:
     No operator is needed to start the live generation, or to complete a run that was cut off if that leads to the live
     generation or to the good one; nor, in the mode ``renewals``, for renewed certificates. If other changes wait beside
     them, both are left to the operator until a week before the present certificates end.
-
-    plan, changes
-        What ``compare`` returned.
     """
     links = disk.links(row["home"])
     if row["mode"] == "automatic" or not links["live"] or "generation" not in changes:
@@ -98,12 +95,7 @@ def _runs_out(row: Row, changes: Changes) -> bool:
 
 
 def for_changes(row: Row, changes: dict[str, Any]) -> Plan:
-    """
-    Return what ``changes`` need: a reload is enough if nothing but files changed and the component reloads each of them.
-
-    changes
-        What ``difference.differences`` returned.
-    """
+    """Return what ``changes`` need: a reload is enough if nothing but files changed and the component reloads each of them."""
     reasons = ["release"] if "release" in changes else []
     reasons += [f"flag {name}" for name in changes.get("flags", {})]
     reasons += ["unit"] if "unit" in changes else []

@@ -15,10 +15,8 @@ LEAST, LEAST_BYTES = 0.1, 16 * room.MIB
 
 def due(row: Row) -> Room | None:
     """
-    Return what this node's member says of its data if there is room to give back, or None.
-
-    row
-        etcd's row of the configuration's ``components``. Raises FormulaError if the member does not answer.
+    Return what this node's member says of its data if there is room to give back, or None. Raises FormulaError if the member does
+    not answer.
     """
     found = room.ask(row, everybody=False)
     if not found:
@@ -34,11 +32,7 @@ def is_worth_it(member: Room) -> bool:
 def carry_out(row: Row, before: Room) -> str:
     """
     Defragment this node's member under the turn, another one leading meanwhile, and disarm a full etcd as soon as all have room.
-
-    row
-        See ``due``.
-    before
-        What ``due`` returned. Of a full etcd former versions are given up first.
+    If etcd is full, it is compacted first.
 
     Returns what was done, in words. Raises FormulaError if another member is not well, or if etcd takes no writes then.
     """

@@ -30,10 +30,9 @@ class Place(NamedTuple):
 
 def due(row: Row, release: bool) -> list[Change]:
     """
-    Return the changes of membership that are left for others than the member itself (list of ``transition.Change``).
+    Return the changes of membership that are left for others than the member itself (list of ``transition.Change``). ``row`` is
+    etcd's.
 
-    row
-        etcd's row of the configuration's ``components``.
     release
         False: members that are gone leave. True: those that answer, too, as nobody needs them any more, and learners get a vote.
     """
@@ -51,9 +50,6 @@ def settle(row: Row, release: bool) -> list[Change]:
     """
     Make the changes that ``due`` names, one after another, each under the turn. Returns them.
 
-    row, release
-        See ``due``.
-
     Raises FormulaError if there is no quorum, if one would put the quorum at risk, or if etcd does not take it.
     """
     done = []
@@ -66,9 +62,7 @@ def settle(row: Row, release: bool) -> list[Change]:
 def own_member(row: Row) -> Change | None:
     """
     Return the change by which this node's member leaves etcd; None if it is not a member, or with ``rollout:ignore: [quorum]``.
-
-    row
-        etcd's row of the configuration's ``components``.
+    ``row`` is etcd's.
 
     Raises FormulaError if it is the last one, if its loss would cost the quorum, or if that cannot be known.
     """
@@ -103,10 +97,8 @@ def leave(row: Row) -> Change | None:
 
 def left(row: Row) -> dict[str, str]:
     """
-    Return what the formula made of a component on this node: {what: what is done to it}; {} for nothing.
-
-    row
-        A row of the configuration's ``components``. A component that the formula did not start has nothing.
+    Return what the formula made of a component on this node: {what: what is done to it}; {} for nothing. A component that the
+    formula did not start has nothing.
     """
     if not disk.links(row["home"])["live"] and not _places(row):
         return {}
@@ -119,10 +111,8 @@ def left(row: Row) -> dict[str, str]:
 
 def remove(row: Row) -> list[str]:
     """
-    Stop a component for good, and take what the formula made of it away. Returns the directories that have it now (list).
-
-    row
-        See ``left``. Its ``delete_data`` says whether data and keys are deleted.
+    Stop a component for good, and take what the formula made of it away. Returns the directories that have it now. The row's
+    ``delete_data`` says whether data and keys are deleted.
     """
     name, places = f"{row['name']}.service", _places(row)
     if os.path.exists(_unit(row)) and not _is_foreign(row):
@@ -164,7 +154,7 @@ def _make(row: Row, change: Change) -> None:
 
 
 def _places(row: Row) -> list[Place]:
-    """Return where a component has something (list): its generations, and the data of a member."""
+    """Return where a component has something: its generations, and the data of a member."""
     wanted = [Place(row["home"], [*OURS])]
     if row["name"] == "etcd":
         flags = disk.flags(row["home"]) or row["settings"]

@@ -10,9 +10,6 @@ def stand(row: Row) -> str:
     """
     Stop a component and promote its declared generation, which passed its rehearsal; nothing starts. Returns the generation.
 
-    row
-        A row of the configuration's ``components``.
-
     ``good`` stays where it is, so the next run gates what was started meanwhile, and knows the way back.
     """
     generation = store.prepare(row)
