@@ -22,6 +22,7 @@ FUNCTIONS = (
     "k8s_review.listed",
     "k8s_config.load",
     "k8s_formula.stale",
+    "k8s_salt.errors",
     "k8s_rotation.status",
     "k8s_archive.listed",
     "k8s_archive.restore",
