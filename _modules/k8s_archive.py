@@ -2,6 +2,7 @@
 Former versions of the master's irreplaceable files.
 """
 
+import contextlib
 import os
 from typing import Any
 
@@ -10,9 +11,9 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import cluster, minions
+from k8s_core.master import cluster
 from k8s_core.master.pki import archive
-from k8s_core.node.rollout import keys
+from k8s_core.master.transport import Transport
 from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki import fingerprints
 
@@ -60,8 +61,9 @@ def restore(directory: str, name: str, source: str | None = None) -> str | dict[
         return archive.restore(directory, name, source)
 
     def live(text: str) -> bool | None:
-        nodes = list(cluster.known({"directory": directory}).get("nodes", ()))
-        reports = keys.reports(minions.ask(nodes, "k8s_controller.holds")).values()
+        with contextlib.closing(Transport(__opts__)) as transport:
+            responses = transport.call(cluster.read(directory).get("nodes", ()), "k8s_controller.holds").values()
+        reports = [status["keys"] for status in responses if isinstance(status, dict) and "keys" in status]
         used = {report["encryption"].get(os.path.basename(name)) for report in reports} - {None}
         return fingerprints.of_secret(text) in used if used else None
 

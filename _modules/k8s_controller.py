@@ -1,5 +1,5 @@
 """
-What a controller tells the master during an orchestration. The answers are described in the core.
+What the master asks a controller during a workflow. ``k8s_core.model.status`` describes the results.
 """
 
 from collections.abc import Sequence
@@ -8,46 +8,96 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import cluster
-from k8s_core.master import issuers as issuance
-from k8s_core.master import kubelets as workers
+from k8s_core.errors import FormulaError
+from k8s_core.model.config import schema
+from k8s_core.model.status import Health, NodeStatus, TrustReport
 from k8s_core.node.component import pods as running
+from k8s_core.node.generation import disk
 from k8s_core.node.preflight import trust as trusted
-from k8s_core.node.rollout import inventory
+from k8s_core.node.rollout import status
 from k8s_core.system import pillar
+from k8s_core.system.loader import __salt__
+
+# What ``call`` calls: those that the master needs, and no other, as a site may restrict who calls what.
+CALLABLE = ("k8s_controller.", "k8s_csr.", "k8s_backup.step", "k8s_component.start", "k8s_encryption.live", "k8s_review.listed")
 
 
-def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> dict[str, Any]:
-    """What this controller finds in its pillar, and what it runs; see ``k8s_core.node.rollout.inventory.holds``."""
-    return inventory.holds(known, lost)
+def survey(
+    known: dict[str, list[str]] | None = None, lost: Sequence[str] = (), compare: dict[str, Any] | None = None, test: bool = True
+) -> NodeStatus:
+    """
+    Return what this controller finds in its present pillar, what it runs, and what a rollout would have to do here.
+
+    known
+        The addresses and member ids of each controller that the cluster has had (default: etcd's members are not reported).
+    lost
+        Controllers (list) whose data are lost.
+    compare
+        If all components are up to date: the pillar (dict) for a test run of the whole formula (default: there is none).
+    test
+        False: also do what a rollout does where nothing changes, such as removing what interrupted runs left.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_controller.survey compare='{}'
+    """
+    return status.survey(known, lost, compare, test)
+
+
+def call(
+    function: str, args: Sequence[Any], kwargs: dict[str, Any], saltenv: str | None = None, pillarenv: str | None = None
+) -> Any:
+    """
+    Call one of the formula's functions with the formula of ``saltenv`` and the pillar of ``pillarenv``.
+
+    function, args, kwargs
+        Its name, its arguments (list) and its keywords (dict).
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_controller.call k8s_encryption.live '[]' '{}' pillarenv=staging
+    """
+    if not function.startswith(CALLABLE):
+        raise FormulaError(f"function: expected one of {', '.join(CALLABLE)}")
+    with pillar.environment(saltenv, pillarenv):
+        return __salt__[function](*args, **kwargs)
+
+
+def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> NodeStatus:
+    """Alias of ``survey``."""
+    return survey(known, lost)
 
 
 def report() -> dict[str, Any]:
-    """What this controller knows of its cluster; see ``k8s_core.master.cluster.report``."""
-    return cluster.report()
+    """The ids of etcd's members and cluster, and the UID of kube-system."""
+    return status.cluster(pillar.components(fresh=True))
 
 
-def serving() -> bool | None:
-    """Whether this controller's API server is ready; see ``k8s_core.node.rollout.inventory.serving``."""
-    return inventory.serving()
+def health() -> Health:
+    """Whether the API server is ready, and how long the certificates last."""
+    return status.health(pillar.components(fresh=True))
 
 
-def trust() -> trusted.Report:
+def trust() -> TrustReport:
     """The CAs and keys that this controller accepts and signs with, as fingerprints."""
     return trusted.report(pillar.valid(fresh=True)["components"])
 
 
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
-    """The pods that depend on a former CA or key; see ``k8s_core.node.component.pods.survey``."""
+    """The pods that depend on a former CA or key. ``signed`` tells for each rotation since when the new one signs."""
     pillar.refresh()
     return running.survey(pillar.api_server(), signed)
 
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
-    """The certificates that kubelets serve; see ``k8s_core.master.kubelets.served``."""
-    return workers.served(places)
+    """The certificates that kubelets serve. ``places`` has address and port by worker."""
+    return status.kubelets(places)
 
 
 def issuers(home: str) -> list[str]:
-    """The issuers of tokens that this node's API server accepts; see ``k8s_core.master.issuers.live``."""
-    return issuance.live(home)
+    """The issuers of tokens that the API server in the directory ``home`` accepts. The first one signs."""
+    return schema.listed(disk.flags(home).get("service-account-issuer", []))

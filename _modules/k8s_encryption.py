@@ -8,11 +8,11 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master.pki import material, shared
 from k8s_core.model.config.rows import Config, Row
 from k8s_core.model.encryption import configuration
 from k8s_core.node.compat import functions
 from k8s_core.node.encryption import stored
+from k8s_core.system.loader import __salt__
 
 
 def live() -> dict[str, Any]:
@@ -70,17 +70,7 @@ def plan(
     """
     if cfg is None and not isinstance(declared, dict):
         return configuration.plan(declared, lives, elsewhere)
-    return _plan_rotation(cfg or declared, lives if answers is None else answers)
-
-
-def _plan_rotation(cfg: Config, answers: dict[str, Any]) -> dict[str, Any]:
-    faults = configuration.judged(answers, material.key_names(cfg)) or configuration.differing(cfg["encryption"], answers)
-    if faults:
-        return {"steps": [], "fault": "\n".join(faults), "notes": []}
-    elsewhere = [resource for said in answers.values() for resource in said.get("elsewhere") or []]
-    lives = {node: said["providers"] for node, said in answers.items()}
-    new, live = configuration.newly_writing(cfg["encryption"], lives)
-    return {**configuration.plan(cfg["encryption"], lives, elsewhere), "notes": shared.former(cfg["pki"], new, live)}
+    return dict(__salt__["k8s_orchestration.encryption"](cfg or declared, lives if answers is None else answers))
 
 
 # Aliases that keep callers of release 0.1.0 working.

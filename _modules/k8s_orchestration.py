@@ -1,5 +1,7 @@
 """
-What the orchestrations ask on the master while they render. The answers are described in the core.
+What the orchestrations of release 0.2.0 asked on the master while they rendered. Aliases that keep a site's own ones working.
+
+``cfg`` is the configuration of the cluster, as ``map.jinja`` has it.
 """
 
 from typing import Any
@@ -7,79 +9,116 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import cluster, eviction, issuers, minions, order, rotating, runs
-from k8s_core.master.pki import forecast, material
+from k8s_core.master import cluster, minion_keys
+from k8s_core.master import plan as planning
+from k8s_core.master.pki import admin, forecast
+from k8s_core.master.standalone import Standalone
+from k8s_core.master.step import CONFIRM
+from k8s_core.master.steps import certificates
+from k8s_core.master.steps import workers as worker_steps
+from k8s_core.master.steps.nodes import Survey
+from k8s_core.master.workflows import apiserver
+from k8s_core.master.workflows import evict as eviction
 from k8s_core.model.config.rows import Config
 from k8s_core.system import pillar
-from k8s_core.system.pki import kubeconfig
+from k8s_core.system.loader import __context__, __opts__
 
-
-def begin(cfg: Config) -> dict[str, Any]:
-    """The arguments of this run, once it has the lock; see ``k8s_core.master.runs.begin``."""
-    return runs.begin(cfg)
+STANDALONE = Standalone(__opts__, __context__)
 
 
 def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, Any]:
-    """How a rollout goes over the controllers; see ``k8s_core.master.order.plan``."""
-    return order.plan(cfg, scheduled, test)
-
-
-def rotation(cfg: Config, authority: str | list[str] | None, until: str | None = None, test: bool = False) -> dict[str, Any]:
-    """The steps of a rotation that the controllers have yet to complete; see ``k8s_core.master.rotating.plan``."""
-    return rotating.plan(cfg, authority, until, test)
+    """How a rollout goes over the controllers."""
+    with STANDALONE.run(cfg, test) as run:
+        Survey().attempt(run)
+        rollout = planning.rollout(cfg, run.cluster, scheduled)
+    members = rollout.membership
+    return {
+        "serving": rollout.serving,
+        "installed": rollout.installed,
+        "phases": [[phase.sls, phase.nodes] for phase in rollout.phases],
+        "unsynced": run.cluster.unsynced,
+        "mode": rollout.mode,
+        "ignore": [*cfg["rollout"]["ignore"], *["turn"] * rollout.etcd_full],
+        "unknown": rollout.newcomers,
+        "workers": run.cluster.has_workers,
+        "membership": {
+            "said": members.notes, "changes": members.changes, "keeper": members.keeper, "before": members.remove_first,
+            "after": members.remove_last, "replace": members.replace, "leaving": members.leaving, "left": members.vacated,
+            "fault": members.refusal,
+        },
+    }  # fmt: skip
 
 
 def exchange(cfg: Config, authority: str | list[str] | None, until: str | None = None) -> dict[str, Any]:
-    """What an exchange of keys without overlap does and ends; see ``k8s_core.master.eviction.exchange``."""
-    return eviction.exchange(cfg, authority, until)
+    """What a rotation without overlap replaces (``names``), its question (``said``), and why it is refused (``fault``)."""
+    with STANDALONE.run(cfg) as run:
+        keys = eviction.inspect_rotation(run, authority, until)
+    return {"names": keys.names, "fault": keys.refusal, "said": f"{keys.question}\n{CONFIRM}"}
 
 
 def evict(cfg: Config, minion: str) -> dict[str, Any]:
-    """How to lock out whoever took over a machine; see ``k8s_core.master.eviction.evict``."""
-    return eviction.evict(cfg, minion)
+    """What ``exchange`` returns for an eviction, and whether etcd can be asked to remove the ``member``."""
+    with STANDALONE.run(cfg) as run:
+        keys = eviction.inspect_eviction(run, minion)
+    if keys.refusal:
+        return {"names": [], "fault": keys.refusal, "said": "", "member": False}
+    member = cfg["etcd"]["managed"] and plan(cfg)["serving"]
+    return {"names": keys.names, "fault": "", "said": f"{keys.question}\n{CONFIRM}", "member": member}
 
 
 def seen(cfg: Config) -> dict[str, Any]:
-    """What the master knows of the cluster; see ``k8s_core.master.cluster.seen``."""
-    return cluster.seen(cfg, material.begun(cfg["pki"]))
+    """The arguments ``exists`` and ``mark`` of ``k8s_pki.managed``."""
+    with STANDALONE.run(cfg) as run:
+        return dict(zip(("exists", "mark"), certificates.cluster_existence(run), strict=True))
 
 
 def estranged(cfg: Config) -> str:
-    """Why the operator's kubeconfig would lead nowhere; see ``k8s_core.system.pki.kubeconfig.estranged``."""
-    return kubeconfig.estranged(cfg)
+    """Why the operator's kubeconfig would lead nowhere; "" if it would not."""
+    return admin.unresolvable_endpoint_error(cfg)
 
 
 def coming(cfg: Config, force: bool = False) -> dict[str, Any]:
-    """The files that controllers would get first; see ``k8s_core.master.pki.forecast.coming``."""
+    """The files that controllers would get from the master before a rollout."""
     return forecast.coming(cfg["pki"], force)
 
 
 def settled(cfg: Config) -> bool:
-    """Whether the master knows everything about the cluster; see ``k8s_core.master.cluster.settled``."""
-    return cluster.settled(cfg)
+    """Whether the master's cluster.json is complete."""
+    return cluster.is_complete(cfg, cluster.read(cfg["pki"]["directory"]))
 
 
 def accepted_first(cfg: Config) -> list[str]:
-    """The issuers, ordered so that a new one does not sign yet; see ``k8s_core.master.issuers.accepted_first``."""
-    return issuers.accepted_first(cfg)
+    """The issuers of tokens, ordered so that a new one does not sign yet."""
+    with STANDALONE.run(cfg) as run:
+        return apiserver.accepted_first(run)
+
+
+def encryption(cfg: Config, answers: dict[str, Any]) -> dict[str, Any]:
+    """The master's part of ``k8s_encryption.plan``."""
+    return apiserver.encryption_plan(cfg, answers)
 
 
 def ask(nodes: list[str], function: str) -> dict[str, Any]:
-    """What minions answer, each with its present pillar; see ``k8s_core.master.minions.ask``."""
-    pillar.forget(nodes)
-    return minions.ask(nodes, function)
+    """What minions answer, each with its present pillar; None for no answer."""
+    pillar.forget(__opts__, nodes)
+    with STANDALONE.run({}) as run:
+        return dict.fromkeys(nodes) | run.transport.call(nodes, function)
 
 
 def silence(node: str) -> str:
-    """A sentence on a minion that did not answer; see ``k8s_core.master.minions.silence``."""
-    return minions.silence(node)
+    """The error for a minion that did not answer."""
+    return minion_keys.no_response(node, minion_keys.known(__opts__))
 
 
 def workers(cfg: Config, authorities: list[str]) -> list[str]:
-    """The workers that a rotation updates; see ``k8s_core.master.minions.workers``."""
-    return minions.workers(cfg, authorities)
+    """The workers that a rotation of these CAs updates."""
+    with STANDALONE.run(cfg) as run:
+        minions = worker_steps.affected(run, authorities)[0]
+    pillar.forget(__opts__, minions)
+    return minions
 
 
 def workers_by_hand(cfg: Config, authorities: list[str]) -> list[str]:
-    """The workers for which a rotation waits; see ``k8s_core.master.minions.workers_by_hand``."""
-    return minions.workers_by_hand(cfg, authorities)
+    """The workers for which a rotation of these CAs waits."""
+    with STANDALONE.run(cfg) as run:
+        return worker_steps.affected(run, authorities)[1]

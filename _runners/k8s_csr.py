@@ -2,6 +2,7 @@
 CertificateSigningRequests, if the signer's key does not leave the master.
 """
 
+import contextlib
 import os
 import sys
 from typing import Any
@@ -16,17 +17,19 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.master import signer
-from k8s_core.master.command import checked
-from k8s_core.master.report import output
+from k8s_core.master.report import terminal
+from k8s_core.master.runner import Runner
+from k8s_core.master.transport import Transport
 from k8s_core.model.arguments import OptionalName, Switch
-from k8s_core.system import pillar
-from k8s_core.system.loader import __context__
+from k8s_core.system.loader import __context__, __opts__, __salt__
 
-output.quiet()
+RUNNER = Runner("k8s_csr", __opts__, __context__, __salt__)
 
 
-@checked()
-def sign(cluster: OptionalName = None, test: Switch = False) -> dict[str, Any]:
+@RUNNER.command()
+def sign(
+    cluster: OptionalName = None, test: Switch = False, saltenv: OptionalName = None, pillarenv: OptionalName = None
+) -> dict[str, Any]:
     """
     Sign all approved CertificateSigningRequests with the key that only the master has.
 
@@ -34,6 +37,8 @@ def sign(cluster: OptionalName = None, test: Switch = False) -> dict[str, Any]:
         Its name. Needed only if the master has several.
     test
         True: say what would be signed, and answer none.
+    saltenv, pillarenv
+        The environments of the formula and of the pillar (default: each machine's own).
 
     For a cluster with ``pki:authorities:signer:key_on_nodes: false``. It serves the signers of Kubernetes for clients and
     kubelets, by their rules. A request against them fails, and says why in its status. Nobody gets a certificate of
@@ -47,11 +52,12 @@ def sign(cluster: OptionalName = None, test: Switch = False) -> dict[str, Any]:
 
         salt-run k8s_csr.sign
     """
+    declaration = RUNNER.declaration(saltenv, pillarenv)
     try:
-        pillar.choose(cluster)
-        found = signer.run(pillar.cluster(pillar.declared()), test)
+        with contextlib.closing(Transport(__opts__, declaration.saltenv, pillarenv)) as transport:
+            found = signer.run(transport, declaration.resolve(declaration.declared(cluster)), test)
     except (CommandExecutionError, OSError) as exc:
         __context__["retcode"] = 1
         return {"retcode": 1, "error": str(exc)}
     __context__["retcode"] = int(not all(one.ok for one in found))
-    return {"requests": {one.name: output.printable(one.said) for one in found}, "retcode": __context__["retcode"]}
+    return {"requests": {one.name: terminal.printable(one.said) for one in found}, "retcode": __context__["retcode"]}

@@ -2,6 +2,7 @@
 The releases that controllers install.
 """
 
+import contextlib
 import os
 import shutil
 import sys
@@ -19,15 +20,16 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.master import pins
-from k8s_core.master.command import checked
-from k8s_core.master.report import output
+from k8s_core.master.declaration import Declaration
+from k8s_core.master.runner import Runner
+from k8s_core.master.transport import Transport
 from k8s_core.model.arguments import OptionalName, Switch
 from k8s_core.model.config import kinds
 from k8s_core.model.config.rows import Config
-from k8s_core.system import files, pillar
-from k8s_core.system.loader import __context__, __salt__
+from k8s_core.system import files
+from k8s_core.system.loader import __context__, __opts__, __salt__
 
-output.quiet()
+RUNNER = Runner("k8s_release", __opts__, __context__, __salt__)
 
 
 def _release(value: object) -> str:
@@ -43,13 +45,15 @@ def _writable(value: object) -> str:
     return value
 
 
-@checked()
+@RUNNER.command()
 def pin(
     release: Annotated[str | None, _release] = None,
     etcd: Annotated[str | None, _release] = None,
     path: Annotated[str | None, _writable] = None,
     cluster: OptionalName = None,
     verify: Switch = True,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
 ) -> str | dict[str, Any]:
     """
     Write the checksums of a release for the pillar, on the master. All controllers then install these files and no others.
@@ -64,6 +68,8 @@ def pin(
         Its name. Needed only if the master has several.
     verify
         False: do not use ``cosign``, and pin the checksums that the mirror publishes (default True).
+    saltenv, pillarenv
+        The environments of the formula and of the pillar (default: each machine's own).
 
     If ``cosign`` is installed, it verifies the signatures of dl.k8s.io. That takes each file, and the mirror has to have
     ``FILE.sig`` and ``FILE.cert``. Without it the rows say "not verified". The exit status is 1 if a signature is not right;
@@ -77,10 +83,9 @@ def pin(
         salt-run k8s_release.pin 1.37.2 path=/srv/pillar/kubernetes_release.sls
     """
     try:
-        pillar.choose(cluster)
-        cfg, entries = _cluster(release, etcd), []
+        cfg, entries = _cluster(RUNNER.declaration(saltenv, pillarenv), cluster, release, etcd), []
         for entry in pins.found(cfg, _architectures(cfg), shutil.which("cosign") if verify else None):
-            output.show(f"{entry.file} {entry.arch}: {entry.proof}", aside=True)
+            RUNNER.show(f"{entry.file} {entry.arch}: {entry.proof}", aside=True)
             entries.append(entry)
         if not entries:
             raise FormulaError("Controllers get all files from this master, so there is nothing to pin.")
@@ -94,15 +99,15 @@ def pin(
     return path or text
 
 
-def _cluster(release: str | None, etcd: str | None) -> Config:
+def _cluster(declaration: Declaration, cluster: str | None, release: str | None, etcd: str | None) -> Config:
     """Return the configuration of the cluster with these releases, and without the pins that the pillar has."""
-    declared = pillar.declared()
+    declared = declaration.declared(cluster)
     if isinstance(declared, dict):
         declared = {**declared, **({"release": release} if release else {})}
         for section, more in (("binaries", {}), ("etcd", {"release": etcd} if etcd else {})):
             if isinstance(declared.get(section, {}), dict):
                 declared[section] = {**declared.get(section, {}), "checksums": {}, **more}
-    cfg = pillar.cluster(declared)
+    cfg = declaration.resolve(declared)
     if "release" in cfg["unsaid"]:
         raise FormulaError(f"The pillar names no release. Say which one: `salt-run k8s_release.pin {cfg['release']}`.")
     return cfg
@@ -111,7 +116,8 @@ def _cluster(release: str | None, etcd: str | None) -> Config:
 def _architectures(cfg: Config) -> set[str]:
     """Return the architectures of the controllers."""
     nodes = list(cfg["controllers"])
-    responses = __salt__["salt.execute"](nodes, "grains.get", ["cpuarch"], tgt_type="list")
+    with contextlib.closing(Transport(__opts__)) as transport:
+        responses = transport.call(nodes, "grains.get", "cpuarch")
     architectures = {kinds.ARCHITECTURES[machine] for machine in responses.values() if machine in kinds.ARCHITECTURES}
     if not architectures:
         raise FormulaError(f"No controller told its architecture. Look at `salt -L {','.join(nodes)} test.ping`.")

@@ -1,6 +1,5 @@
 """Rollouts, as an operator starts them: a line for each step while it runs, and a table at the end."""
 
-import functools
 import os
 import sys
 from typing import Annotated, Any
@@ -12,23 +11,27 @@ if BESIDE not in sys.path:  # Salt tells nobody of it, and a master that was nev
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import eviction, orchestration
-from k8s_core.master import fleet as several
-from k8s_core.master.backup import restoring
-from k8s_core.master.command import answer, checked, failed
-from k8s_core.master.report import output, page, summary
+from k8s_core.errors import log_ignored
+from k8s_core.master import commands
+from k8s_core.master.declaration import RECORD_DIR, Declaration
+from k8s_core.master.pki import admin
+from k8s_core.master.report import page, store, summary
 from k8s_core.master.report import plan as planned
-from k8s_core.master.report.record import Data
-from k8s_core.model import arguments
+from k8s_core.master.runner import Runner
+from k8s_core.master.workflows import fleet as several
+from k8s_core.model import arguments, request
 from k8s_core.model.arguments import Address, Name, Names, OptionalName, Overrides, PastTime, Switch, Test, Until, Url
-from k8s_core.system import pillar as pillar_of_master
+from k8s_core.model.config import clusters
+from k8s_core.model.record import Record
+from k8s_core.model.request import Request, Worker, Workflow
+from k8s_core.system import rendering
+from k8s_core.system.loader import __context__, __opts__, __salt__
 from k8s_core.system.pki import kubeconfig
 
-SETS = "/srv/kubernetes_controller/backups"
+RUNNER = Runner("k8s_rollout", __opts__, __context__, __salt__)
 Count = Annotated[int, arguments.integer(1, 1000)]
 Days = Annotated[int, arguments.integer(1, 30)]  # nobody can revoke the certificate
 Token = Annotated[str | None, lambda value: None if value is False else arguments.text(value)]
-output.quiet()
 
 
 def _no_test_run(value: object) -> bool:
@@ -37,8 +40,14 @@ def _no_test_run(value: object) -> bool:
     return False
 
 
-@checked(former_order=("pillar", "test"))
-def deploy(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
+@RUNNER.command(former_order=("pillar", "test"))
+def deploy(
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Roll the control plane out, with a line for each node and step as it happens and a table at the end.
 
@@ -48,8 +57,10 @@ def deploy(cluster: OptionalName = None, pillar: Overrides = None, test: Test = 
         Pillar values for this run (dict), as for ``state.orchestrate``.
     test
         True: say what would change, and change nothing. False: change also minions that have ``test: True``.
+    saltenv, pillarenv
+        The environments of the formula and of the pillar, for the master and the controllers (default: each machine's own).
 
-    Runs ``state.orchestrate kubernetes_controller.orchestrate.deploy``. Returns the record, which is also left as JSON
+    ``state.orchestrate kubernetes_controller.orchestrate.deploy`` does the same. Returns the record, which is also left as JSON
     below ``rollout:record_dir`` on the master; ``--out=json`` prints it on standard output, and the lines go to
     standard error then. It has each certificate of controllers and master with its days left. The exit status is 1 when the
     rollout failed or was stopped.
@@ -64,11 +75,18 @@ def deploy(cluster: OptionalName = None, pillar: Overrides = None, test: Test = 
         salt-run k8s_rollout.deploy test=True
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
-    return answer(orchestration.run("deploy", "rollout", _laid_over(pillar, cluster), test))
+    return _run(Workflow.DEPLOY, cluster, pillar, test, saltenv, pillarenv)
 
 
-@checked()
-def fleet(names: Names = "all", at_once: Count = 1, pillar: Overrides = None, test: Test = None) -> Data:
+@RUNNER.command()
+def fleet(
+    names: Names = "all",
+    at_once: Count = 1,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Roll several clusters out, and begin with no other one after the first failure. There is a line for each.
 
@@ -76,7 +94,7 @@ def fleet(names: Names = "all", at_once: Count = 1, pillar: Overrides = None, te
         Of clusters, in their order (list, or joined by commas; default: all, as the master's pillar has them).
     at_once
         How many are rolled out at the same time (default 1).
-    pillar, test
+    pillar, test, saltenv, pillarenv
         See ``deploy``.
 
     Returns a sentence for each. ``k8s_rollout.last NAME`` shows more. The exit status is 1 if one failed or was not begun.
@@ -88,16 +106,18 @@ def fleet(names: Names = "all", at_once: Count = 1, pillar: Overrides = None, te
         salt-run k8s_rollout.fleet
         salt-run k8s_rollout.fleet staging,prod-eu,prod-us at_once=2
     """
-    return answer(several.deploy(names, at_once, pillar, test))
+    return RUNNER.answer(several.deploy(names, at_once, *_prepare(Workflow.DEPLOY, None, pillar, test, saltenv, pillarenv)))
 
 
-@checked()
-def plan(cluster: OptionalName = None, pillar: Overrides = None) -> Data:
+@RUNNER.command()
+def plan(
+    cluster: OptionalName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
+) -> Record:
     """
     Show what a rollout would do, without changing anything: what differs, why a component reloads or restarts, and in which
     order.
 
-    cluster, pillar
+    cluster, pillar, saltenv, pillarenv
         See ``deploy``.
 
     It is a test run of ``deploy``. The plan alone is on standard output, the lines of the run are on standard error, and the
@@ -111,21 +131,32 @@ def plan(cluster: OptionalName = None, pillar: Overrides = None) -> Data:
         salt-run k8s_rollout.plan
         salt-run k8s_rollout.plan 2>/dev/null >plan.txt
     """
-    asked = _laid_over(pillar, cluster)
-    data = orchestration.run(
-        "deploy", "plan", asked, True, lambda record: planned.text(record, output.took(), planned.command(asked))
-    )
-    return answer({**data, "retcode": planned.status(data)})
+    wanted, declaration = _prepare(Workflow.DEPLOY, cluster, pillar, True, saltenv, pillarenv)
+
+    def text(record: Record) -> str:
+        durations = store.durations(declaration.record_dir(wanted.cluster)) if record["rows"] else {}
+        return planned.text(record, durations, planned.command(wanted))
+
+    record = commands.run(wanted, declaration, "plan", text)
+    record["retcode"] = planned.status(record)
+    return RUNNER.answer(record)
 
 
-@checked(former_order=("force", "pillar", "test"))
-def renew(cluster: OptionalName = None, force: Switch = False, pillar: Overrides = None, test: Test = None) -> Data:
+@RUNNER.command(former_order=("force", "pillar", "test"))
+def renew(
+    cluster: OptionalName = None,
+    force: Switch = False,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Renew the certificates that are due, and roll them out.
 
     force
         True: all leaf certificates, due or not (default False).
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
     CLI Example:
@@ -135,10 +166,10 @@ def renew(cluster: OptionalName = None, force: Switch = False, pillar: Overrides
         salt-run k8s_rollout.renew
         salt-run k8s_rollout.renew force=True
     """
-    return answer(orchestration.run("renew", "renewal", _laid_over(pillar, cluster), test, force=force))
+    return _run(Workflow.RENEW, cluster, pillar, test, saltenv, pillarenv, force=force)
 
 
-@checked(former_order=("authority", "until", "pillar", "test"))
+@RUNNER.command(former_order=("authority", "until", "pillar", "test"))
 def rotate_ca(
     authority: Names,
     until: Until = None,
@@ -148,7 +179,9 @@ def rotate_ca(
     pillar: Overrides = None,
     test: Test = None,
     ignore_pods: Switch = False,
-) -> Data:
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Replace managed CAs: the next one is trusted everywhere, then it signs, then the former is dropped; three rollouts.
 
@@ -162,7 +195,7 @@ def rotate_ca(
         controllers stop and start together, and whoever has a certificate of the former one is refused.
     confirm
         True: do that. Without it a run with ``overlap=False`` says what would end, changes nothing, and fails.
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
     ignore_pods
         True: drop the former CA or key at once, although running pods may still depend on it (default False).
@@ -178,11 +211,11 @@ def rotate_ca(
         salt-run k8s_rollout.rotate_ca '["signer", "etcd"]' until=sign
         salt-run k8s_rollout.rotate_ca kubernetes overlap=False confirm=True
     """
-    options: dict[str, Any] = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
-    return answer(orchestration.run("rotate_ca", "rotation", _laid_over(pillar, cluster), test, authority=authority, **options))
+    options = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
+    return _run(Workflow.ROTATE_CA, cluster, pillar, test, saltenv, pillarenv, authority=authority, **options)
 
 
-@checked(former_order=("until", "pillar", "test"))
+@RUNNER.command(former_order=("until", "pillar", "test"))
 def rotate_service_account(
     cluster: OptionalName = None,
     until: Until = None,
@@ -191,11 +224,13 @@ def rotate_service_account(
     pillar: Overrides = None,
     test: Test = None,
     ignore_pods: Switch = False,
-) -> Data:
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Replace the key pair of service-account tokens: the next key is accepted everywhere, then it signs, then the former goes.
 
-    cluster, until, overlap, confirm, pillar, test, ignore_pods
+    cluster, until, overlap, confirm, pillar, test, ignore_pods, saltenv, pillarenv
         See ``rotate_ca``.
 
     While pods have tokens of the former key, the rotation pauses at ``sign`` with exit status 3, and says until when. Then run
@@ -207,16 +242,22 @@ def rotate_service_account(
 
         salt-run k8s_rollout.rotate_service_account
     """
-    options: dict[str, Any] = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
-    return answer(orchestration.run("rotate_service_account", "rotation", _laid_over(pillar, cluster), test, **options))
+    options = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
+    return _run(Workflow.ROTATE_SERVICE_ACCOUNT, cluster, pillar, test, saltenv, pillarenv, **options)
 
 
-@checked()
-def rotate_issuer(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
+@RUNNER.command()
+def rotate_issuer(
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Exchange the issuer of service-account tokens: first all API servers accept the declared one, then it signs.
 
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
     List the former issuer behind the new one in ``apiserver:settings:service-account-issuer``: it is accepted until you take it
@@ -228,15 +269,21 @@ def rotate_issuer(cluster: OptionalName = None, pillar: Overrides = None, test: 
 
         salt-run k8s_rollout.rotate_issuer
     """
-    return answer(orchestration.run("rotate_issuer", "rotation", _laid_over(pillar, cluster), test))
+    return _run(Workflow.ROTATE_ISSUER, cluster, pillar, test, saltenv, pillarenv)
 
 
-@checked(former_order=("pillar", "test"))
-def rotate_encryption(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
+@RUNNER.command(former_order=("pillar", "test"))
+def rotate_encryption(
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Re-encrypt stored objects with the declared encryption keys.
 
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
     CLI Example:
@@ -245,15 +292,21 @@ def rotate_encryption(cluster: OptionalName = None, pillar: Overrides = None, te
 
         salt-run k8s_rollout.rotate_encryption
     """
-    return answer(orchestration.run("rotate_encryption", "rotation", _laid_over(pillar, cluster), test))
+    return _run(Workflow.ROTATE_ENCRYPTION, cluster, pillar, test, saltenv, pillarenv)
 
 
-@checked()
-def defragment(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
+@RUNNER.command()
+def defragment(
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Let each member of etcd give back the room that its data do not use, one after another, the leader last.
 
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
     A full etcd gives up former versions of its objects first, and takes writes again at the end. Each member answers nobody while
@@ -266,10 +319,10 @@ def defragment(cluster: OptionalName = None, pillar: Overrides = None, test: Tes
         salt-run k8s_rollout.defragment
         salt-run k8s_rollout.defragment test=True
     """
-    return answer(orchestration.run("defragment", "defragmentation", _laid_over(pillar, cluster), test))
+    return _run(Workflow.DEFRAGMENT, cluster, pillar, test, saltenv, pillarenv)
 
 
-@checked()
+@RUNNER.command()
 def evict(
     minion: Name,
     confirm: Switch = False,
@@ -277,7 +330,9 @@ def evict(
     cluster: OptionalName = None,
     pillar: Overrides = None,
     test: Test = None,
-) -> Data:
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Lock out an attacker who was root on a controller or a worker. No key of the cluster that he had is of use to him afterwards.
 
@@ -287,7 +342,7 @@ def evict(
         True: do it. Without it the run says what would happen, changes nothing, and fails.
     since
         For the list at the end: only what was made or changed at this moment (UTC) or later, such as ``2026-12-17``.
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
     The master rejects its Salt key, its member leaves etcd, and all CAs and keys that it had (of a worker, the CAs ``kubernetes``
@@ -301,16 +356,20 @@ def evict(
         salt-run k8s_rollout.evict controller-2
         salt-run k8s_rollout.evict controller-2 confirm=True since=2026-12-17
     """
-    data = orchestration.run("evict", "eviction", _laid_over(pillar, cluster), test, evict=minion, confirm=confirm)
-    if data["result"] == "ok" and data["nodes"]:
-        output.show(eviction.review(data["nodes"][0], since))
-    return answer(data)
+    return _run(Workflow.EVICT, cluster, pillar, test, saltenv, pillarenv, evict=minion, confirm=confirm, since=since)
 
 
-@checked()
+@RUNNER.command()
 def worker(
-    name: Name, address: Address, server: Url = "", cluster: OptionalName = None, pillar: Overrides = None, test: Test = None
-) -> Data:
+    name: Name,
+    address: Address,
+    server: Url = "",
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Make what a machine needs to join as a worker, in one directory of the master, and say what goes where.
 
@@ -320,7 +379,7 @@ def worker(
         Its IP address, at which API servers reach its kubelet.
     server
         URL at which it finds the API servers (default: ``endpoint``; without one the first controller).
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``.
 
     Its certificate is renewed with those of the controllers. docs/workers.md tells the rest.
@@ -332,16 +391,27 @@ def worker(
         salt-run k8s_rollout.worker worker-1 10.8.0.201
         salt-run k8s_rollout.worker worker-1 10.8.0.201 server=https://127.0.0.1:6443
     """
-    asked = _laid_over(pillar, cluster, kubernetes_controller_worker={"name": name, "address": address, "server": server})
-    return answer(orchestration.run("worker", "preparation", asked, test, functools.partial(orchestration.joined, name, address)))
+
+    def guide(record: Record) -> str:
+        joins = record["result"] == "ok" and not record["test"]
+        return "\n\n".join([*record["warnings"], record["summary"]]) if joins else summary.summary(record)
+
+    prepared = _prepare(Workflow.WORKER, cluster, pillar, test, saltenv, pillarenv, worker=Worker(name, address, server))
+    return RUNNER.answer(commands.run(*prepared, answer=guide))
 
 
-@checked()
-def backup(cluster: OptionalName = None, pillar: Overrides = None, test: Test = None) -> Data:
+@RUNNER.command()
+def backup(
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Make a dated backup set on the master, in ``backups:sets``. A whole cluster can be rebuilt from it.
 
-    cluster, pillar, test
+    cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
     It has a verified snapshot of etcd, the master's certificates and keys, the pillar, and which releases run. It is not
@@ -353,18 +423,20 @@ def backup(cluster: OptionalName = None, pillar: Overrides = None, test: Test = 
 
         salt-run k8s_rollout.backup
     """
-    return answer(orchestration.run("backup", "backup", _laid_over(pillar, cluster), test))
+    return _run(Workflow.BACKUP, cluster, pillar, test, saltenv, pillarenv)
 
 
-@checked(extra={"from": arguments.text, "test": _no_test_run})
+@RUNNER.command(extra={"from": arguments.text, "test": _no_test_run})
 def restore(
     file: OptionalName = None,
     confirm: Token = None,
     former: OptionalName = None,
     cluster: OptionalName = None,
     pillar: Overrides = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
     **options: Any,
-) -> Data:
+) -> Record:
     """
     Give all members of etcd the data of a snapshot; the present data are moved aside.
 
@@ -376,7 +448,7 @@ def restore(
         In the place of a file: the name of an earlier restore, whose former data come back.
     options
         ``from``, in the place of a file: the controller whose own data all get, if the others have lost theirs.
-    cluster, pillar
+    cluster, pillar, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
     The same command goes on where one was cut off.
@@ -390,19 +462,21 @@ def restore(
         salt-run k8s_rollout.restore from=controller-1
         salt-run k8s_rollout.restore former=20261217T203000Z
     """
-    if sum(map(bool, (file, former, options.get("from")))) != 1:
-        return failed("Name one source: FILE, from=CONTROLLER or former=RESTORE.\nNothing was started.")
-    asked = {"source": restoring.chosen(file, former, {"from": options.get("from")}), "confirm": confirm}
-    data = orchestration.run(
-        "restore", "restore", _laid_over(pillar, cluster, kubernetes_controller_restore=asked), options.get("test")
-    )
-    if data["result"] == "ok":
-        output.show(f"\n{restoring.plan(output.place('backups', 'sets', SETS)).get('said')}")
-    return answer(data)
+    sources = {"file": file and os.path.abspath(file), "from": options.get("from"), "former": former}
+    source = {key: value for key, value in sources.items() if value}
+    if len(source) != 1:
+        return RUNNER.failed("Name one source: FILE, from=CONTROLLER or former=RESTORE.\nNothing was started.")
+    return _run(Workflow.RESTORE, cluster, pillar, options.get("test"), saltenv, pillarenv, source=source, token=confirm)
 
 
-@checked()
-def emergency_kubeconfig(path: OptionalName = None, days: Days = 1, cluster: OptionalName = None) -> str | Data:
+@RUNNER.command()
+def emergency_kubeconfig(
+    path: OptionalName = None,
+    days: Days = 1,
+    cluster: OptionalName = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> str | Record:
     """
     Make a kubeconfig that may do everything, even if RBAC is lost or the operator's own has expired. It needs no controller.
 
@@ -410,7 +484,7 @@ def emergency_kubeconfig(path: OptionalName = None, days: Days = 1, cluster: Opt
         Where to write it (default: ``admin/emergency`` below ``pki:directory``).
     days
         How long it is valid (1 to 30, default 1). Nobody can take it back before, but by a new CA of the cluster.
-    cluster
+    cluster, saltenv, pillarenv
         See ``deploy``.
 
     Returns the path. The exit status is 1 if it cannot be made.
@@ -421,23 +495,23 @@ def emergency_kubeconfig(path: OptionalName = None, days: Days = 1, cluster: Opt
 
         salt-run k8s_rollout.emergency_kubeconfig
     """
+    declaration = RUNNER.declaration(saltenv, pillarenv)
     try:
-        pillar_of_master.choose(cluster)
-        cfg = pillar_of_master.cluster(pillar_of_master.declared())
-        path = os.path.abspath(path or f"{cfg['pki']['directory']}/admin/emergency")
-        kubeconfig.emergency(cfg, path, days)
+        config = declaration.resolve(declaration.declared(cluster))
+        path = os.path.abspath(path or f"{config['pki']['directory']}/admin/emergency")
+        admin.emergency(config, path, days)
     except (OSError, ValueError) as exc:
-        return failed(str(exc))
-    output.show(kubeconfig.EMERGENCY.format(hours=24 * days), aside=True)
+        return RUNNER.failed(str(exc))
+    RUNNER.show(kubeconfig.EMERGENCY.format(hours=24 * days), aside=True)
     return path
 
 
-@checked()
-def last(cluster: OptionalName = None) -> Data:
+@RUNNER.command()
+def last(cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None) -> Record:
     """
     Show the table of the last rollout, renewal or rotation again, not of a test run or a plain ``state.apply``.
 
-    cluster
+    cluster, saltenv, pillarenv
         See ``deploy``.
 
     If it still runs, its progress is shown, and the exit status is 2; else it is that of the rollout. Returns the record.
@@ -448,13 +522,21 @@ def last(cluster: OptionalName = None) -> Data:
 
         salt-run k8s_rollout.last
     """
-    data = output.last_real(cluster)
-    output.show(output.printable(data.get("error") or summary.summary(data)))
-    return answer({**data, "retcode": 2} if "error" not in data and summary.runs(data) else data)
+    record = store.last_rollout(_record_dir(cluster, saltenv, pillarenv))
+    RUNNER.show(record.get("error") or summary.summary(record))
+    if "error" not in record and summary.is_running(record):
+        record["retcode"] = 2
+    return RUNNER.answer(record)
 
 
-@checked()
-def report(record: Name = "last", path: OptionalName = None, cluster: OptionalName = None) -> str | Data:
+@RUNNER.command()
+def report(
+    record: Name = "last",
+    path: OptionalName = None,
+    cluster: OptionalName = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> str | Record:
     """
     Write the record of a rollout as one page of HTML, for a browser or a phone: a time line, what changed, what failed, and the
     certificates by days left. It needs no network and has no script.
@@ -463,7 +545,7 @@ def report(record: Name = "last", path: OptionalName = None, cluster: OptionalNa
         Name of the record below ``rollout:record_dir``, for instance ``rollout-20261217T204409Z`` (default: the newest).
     path
         Where to write the page (default: beside the record).
-    cluster
+    cluster, saltenv, pillarenv
         See ``deploy``.
 
     Returns the path of the page. Of a rollout that still runs, the page has what is known by now. The exit status is 1 if there
@@ -476,10 +558,44 @@ def report(record: Name = "last", path: OptionalName = None, cluster: OptionalNa
         salt-run k8s_rollout.report
         salt-run k8s_rollout.report rollout-20261217T204409Z path=/tmp/rollout.html
     """
-    return page.write(*output.find(record, cluster), path)
+    source = store.path_of(_record_dir(cluster, saltenv, pillarenv), record)
+    return page.write(source, store.load(source), path)
 
 
-def _laid_over(pillar: Overrides, cluster: OptionalName, **values: Any) -> Overrides:
-    """Return the pillar of a run with the cluster's name and ``values`` in it."""
-    values |= {} if cluster is None else {"kubernetes_controller_cluster": cluster}
-    return {**(pillar or {}), **values} if values else pillar
+def _run(workflow: Workflow, *common: Any, **values: Any) -> Record:
+    return RUNNER.answer(commands.run(*_prepare(workflow, *common, **values)))
+
+
+def _prepare(
+    workflow: Workflow,
+    cluster: str | None,
+    pillar: Overrides,
+    test: bool | None,
+    saltenv: str | None,
+    pillarenv: str | None,
+    **values: Any,
+) -> tuple[Request, Declaration]:
+    """Raises ConfigError for a wrong ``pillar``, before anything is touched."""
+    overrides, declaration = pillar or {}, RUNNER.declaration(saltenv, pillarenv)
+    request.validate_overrides(overrides)
+    wanted = Request(
+        workflow,
+        cluster=cluster or overrides.get(clusters.CLUSTER),
+        pillar=overrides,
+        test=bool(__opts__.get("test") if test is None else test),
+        overrule_test=test is False,
+        saltenv=declaration.saltenv,
+        pillarenv=pillarenv,
+        **request.parse_arguments(overrides, **values),
+    )
+    if not wanted.test:
+        RUNNER.sync(declaration)
+    return wanted, declaration
+
+
+def _record_dir(cluster: str | None, saltenv: str | None, pillarenv: str | None) -> str:
+    try:
+        return RUNNER.declaration(saltenv, pillarenv).record_dir(cluster)
+    except rendering.Unrendered as exc:  # records can be read all the same
+        log_ignored(exc)
+        return RECORD_DIR

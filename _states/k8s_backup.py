@@ -4,15 +4,16 @@ Backups on the master, and the way back from one.
 
 from typing import Any
 
-from salt.exceptions import CommandExecutionError
-
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import runs
-from k8s_core.master.backup import restoring, sets
+from k8s_core.master.standalone import Standalone
+from k8s_core.master.steps import backup
+from k8s_core.master.steps.nodes import Survey
 from k8s_core.model.config.rows import Config, Pki
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import __context__, __opts__
+
+STANDALONE = Standalone(__opts__, __context__)
 
 
 def made(name: str, cfg: Config) -> dict[str, Any]:
@@ -33,16 +34,9 @@ def made(name: str, cfg: Config) -> dict[str, Any]:
             - name: /srv/kubernetes_controller/backups
             - cfg: {{ cfg | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    try:
-        if __opts__["test"]:
-            _, _, warnings = sets.survey(cfg, test=True)
-            return ret | {"result": None, "comment": f"A set would be written to {name}.", "warnings": warnings}
-        found = sets.make(cfg)
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": f"There is no new backup: {exc}"}
-    said = f"{found['path']} has {found['mib']} MiB, with a snapshot by {found['node']}."
-    return ret | {"changes": {found["path"]: "made"}, "comment": said, "warnings": found["warnings"]}
+    with STANDALONE.run(cfg) as run:
+        survey = Survey(required=False).attempt(run)
+        return (backup.WriteBackup().attempt(run) if survey.passed else survey).as_state(name)
 
 
 def unpacked(name: str, pki: Pki) -> dict[str, Any]:
@@ -61,19 +55,7 @@ def unpacked(name: str, pki: Pki) -> dict[str, Any]:
             - name: /srv/kubernetes_controller/backups/kubernetes-20261217T201500Z.tar
             - pki: {{ cfg.pki | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "The master has certificates."}
-    if __opts__["test"]:
-        return ret
-    try:
-        sets.verify(name, pki)
-        written = sets.certificates(name, pki)
-        sets.refuse_newer(name, pki)
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return ret | {"result": False, "comment": f"{exc}\nNothing was stopped, and no data were changed."}
-    if not written:
-        return ret
-    comment = f"The master had no certificates, and has those of {name}."
-    return ret | {"changes": {pki["directory"]: f"{written} files"}, "comment": comment}
+    return STANDALONE.state(name, backup.UnpackCertificates(name, name), {"pki": pki})
 
 
 def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
@@ -94,14 +76,7 @@ def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
             - cfg: {{ cfg | json }}
             - source: {file: /root/etcd.db}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    if __opts__["test"]:
-        return ret | {"result": None, "comment": "The snapshot would be tried on one controller."}
-    try:
-        plan = restoring.propose(cfg, source)
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": f"{exc}\nNothing was stopped, and no data were changed."}
-    return ret | {"comment": plan["said"], "pending": "has not begun: no data were changed yet"}
+    return STANDALONE.state(name, backup.TrySnapshot(name, source), cfg)
 
 
 def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
@@ -123,15 +98,4 @@ def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
             - cfg: {{ cfg | json }}
             - source: {file: /root/etcd.db}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    if __opts__["test"]:
-        return ret | {"result": None, "comment": "All members would get the data of the snapshot."}
-    before = restoring.plan(cfg["backups"]["sets"])
-    try:
-        plan = restoring.carry_out(cfg, source, name)
-    except runs.Stopped:
-        return ret | {"result": False, "comment": runs.STOPPED, "halt": "stopped"}
-    except (CommandExecutionError, OSError) as exc:
-        again = "Completed steps are kept: run the same command to continue."
-        return ret | {"result": False, "comment": f"{exc}\n{again}"}
-    return ret | {"changes": {} if plan == before else {"etcd": plan["taken"]}, "comment": plan["said"]}
+    return STANDALONE.state(name, backup.RestoreSnapshot(name, source, name), cfg)

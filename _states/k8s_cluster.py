@@ -4,15 +4,15 @@ What the master knows of the cluster as a whole.
 
 from typing import Any
 
-from salt.exceptions import CommandExecutionError
-
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import cluster
+from k8s_core.master.standalone import Standalone
+from k8s_core.master.steps.nodes import RecordCluster
 from k8s_core.model.config.rows import Config
-from k8s_core.system import pillar
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import __context__, __opts__
+
+STANDALONE = Standalone(__opts__, __context__)
 
 
 def known(name: str, cfg: Config, changed: bool = False) -> dict[str, Any]:
@@ -36,16 +36,4 @@ def known(name: str, cfg: Config, changed: bool = False) -> dict[str, Any]:
             - name: /srv/kubernetes_controller/pki
             - cfg: {{ cfg | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "The cluster exists, and the master knows it."}
-    if cluster.settled(cfg) and not changed:
-        return ret
-    if __opts__["test"]:
-        return ret | {"result": None, "comment": "The mark of the cluster would be written as its controllers report it."}
-    try:
-        found = cluster.learned(cfg)
-        written = cluster.write(cfg["pki"], found)
-        if written:
-            pillar.forget(list(cfg["controllers"]))  # or they are told "founding" for as long as it is kept
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": f"The mark of the cluster was not written: {exc}."}
-    return ret | {"changes": {path: "the cluster exists" for path in written}}
+    return STANDALONE.state(name, RecordCluster(members_changed=changed), cfg)

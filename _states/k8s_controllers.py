@@ -4,18 +4,19 @@ What an orchestration checks on the controllers, before it changes anything and 
 
 from typing import Any
 
-import salt.utils.event
-from salt.exceptions import CommandExecutionError
-
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import minions, runs
-from k8s_core.model import messages
+from k8s_core.master import plan
+from k8s_core.master.standalone import Standalone
+from k8s_core.master.steps import nodes
+from k8s_core.master.steps.certificates import AwaitCertificates
+from k8s_core.master.steps.rotation import RejectMinion
+from k8s_core.master.transport import QUEUE
+from k8s_core.model.result import Result
 from k8s_core.system.loader import __context__, __opts__, __states__
 
-SOME = 5  # names of files in a sentence
-QUEUE = 9  # state runs of a minion for which a step waits, see orchestrate/deploy.sls
+STANDALONE = Standalone(__opts__, __context__)
 
 
 def agreed(name: str, controllers: dict[str, str]) -> dict[str, Any]:
@@ -35,21 +36,7 @@ def agreed(name: str, controllers: dict[str, str]) -> dict[str, Any]:
           k8s_controllers.agreed:
             - controllers: {{ cfg.controllers | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    nodes, test = list(controllers), __opts__["test"]
-    _tell(name, nodes)
-    answers, found = minions.gather(nodes, test)
-    unknown = [node for node, answer in answers.items() if isinstance(answer, str)]
-    found += minions.faults(controllers, answers)
-    if not test:
-        found += [] if runs.current()["test"] is False else minions.in_test_mode(answers)
-        found += [f"{node}: {minions.why_unknown(str(answers[node]))}" for node in unknown if not found]
-    if found:
-        return ret | {"result": False, "comment": "\n".join([*found, "Nothing was changed on the master or on a node."])}
-    if unknown:
-        return ret | {"result": None, "comment": f"Not known yet: {', '.join(unknown)} would get the formula's modules first."}
-    told = {"warnings": notes} if (notes := minions.notes(answers)) else {}
-    return ret | told | {"comment": f"{', '.join(nodes)}: answered, and the pillar is valid."}
+    return STANDALONE.state(name, nodes.CheckControllers(name), {"controllers": controllers})
 
 
 def rejected(name: str) -> dict[str, Any]:
@@ -65,16 +52,7 @@ def rejected(name: str) -> dict[str, Any]:
           k8s_controllers.rejected:
             - name: controller-2
     """
-    back = f"If the machine was reinstalled: `salt-key -d {name}`, and accept its new key."
-    ret = {"name": name, "result": True, "changes": {}, "comment": f"No key of {name} is accepted. {back}"}
-    try:
-        if name not in minions.accepted():
-            return ret
-        if not __opts__["test"]:
-            minions.reject(name)
-    except CommandExecutionError as exc:
-        return ret | {"result": False, "comment": f"{exc} No key of the cluster was replaced: {name} would get the new one."}
-    return ret | {"result": None if __opts__["test"] else True, "changes": {name: {"old": "accepted", "new": "rejected"}}}
+    return STANDALONE.state(name, RejectMinion(name, name), {})
 
 
 def delivered(name: str, controllers: list[str], key: str, file_tree: str = "") -> dict[str, Any]:
@@ -101,24 +79,8 @@ def delivered(name: str, controllers: list[str], key: str, file_tree: str = "") 
             - controllers: {{ cfg.controllers | list | json }}
             - key: {{ cfg.pki.pillar }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    shares = {node: f"{name}/hosts/{node}/{key}" for node in controllers}
-    lacking = minions.undelivered(shares, **({"patience_s": 0} if __opts__["test"] else {}))
-    if not lacking:
-        return ret | {"comment": f"{', '.join(controllers)}: have their files from the master."}
-    stays = _stays(shares, lacking) if __opts__["test"] else lacking
-    if not stays:
-        said = "; ".join(f"{node} ({messages.some(files, SOME)})" for node, files in lacking.items())
-        return ret | {"result": None, "comment": f"These files from the master are still missing: {said}."}
-    said = "\n".join(
-        f"{node}: pillar {key} lacks {messages.some(files, SOME)} of {shares[node]}." for node, files in stays.items()
-    )
-    return ret | {
-        "result": False,
-        "comment": f"{said}\nThe new files did not reach these nodes, so nothing was rolled out. The ext_pillar of their master "
-        f"needs `file_tree` with root_dir {file_tree or name} (README.md), and no other source of {key} above it. If that master "
-        "caches pillars (pillar_cache: True), `salt '*' saltutil.refresh_pillar` empties the cache. Then run this again.",
-    }
+    pki = {"directory": name, "pillar": key, "file_tree": file_tree}
+    return STANDALONE.state(name, AwaitCertificates(), {"controllers": controllers, "pki": pki})
 
 
 def compared(name: str, controllers: list[str]) -> dict[str, Any]:
@@ -136,9 +98,9 @@ def compared(name: str, controllers: list[str]) -> dict[str, Any]:
           k8s_controllers.compared:
             - controllers: {{ cfg.controllers | list | json }}
     """
-    found = {node: minions.due(node) for node in controllers}
-    said = [f"{node}: {'not known' if due is None else ', '.join(due) or 'nothing'}" for node, due in found.items()]
-    return {"name": name, "result": True, "changes": {}, "comment": "; ".join(said)}
+    with STANDALONE.run({}) as run:
+        due = {node: ", ".join(status["due"]) or "nothing" for node, status in run.cluster.nodes.items()}
+    return Result("; ".join(f"{node}: {due.get(node, 'not known')}" for node in controllers)).as_state(name)
 
 
 def rolled(name: str, node: str, sls: list[str], pillar: dict[str, Any]) -> dict[str, Any]:
@@ -160,24 +122,8 @@ def rolled(name: str, node: str, sls: list[str], pillar: dict[str, Any]) -> dict
             - sls: [kubernetes_controller.scheduler]
             - pillar: {}
     """
-    if not __opts__["test"] and minions.rests(node, sls):
-        return {"name": name, "result": True, "changes": {}, "comment": "nothing to change, so it was left out"}
-    options = {"sls": sls, "pillar": pillar, "queue": QUEUE, "test": bool(__opts__["test"])}
-    return __states__["salt.state"](name, [node], tgt_type="list", expect_minions=True, **options)
-
-
-def _stays(shares: dict[str, str], lacking: dict[str, list[str]]) -> dict[str, list[str]]:
-    """Return the part of ``lacking`` that a real run would lack, too, as no earlier step of it would hand it out."""
-    found: dict[str, list[str]] = {}
-    to_come = __context__.get("k8s_pki_to_come", ())
-    for node in minions.known(list(lacking)):
-        files = [file for file in lacking[node] if f"{shares[node]}/{file}" not in to_come]
-        found |= {node: files} if files else {}
-    return found
-
-
-def _tell(name: str, nodes: list[str]) -> None:
-    """Announce on the master's bus which minions this step asks, as Salt's own steps do."""
-    jid = globals().get("__orchestration_jid__")
-    if jid:
-        salt.utils.event.fire_args(__opts__, jid, {"type": "question", "tgt": nodes, "name": name}, "run")
+    with STANDALONE.run({}) as run:
+        if not run.test and not plan.needs(run.cluster.nodes.get(node), sls):
+            return Result("nothing to change, so it was left out").as_state(name)
+    options = {"sls": sls, "pillar": pillar, "queue": QUEUE, "test": run.test}
+    return dict(__states__["salt.state"](name, [node], tgt_type="list", expect_minions=True, **options))

@@ -2,26 +2,24 @@
 The certificates of a cluster, on the master.
 """
 
-import collections
-import os
 from typing import Any
-
-from salt.exceptions import CommandExecutionError
 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master.pki import archive, material, rotation, shared
-from k8s_core.master.pki import workers as joined
-from k8s_core.model import messages
+from k8s_core.master.pki.rotation import Step as Stage
+from k8s_core.master.standalone import Standalone
+from k8s_core.master.steps import certificates, rotation
+from k8s_core.master.steps import workers as worker_steps
+from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.request import Worker
+from k8s_core.model.result import Result
 from k8s_core.node.rollout import keys
-from k8s_core.system import files, pillar
+from k8s_core.system import pillar
 from k8s_core.system.loader import __context__, __opts__
-from k8s_core.system.pki import fingerprints, kubeconfig
-from k8s_core.system.pki.founding import Mark
 
-UNDO = "k8s_pki_undo"  # of what the last ``managed`` changed because the pillar had changed
+STANDALONE = Standalone(__opts__, __context__)
 
 
 def managed(
@@ -48,7 +46,7 @@ def managed(
     dropped
         Encryption keys that the pillar does not name are in use nowhere, so shares lose them (default False).
     mark
-        The mark to hand out, which says whether the cluster exists (dict, see ``cluster.seen``; default: the present one stays).
+        The mark to hand out, which says whether the cluster exists (dict; default: the present one stays).
     masterless
         This machine is a controller that makes its own certificates (default False).
 
@@ -61,33 +59,12 @@ def managed(
             - name: /srv/kubernetes_controller/pki
             - pki: {{ cfg.pki | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    __context__[UNDO] = {}
-    try:
-        shared.refuse_strangers(pki)
-        reports = _keys_in_use(masterless)
-        if material.begun(pki) or not exists:  # else the whole directory is lost, which is reported as that
-            material.refuse_if_in_use(pki, reports)
-        wrong = fingerprints.errors(pki, fingerprints.read(name), reports) if reports else []
-        if warnings := [*material.misplaced_keys(pki), *(f"{name}/{error} See {fingerprints.RUNBOOK}." for error in wrong)]:
-            ret["warnings"] = warnings
-        act = material.differences if __opts__["test"] else material.make
-        found = act(pki, force=force, exists=exists, dropped=dropped, mark=mark)
-        __context__[UNDO] = {path: change.undo for path, change in found.items() if change.undo}
-        stands = "".join(f" {said}" for said in rotation.status(name).values())
-        if __opts__["test"]:
-            __context__.setdefault("k8s_pki_to_come", set()).update(found)  # for k8s_controllers.delivered
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return ret | {"result": False, "comment": _said(name, exc)}
-    if not found:
-        return ret | {"comment": f"{name} is as declared.{stands}"}
-    changes = {
-        path: {"old": change.why, "new": "removed" if change.done == "removed" else "as declared"}
-        for path, change in found.items()
-    }
-    verb, counts = "would be" if __opts__["test"] else "were", collections.Counter(change.done for change in found.values())
-    said = ", ".join(f"{counts[done]} files {verb} {done}" for done in ("made", "reused", "removed") if counts[done])
-    return ret | {"result": None if __opts__["test"] else True, "changes": changes, "comment": f"{said}.{stands}"}
+    step = certificates.IssueCertificates(force=force, dropped=dropped, provisional=True, existence=(exists, mark))
+    with STANDALONE.run({"pki": pki}) as run:
+        run.undo.clear()
+        if masterless:
+            run.cluster.nodes = {__opts__["id"]: {"keys": keys.in_use(pillar.components())}}
+        return step.attempt(run).as_state(name)
 
 
 def taken_back(name: str) -> dict[str, Any]:
@@ -106,22 +83,11 @@ def taken_back(name: str) -> dict[str, Any]:
             - onfail:
               - salt: Every controller passes the rehearsal
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "The pillar had changed none."}
-    changes = __context__.get(UNDO) or {}
-    if not changes:
-        return ret
-    try:
-        archive.undo(name, list(changes.values()))
-        pillar.forget({path.split("/")[-3] for path in changes})  # hosts/MINION/KEY/FILE
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": f"{exc} The next rollout makes them as declared."}
-    finally:
-        __context__[UNDO] = {}
-    said = f"{len(changes)} files are as before this run."
-    return ret | {"changes": {path: {"old": "as declared", "new": "as before"} for path in changes}, "comment": said}
+    with STANDALONE.run({"pki": {"directory": name}}) as run:
+        return (run.undo.pop().attempt(run) if run.undo else Result("The pillar had changed none.")).as_state(name)
 
 
-def rotated(name: str, pki: Pki, authorities: list[str], step: str) -> dict[str, Any]:
+def rotated(name: str, pki: Pki, authorities: list[str], step: Stage) -> dict[str, Any]:
     """
     Ensure that the rotation of CAs, or of the service-account key, stands at ``step`` or beyond it.
 
@@ -145,23 +111,7 @@ def rotated(name: str, pki: Pki, authorities: list[str], step: str) -> dict[str,
             - authorities: [kubernetes]
             - step: trust
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    try:
-        act = rotation.differences if __opts__["test"] else rotation.advance
-        changes = act(pki, authorities, step)
-        under_way = rotation.status(name)
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return ret | {"result": False, "comment": _said(name, exc)}
-    if not changes:
-        stands = " ".join(under_way.get(one, "") for one in authorities).strip()
-        return ret | {"comment": stands or "No rotation is under way."}
-    said = " ".join(rotation.said(one, step) for one in changes)
-    said += " A rollout to every controller would follow." if __opts__["test"] and step != "end" else ""
-    return ret | {
-        "result": None if __opts__["test"] else True,
-        "changes": changes,
-        "comment": f"Would be next: {said}" if __opts__["test"] else said,
-    }
+    return STANDALONE.state(name, rotation.AdvanceRotation(name, authorities, step), {"pki": pki})
 
 
 def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> dict[str, Any]:
@@ -186,18 +136,7 @@ def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> 
             - authorities: [kubernetes]
             - workers: [worker-2]
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "Both CAs are trusted."}
-    said = (
-        f"This master cannot update {messages.some(workers, 20)}, which would be NotReady after the next step. So the rotation "
-        "waits here, while both CAs are trusted. Run the commands below as root. Then run this again: it drops the former CA.\n"
-    )
-    try:
-        if not __opts__["test"]:
-            rotation.wait(pki, authorities)
-        said += joined.by_hand(pki, workers)
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    return ret | {"warnings": [said], "pending": "" if __opts__["test"] else "is not complete: it waits for the workers above"}
+    return STANDALONE.state(name, worker_steps.WaitForWorkers(name, authorities, workers), {"pki": pki})
 
 
 def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
@@ -218,15 +157,7 @@ def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
             - pki: {{ cfg.pki | json }}
             - workers: [worker-2]
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": f"{messages.some(workers, 20)}: cut off."}
-    said = (
-        f"This master cannot update {messages.some(workers, 20)}. The API servers refuse the former certificates, so these "
-        "workers are NotReady. To bring them back, run as root:\n"
-    )
-    try:
-        return ret | {"warnings": [said + joined.by_hand(pki, workers)]}
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return ret | {"result": False, "comment": f"{said}{exc}"}
+    return STANDALONE.state(name, worker_steps.ReportCutOffWorkers(name, workers), {"pki": pki})
 
 
 def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
@@ -251,19 +182,7 @@ def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
             - pki: {{ cfg.pki | json }}
             - authorities: [kubernetes]
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "They are exchanged."}
-    try:
-        changes = (rotation.unexchanged if __opts__["test"] else rotation.exchange)(pki, authorities)
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return ret | {"result": False, "comment": _said(name, exc)}
-    if not changes:
-        return ret
-    verb = "would be" if __opts__["test"] else "were"
-    return ret | {
-        "result": None if __opts__["test"] else True,
-        "changes": changes,
-        "comment": f"{', '.join(changes)} {verb} exchanged.",
-    }
+    return STANDALONE.state(name, rotation.ReplaceKeys(name, authorities), {"pki": pki})
 
 
 def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, Any]:
@@ -287,18 +206,7 @@ def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, 
             - address: 10.8.0.201
             - cfg: {{ cfg | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    try:
-        found = material.for_worker(cfg, name, address, server, dry_run=__opts__["test"])
-        pillar.forget([name])
-    except (CommandExecutionError, OSError, ValueError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    if not found:
-        return ret | {"comment": f"The files of {name} are as declared."}
-    changes = {path: {"old": change.why, "new": "as declared"} for path, change in found.items()}
-    ret |= kubeconfig.unknown_server(f"The kubeconfig of {name}", server or cfg["admin"]["server"])
-    said = f"The files of {name} {'would be' if __opts__['test'] else 'were'} made."
-    return ret | {"result": None if __opts__["test"] else True, "changes": changes, "comment": said}
+    return STANDALONE.state(name, worker_steps.PrepareWorker(name, Worker(name, address, server)), cfg)
 
 
 def withdrawn(name: str, pki: Pki) -> dict[str, Any]:
@@ -317,30 +225,4 @@ def withdrawn(name: str, pki: Pki) -> dict[str, Any]:
             - name: worker-1
             - pki: {{ cfg.pki | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": f"The master has no files for a worker {name}."}
-    try:
-        found = joined.withdraw(pki, name, dry_run=__opts__["test"])
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    if not found:
-        return ret
-    said = f"The files of worker {name} {'would be' if __opts__['test'] else 'were'} kept and removed."
-    changes = {path: {"old": "handed out", "new": "removed"} for path in found}
-    return ret | {"result": None if __opts__["test"] else True, "changes": changes, "comment": said}
-
-
-def _keys_in_use(masterless: bool) -> fingerprints.Reports:
-    if masterless:
-        return {__opts__["id"]: keys.in_use(pillar.components())}
-    return keys.reports(__context__.get("k8s_controllers_heard", {}))
-
-
-def _said(name: str, exc: Exception) -> str:
-    """Return an error in words; a ValueError is what cryptography says of names, dates and addresses."""
-    if isinstance(exc, PermissionError) and os.geteuid():
-        advice = files.access_advice(str(exc.filename), name)
-        return (
-            f"{exc.filename}: the salt-master runs as {files.account()}, who has no access to it. {advice}, and run this again."
-        )
-    declared = f"{name}: cannot be made as kubernetes_controller:pki declares: {exc}. Correct that key."
-    return declared if isinstance(exc, ValueError) else str(exc)
+    return STANDALONE.state(name, worker_steps.WithdrawWorker(name, name), {"pki": pki})

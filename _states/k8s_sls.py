@@ -4,25 +4,21 @@ Apply an SLS from within a run, so that it renders with the modules that this ru
 
 from typing import Any
 
-import salt.utils.dictupdate
-
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import runs
-from k8s_core.master.report import record
+from k8s_core.model import request, result
+from k8s_core.model.result import Tag
 from k8s_core.system.loader import __opts__, __pillar__, __salt__
 
-END = "kubernetes_controller.orchestrate.end"
-MEANT = (
-    "kubernetes_controller",
-    "kubernetes_controller_cluster",
-    "kubernetes_controller_restore",
-    "kubernetes_controller_worker",
-)
+# The keys of the pillar that may have values for this run only. Other keys, with secrets, are not copied.
+HANDED_ON = (
+    "kubernetes_controller", "kubernetes_controller_cluster", "kubernetes_controller_restore", "kubernetes_controller_worker",
+    request.OVERRIDES,
+)  # fmt: skip
 
 
-def applied(name: str, mods: list[str] | None = None, again: bool = False, ignore: list[str] | None = None) -> dict[str, Any]:
+def applied(name: str, mods: list[str] | None = None, again: bool = False) -> dict[str, Any]:
     """
     Ensure that an SLS is applied; a failure inside is a failure of this state.
 
@@ -33,12 +29,8 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False, ignor
     again
         True: it is the SLS that this run is in already. Default False: it is a step of something larger, such as a rotation,
         which needs all of it. So nothing of it is left to the operator, as a scheduled run otherwise does.
-    ignore
-        The ``rollout:ignore`` for this SLS (list of str, default: that of this run).
 
-    The pillar of this run is handed on, one-run values included. In an orchestration, what is applied belongs to it: its
-    states tell the master's bus of themselves like all others, and what stops the orchestration stops them. An SLS
-    that was stopped fails this state, so that nothing builds on a part of it.
+    The pillar of this run is handed on, one-run values included. In an orchestration, the states of the SLS are listed, too.
 
     .. code-block:: yaml
 
@@ -46,67 +38,29 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False, ignor
           k8s_sls.applied:
             - name: kubernetes_controller
     """
-    mods = mods or [name]
-    handed_on = (*MEANT, runs.RUN, *runs.ARGUMENTS) if again else MEANT
-    pillar = {key: value for key, value in __pillar__.items() if key in handed_on}
-    if not again:
-        pillar[runs.RUN] = {key: runs.current()[key] for key in ("jid", "test")}
-    if ignore is not None:
-        pillar = salt.utils.dictupdate.merge_recurse(pillar, {"kubernetes_controller": {"rollout": {"ignore": ignore}}})
+    mods, keys = mods or [name], (*HANDED_ON, *(request.ARGUMENTS if again else ()))
+    pillar = {key: __pillar__.get(key) for key in keys if key in __pillar__}
     pillar["kubernetes_controller_synced"] = True  # a second round would be endless
-    within = {"orchestration_jid": _orchestration(), "__pub_jid": _orchestration()} if _orchestration() else {}
-    answer = __salt__["state.sls"](mods + [END] * bool(within), concurrent=True, test=__opts__["test"], pillar=pillar, **within)
-    if not isinstance(answer, dict):
-        return {"name": name, "result": False, "changes": {}, "comment": "\n".join(map(str, answer))}
-    states = [state for state in answer.values() if state.get("__id__") != record.END]
-    states.sort(key=lambda state: state.get("__run_num__", 0))
-    failed = [state for state in states if state["result"] is False]
-    ran = [state for state in failed if state.get("__state_ran__", True)]  # others only name what they require
-    changes = {state.get("__id__", state["name"]): _short(state["changes"]) for state in states if state["changes"]}
-    lines = [f"{_part(state)}: {state['comment']}" for state in ran or failed]
-    lines += [line for state in failed for line in _inside(state)]
-    halts = [state.get("halt") for state in ran]
-    if not failed and within and (len(states) == len(answer) or runs.stop_requested()):
-        return {"name": name, "result": False, "changes": changes, "comment": runs.STOPPED, "halt": "stopped"}
-    result = None if any(state["result"] is None for state in states) else True
-    return {
+    environment = {"pillarenv": __opts__.get("pillarenv")}
+    if not __opts__.get("lock_saltenv"):
+        environment["saltenv"] = globals().get("__env__", "base")  # which Salt gives each state
+    response = __salt__["state.sls"](mods, concurrent=True, queue=False, test=__opts__["test"], pillar=pillar, **environment)
+    if not isinstance(response, dict):
+        return {"name": name, "result": False, "changes": {}, "comment": "\n".join(map(str, response))}
+    ordered = sorted(result.states(response).items(), key=lambda item: item[1].get("__run_num__", 0))
+    states = [(Tag.parse(key), state) for key, state in ordered]
+    failed = [state for _, state in states if state["result"] is False]
+    causes = [state for state in failed if state.get("__state_ran__", True)] or failed  # others only name what they require
+    changes = {tag.id: state["changes"] for tag, state in states if state["changes"] and tag.function != "step"}
+    ret = {
         "name": name,
-        "result": False if failed else result,
+        "result": False if failed else None if any(state["result"] is None for _, state in states) else True,
         "changes": changes,
-        "comment": "\n".join(lines) or f"{', '.join(mods)}: {len(states)} states, {len(changes)} with changes.",
-        **({"halt": halts[0]} if halts and all(halts) else {}),
+        "comment": f"{', '.join(mods)}: {len(states)} states, {len(changes)} with changes.",
     }
-
-
-def _orchestration() -> str | None:
-    """Return the job id of the orchestration of which this is a state, or None."""
-    return globals().get("__orchestration_jid__")
-
-
-def _part(state: dict[str, Any]) -> str:
-    """Return what a state is about: the last word of its SLS. Its name says what should be, and this failed."""
-    return str(state.get("__sls__") or state["name"]).rpartition(".")[2]
-
-
-def _short(changes: Any) -> Any:
-    """Return the changes of a state; of a step of an orchestration only which states changed on which minion."""
-    answers = changes.get("ret") if isinstance(changes, dict) else None
-    if not isinstance(answers, dict):
-        return changes
-    return {
-        minion: [one.get("__id__", key) for key, one in states.items() if isinstance(one, dict) and one.get("changes")]
-        if isinstance(states, dict)
-        else states
-        for minion, states in answers.items()
-    }
-
-
-def _inside(state: dict[str, Any]) -> list[str]:
-    """Return a line for each state that failed on a minion, of a step of an orchestration."""
-    answers = state["changes"].get("ret") if isinstance(state["changes"], dict) else None
-    return [
-        f"{minion}: {one['comment']}"
-        for minion, states in (answers.items() if isinstance(answers, dict) else ())
-        for one in (states.values() if isinstance(states, dict) else ())
-        if isinstance(one, dict) and one.get("result") is False and one.get("__state_ran__", True)
-    ]
+    if __opts__.get("__role") == "master":
+        lows = [{"state": tag.module, "fun": tag.function, "__id__": tag.id, "name": tag.name} for tag, _ in states]
+        return ret | {"sub_state_run": [{**state, "low": low} for low, (_, state) in zip(lows, states, strict=True)]}
+    # The name of a state says what should be, so a failure is headed by the last word of its SLS.
+    errors = [f"{str(state.get('__sls__') or state['name']).rpartition('.')[2]}: {state['comment']}" for state in causes]
+    return ret | ({"comment": "\n".join(errors)} if errors else {})

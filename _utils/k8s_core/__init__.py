@@ -73,7 +73,9 @@ def renew(caller: str) -> None:
 def _files(home: str) -> dict[str, tuple[int, int]]:
     """Return {path: (size, time of the last change)} of the modules below a directory."""
     found = {}
-    for directory, _, names in os.walk(home):
+    for directory, packages, names in os.walk(home):
+        if directory == home:  # with clean_dynamic_modules: False, Salt leaves the packages of earlier releases there
+            packages[:] = [name for name in packages if name in ("model", "system", "node", "master")]
         for path in [f"{directory}/{name}" for name in names if name.endswith(".py")]:
             with contextlib.suppress(FileNotFoundError):  # a sync is just removing it
                 status = os.stat(path)

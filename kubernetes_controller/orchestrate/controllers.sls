@@ -1,11 +1,11 @@
-{#- Before the master's files or any node change: every declared controller has this version of the formula, answers, and
-    finds its own pillar in order. A mistyped minion id or address ends here. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{%- if not cfg %}
+#!jinja|yaml
+{# Every declared controller has this version of the formula, answers, and finds its own pillar in order. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
 {{ unready }}
-{%- else %}
+{% else %}
 
-Every controller answers and has a valid pillar:
-  k8s_controllers.agreed:
-    - controllers: {{ cfg.controllers | json }}
-{%- endif %}
+The controllers are ready for a rollout:
+  k8s_workflow.run:
+    - workflow: controllers
+{% endif %}

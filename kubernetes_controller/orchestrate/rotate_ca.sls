@@ -1,5 +1,12 @@
-{#- From one CA to another while clients of both are served: pillar='{"authority": "kubernetes"}', or a list, or all. The next
-    CA is trusted everywhere, then it signs, then the former is dropped. Goes on where an earlier run was cut off. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, run, unready with context %}
-{%- from "kubernetes_controller/orchestrate/rotation.jinja" import rotation with context %}
-{{ rotation(cfg, run, run.authority) if cfg else unready }}
+#!jinja|yaml
+{# From one CA to another: pillar='{"authority": "kubernetes"}', or a list, or all. The other keys (until, overlap, confirm,
+    ignore_pods) are the arguments of k8s_rollout.rotate_ca. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
+{{ unready }}
+{% else %}
+
+The CAs are rotated:
+  k8s_workflow.run:
+    - workflow: rotate_ca
+{% endif %}

@@ -1,5 +1,11 @@
-{#- From one service-account key to another while tokens of both are valid: the next one is known to every API server, then
-    it signs, then the former is dropped. Goes on where an earlier run was cut off. -#}
-{%- from "kubernetes_controller/map.jinja" import cfg, run, unready with context %}
-{%- from "kubernetes_controller/orchestrate/rotation.jinja" import rotation with context %}
-{{ rotation(cfg, run, "service-account") if cfg else unready }}
+#!jinja|yaml
+{# From one service-account key to another. The pillar takes the arguments of k8s_rollout.rotate_service_account. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
+{{ unready }}
+{% else %}
+
+The service-account key is rotated:
+  k8s_workflow.run:
+    - workflow: rotate_service_account
+{% endif %}

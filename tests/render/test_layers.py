@@ -22,7 +22,7 @@ ENTRY_POINTS = {
 # Controllers do not get master/, so only these may import it. They run on the master or on a masterless machine.
 MASTER_ONLY = {
     *(f"_modules/k8s_{name}" for name in ("archive", "kept", "orchestration", "rotation")),
-    *(f"_states/k8s_{name}" for name in ("backup", "cluster", "controllers", "pki", "rotation", "sls", "workers")),
+    *(f"_states/k8s_{name}" for name in ("backup", "cluster", "controllers", "pki", "workers", "workflow")),
     *(name for name in ENTRY_POINTS if name.startswith("_runners/")),
 }
 # An allow list, so that a new import in model/ is a decision.

@@ -3,19 +3,14 @@
 import glob
 import os
 from collections.abc import Mapping, Sequence
-from typing import Any
 
-from k8s_core.master import cluster, minions, order
 from k8s_core.master.pki import rotation, workers
-from k8s_core.master.report import output
-from k8s_core.master.report.record import CONFIRM
 from k8s_core.model import messages
+from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
 from k8s_core.model.config.rows import Config, Pki
 from k8s_core.model.pki import pem
 from k8s_core.system import files
-from k8s_core.system.loader import __opts__, __salt__
-from k8s_core.system.pki.founding import Mark
 
 # What is refused as soon as each pair is exchanged, and the way on.
 ENDS = {
@@ -33,54 +28,9 @@ LOGINS = (
 )
 
 
-def exchange(cfg: Config, authority: str | list[str] | None, until: str | None = None) -> dict[str, Any]:
-    """
-    Return what an exchange without overlap does: ``names`` of CAs or ``service-account`` (list), ``said`` (what the operator
-    is to confirm), and ``fault`` (why it cannot be done, or "").
-
-    authority, until
-        See ``rotation.plan``.
-    """
-    plan = rotation.plan(cfg["pki"], authority, until, overlap=False)
-    fault = plan["fault"] or other_controllers(cluster.known(cfg["pki"]), cfg["controllers"])
-    said = ends(plan["names"], list(cfg["controllers"]), minions.workers_by_hand(cfg, plan["names"]))
-    return {"names": plan["names"], "fault": fault, "said": f"{said}\n{CONFIRM}"}
-
-
-def evict(cfg: Config, minion: str) -> dict[str, Any]:
-    """
-    Return what it takes to put out who took over a machine: what ``exchange`` returns, and ``member``, whether etcd can be asked
-    to remove its member.
-
-    minion
-        The id of a minion that is no declared controller any more, or the name of a worker.
-
-    Keys that it had and that were exchanged since are not exchanged again.
-    """
-    if not minion:
-        return {"names": [], "fault": """Name the machine: pillar='{"evict": "controller-2"}'.""", "said": "", "member": False}
-    pki, mark = cfg["pki"], cluster.known(cfg["pki"])
-    known, names = had(pki, minion)
-    names = names or rotation.exchanged(pki["directory"])
-    plan = rotation.plan(pki, names, overlap=False) if names else {"fault": "", "names": []}
-    fault = refusal(minion, cfg["controllers"], mark, known) or plan["fault"]
-    if not fault and __opts__.get("open_mode"):
-        fault = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
-    if fault:
-        return {"names": [], "fault": fault, "said": "", "member": False}
-    names = list(plan["names"])
-    workers = [one for one in minions.workers_by_hand(cfg, names) if one != minion]
-    return {
-        "names": names,
-        "fault": "",
-        "said": question(minion, names, list(cfg["controllers"]), by_hand(cfg, minion), workers),
-        "member": cfg["etcd"]["managed"] and order.plan(cfg)["serving"],
-    }
-
-
 def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool) -> str:
     """
-    Return why a machine cannot be evicted now, or "". Plain function.
+    Return why a machine cannot be evicted now, or "".
 
     known
         Whether the master ever handed anything to it.
@@ -156,8 +106,7 @@ def by_hand(cfg: Config, minion: str) -> list[str]:
 
 def other_controllers(mark: Mark, controllers: Mapping[str, str]) -> str:
     """
-    Return why nothing can be exchanged while the declared controllers are others than those of the last rollout, or "". Plain
-    function.
+    Return why nothing can be exchanged while the declared controllers are others than those of the last rollout, or "".
 
     mark
         What the master knows of the cluster.
@@ -176,7 +125,7 @@ def other_controllers(mark: Mark, controllers: Mapping[str, str]) -> str:
 
 def ends(names: list[str], controllers: list[str], workers: Sequence[str] = ()) -> str:
     """
-    Return what the operator is to know before pairs are exchanged without overlap. Plain function.
+    Return what the operator is to know before pairs are exchanged without overlap.
 
     workers
         Those that know one of the CAs, and are no minions.
@@ -196,32 +145,13 @@ def ends(names: list[str], controllers: list[str], workers: Sequence[str] = ()) 
 
 
 def question(minion: str, names: list[str], controllers: list[str], more: list[str], workers: Sequence[str] = ()) -> str:
-    """Return what the operator is to confirm before a machine is evicted. Plain function."""
+    """Return what the operator is to confirm before a machine is evicted."""
     lines = [
         f"{minion}: its Salt key is rejected, its files on this master are removed, its member leaves etcd if it has one, and "
         "all keys that it had are replaced."
     ]
     lines += [ends(names, controllers, workers)] if names else ["No CA or service-account key that it had is in use any more."]
     lines += ["It also had these, which you have to replace yourself:", *(f"- {one}" for one in more)] if more else []
-    return "\n".join([*lines, CONFIRM])
-
-
-def review(node: str, since: str) -> str:
-    """
-    Return what gives power over the cluster, for the operator to review; or how to ask for it. In a runner.
-
-    node
-        The controller that is asked.
-    since
-        Only what was made or changed at this moment (UTC) or later; "" for all.
-    """
-    command = f"salt {node} k8s_review.listed" + f" since={since}" * bool(since)
-    said = __salt__["salt.execute"](node, "k8s_review.listed", kwarg={"since": since}).get(node)
-    if not isinstance(said, dict):
-        return f"\nReview what an intruder may have left in the cluster: `{command}`"
-    lines = [f"\nReview these objects, and delete all that nobody recognizes (`{command}` lists them again):"]
-    for what, found in said.items():
-        lines += [f"{what}: {len(found) or 'none'}", *(f"  {output.printable(one)}" for one in found)]
     return "\n".join(lines)
 
 

@@ -16,6 +16,9 @@ BITS = 3072
 MOST = 16 << 20  # bytes of a piece; a few of those that are sent could stand for gigabytes
 OAEP = padding.OAEP(mgf=padding.MGF1(hashes.SHA256()), algorithm=hashes.SHA256(), label=None)
 
+PIECE = 600_000  # bytes: sealed, and as text, still less than the MiB that Salt's event bus takes
+MASTER = "master"  # as the reader of a piece
+
 
 def pair() -> tuple[str, str]:
     """Return a new private and public key (PEM)."""

@@ -17,7 +17,7 @@ import urllib3
 from k8s_core.errors import FormulaError
 from k8s_core.model import messages
 from k8s_core.model.config.rows import Download
-from k8s_core.system import checksums
+from k8s_core.system import checksums, pillar
 from k8s_core.system.loader import __opts__, __salt__
 
 MASTER, PLAIN = "salt://", "http://"
@@ -152,7 +152,7 @@ def _parts(row: Download, url: str, most_mib: int) -> Iterator[bytes]:
 
 def _of_master(row: Download, url: str) -> Iterator[bytes]:
     """Yield a file of the master's file server; it goes through the minion's cache, and does not stay there."""
-    saltenv = __opts__.get("saltenv") or "base"
+    saltenv = pillar.saltenv()
     path = __salt__["cp.cache_file"](url, saltenv=saltenv)
     if not path:
         raise FormulaError(f"{row['mirror_key']}: {url} is not on the master's file server (environment {saltenv}).")

@@ -4,29 +4,33 @@ Load the configuration from the pillar of this minion or master.
 A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated`` finds that, ``forget`` mends it.
 """
 
+import contextlib
 import json
 import os
 import traceback
-from collections.abc import Collection, Mapping
-from typing import Any
+from collections.abc import Collection, Iterator, Mapping
+from typing import Any, cast
 
 import salt.cache
 import salt.pillar
-import salt.utils.minions
-import yaml
+import salt.utils.state
 
 from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.model import messages
 from k8s_core.model.config import certificates, clusters, downloads, notes, releases, resolve
 from k8s_core.model.config.kinds import ARCHITECTURES
-from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
-from k8s_core.system import rendering
+from k8s_core.model.request import OVERRIDES, with_overrides
+from k8s_core.system import files
 from k8s_core.system.loader import __context__, __grains__, __opts__, __pillar__, __salt__
 
 VERSION = "0.2.0"  # of the formula
 DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
+NOT_SERVED = DEFAULTS + " is not on the file server in environment {saltenv}: is the formula in its file_roots?"
 KEYS = (PILLAR, clusters.CLUSTERS, clusters.CLUSTER)
+ENVIRONMENT = "k8s_environment"
+SLS_SALTENV = "k8s_sls_saltenv"
 OUTDATED = (
     "this salt-master caches pillars (pillar_cache: True), and gave this run an old one of {id}. That copy is deleted now: run "
     "this again."
@@ -51,7 +55,7 @@ def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Ma
     """
     if pillar is None:
         pillar = present_pillar() if fresh and __opts__.get("file_client") == "remote" else __pillar__
-    declared = json.dumps([pillar.get(key) for key in KEYS], sort_keys=True, default=str)
+    declared = json.dumps([pillar.get(key) for key in (*KEYS, OVERRIDES)], sort_keys=True, default=str)
     known = __context__.get("k8s_config", {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
         is_outdated = __opts__.get("__role") == "master" and outdated()
@@ -59,80 +63,20 @@ def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Ma
         known = {"declared": declared, "cfg": cfg}
         if is_outdated or "errors" not in cfg:  # the cache has the present one now, but this run does not
             __context__["k8s_config"] = known
-    return known["cfg"]
+    return cast(dict[str, Any], known["cfg"])
 
 
-def choose(cluster: str | None) -> None:
-    """
-    Let this command of a runner be about one cluster of the master.
-
-    cluster
-        Its name (default: the only one that there is).
-
-    Raises ConfigError if it is not clear which one is meant.
-    """
-    __context__[clusters.CLUSTER] = cluster
-    try:
-        declared()
-    except ConfigError:
-        raise
-    except Exception:  # noqa: BLE001 (a pillar that cannot be made; whoever needs more of it tells that)
-        return
-
-
-def declared() -> Any:
-    """Return what the pillar of the master's own id declares for the cluster that this command is about. In a runner."""
-    return clusters.declared(of_master(), __context__.get(clusters.CLUSTER))
-
-
-def of_master() -> dict[str, Any]:
-    """Return the pillar of the master's own id; raise ``Unrendered`` with file and line if Salt cannot render it. In a runner."""
-    with rendering.heard() as said:
-        found = __salt__["pillar.show_pillar"](__opts__["id"])
-    if rendering.ERRORS in found:  # Salt itself begins no orchestration then
-        raise rendering.Unrendered(rendering.faults(found, said))
-    return found
-
-
-def unrendered(minion: str) -> list[str]:
-    """
-    Return a sentence with file and line for each thing that keeps Salt from rendering the pillar of a minion. On the master.
-
-    minion
-        Its id.
-    """
-    _, grains, _ = salt.utils.minions.get_minion_data(minion, __opts__)
-    with rendering.heard() as said:
-        found = salt.pillar.get_pillar(__opts__, grains or {}, minion, __opts__.get("saltenv")).compile_pillar()
-    return rendering.faults(found, said)
-
-
-def cluster(pillar: Any) -> dict[str, Any]:
-    """
-    Return the configuration of the cluster. In a runner.
-
-    pillar
-        What ``declared`` returned, or made of that.
-
-    Raises FormulaError with every fault found.
-    """
-    text = __salt__["salt.cmd"]("cp.get_file_str", DEFAULTS)
-    if not text:
-        raise FormulaError(f"{DEFAULTS} is not on the file server: is the formula in its file_roots?")
-    return resolve.resolve(yaml.safe_load(text), pillar)
-
-
-def valid(fresh: bool = False) -> dict[str, Any]:
+def valid(fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> NodeConfig:
     """Return the configuration of this minion (see ``load``); raise ConfigError with every fault if it is not in order."""
-    cfg = load(fresh=fresh)
+    cfg = load(fresh=fresh, pillar=pillar)
     if "errors" in cfg:
         raise ConfigError(cfg["errors"])
-    return cfg
+    return cast(NodeConfig, cfg)
 
 
 def components(fresh: bool = False) -> Components:
     """Return the rows of this node's components (see ``load``); {} if the pillar is not in order, which other checks report."""
-    return load(fresh=fresh).get("components", {})
+    return cast(Components, load(fresh=fresh).get("components", {}))
 
 
 def api_server() -> Row:
@@ -163,7 +107,7 @@ def leaving() -> dict[str, Any]:
 
     One that is declared is an error, unless the operator says ``rollout:ignore: [declared]``.
     """
-    declared = __pillar__.get(PILLAR)
+    declared = _declared(__pillar__)
     controllers = declared.get("controllers") if isinstance(declared, dict) else None
     if not isinstance(controllers, dict) or not controllers:
         return load()
@@ -197,8 +141,32 @@ def present_pillar() -> dict[str, Any]:
     The answer has secrets, so no module that an operator calls returns it.
     """
     # Salt 3006 and 3007 ask in a thread of their own, in which the loader's names mean nothing.
-    asked = salt.pillar.get_pillar(dict(__opts__), dict(__grains__), __opts__["id"], __opts__.get("saltenv"))
-    return asked.compile_pillar()
+    named = named_environment()
+    opts = salt.utils.state.get_sls_opts(dict(__opts__), **named) if named else dict(__opts__)  # as a state run would have them
+    compiler = salt.pillar.get_pillar(opts, dict(__grains__), opts["id"], opts.get("saltenv"), pillarenv=opts.get("pillarenv"))
+    return cast(dict[str, Any], compiler.compile_pillar())
+
+
+@contextlib.contextmanager
+def environment(saltenv: str | None, pillarenv: str | None) -> Iterator[None]:
+    """Let a function that is no state run take the formula and the pillar from these environments."""
+    if saltenv and __opts__.get("lock_saltenv") and saltenv != __opts__.get("saltenv"):
+        raise FormulaError(f"Salt's setting lock_saltenv does not allow saltenv={saltenv} here. Remove one of them.")
+    __context__[ENVIRONMENT] = {key: value for key, value in (("saltenv", saltenv), ("pillarenv", pillarenv)) if value}
+    try:
+        refresh()
+        yield
+    finally:
+        del __context__[ENVIRONMENT]
+
+
+def named_environment() -> dict[str, str]:
+    return dict(__context__.get(ENVIRONMENT, {}))
+
+
+def saltenv() -> str:
+    """Return the environment of the formula. In a highstate, only the SLS that is rendered knows it."""
+    return str(named_environment().get("saltenv") or __context__.get(SLS_SALTENV) or __opts__.get("saltenv") or "base")
 
 
 def refresh() -> Mapping[str, Any]:
@@ -207,13 +175,13 @@ def refresh() -> Mapping[str, Any]:
     anyway, but what a minion keeps for other functions is as old as its last refresh.
     """
     if __opts__.get("file_client") != "remote":
-        return __pillar__
+        return cast(Mapping[str, Any], __pillar__)
     present = present_pillar()
     __pillar__.update(present)
     return present
 
 
-def forget(nodes: Collection[str]) -> bool:
+def forget(opts: Mapping[str, Any], nodes: Collection[str]) -> bool:
     """
     Empty the master's pillar cache for minions, if it has one (``pillar_cache: True``), and return whether it has.
 
@@ -222,9 +190,9 @@ def forget(nodes: Collection[str]) -> bool:
 
     What the master hands out is part of the pillar: from such a cache nobody would get it before an hour has passed.
     """
-    if not __opts__.get("pillar_cache"):
+    if not opts.get("pillar_cache"):
         return False
-    cache = _pillar_cache()
+    cache = _pillar_cache(opts)
     for key in cache.list("pillar"):
         if key.partition(":")[0] in nodes:  # MINION or MINION:PILLARENV
             cache.flush("pillar", key)
@@ -240,36 +208,49 @@ def outdated() -> bool:
     if not __opts__.get("pillar_cache"):
         return False
     name = __opts__["id"] if not __opts__.get("pillarenv") else f"{__opts__['id']}:{__opts__['pillarenv']}"
-    used = _pillar_cache().fetch("pillar", name)
-    forget([__opts__["id"]])
+    used = _pillar_cache(__opts__).fetch("pillar", name)
+    forget(__opts__, [__opts__["id"]])
     present = present_pillar()
     return bool(used) and any(used.get(key) != present.get(key) for key in KEYS)
+
+
+@contextlib.contextmanager
+def understood() -> Iterator[None]:
+    """Turn what resolving a pillar did not expect into a ConfigError: a fault of ours, or modules older than the defaults."""
+    try:
+        yield
+    except FormulaError:
+        raise
+    except Exception as exc:
+        raise ConfigError([f"the pillar of {PILLAR} is not understood ({_place(exc)}); {OURS}"]) from exc
 
 
 def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
     """Return what ``pillar`` means here, or ``errors``."""
     if defaults is None:
-        saltenv = __opts__.get("saltenv") or "base"
-        text = __salt__["cp.get_file_str"](DEFAULTS, saltenv=saltenv)
+        text = __salt__["cp.get_file_str"](DEFAULTS, saltenv=saltenv())
         if not text:
-            return {
-                "errors": [f"{DEFAULTS} is not on the file server in environment {saltenv}: is the formula in its file_roots?"]
-            }
+            return {"errors": [NOT_SERVED.format(saltenv=saltenv())]}
         defaults = __salt__["slsutil.deserialize"]("yaml", text)
     if defaults.get("version") != VERSION:
         return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
     node = None if of_cluster or __opts__.get("__role") == "master" else _node()
     try:
-        if node is None:
-            return resolve.resolve(defaults, clusters.declared(pillar))
-        declared = pillar.get(PILLAR)
-        cfg = resolve.resolve(releases.kept(defaults, declared), declared, node)
-        said = releases.notes(defaults, cfg) + downloads.notes(cfg) + notes.notes(cfg, declared or {}) + certificates.notes(cfg)
-        return {**cfg, "notes": said}
+        with understood():
+            if node is None:
+                return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=__opts__["id"]))
+            declared = _declared(pillar)
+            cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, node)
+            remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + notes.notes(cfg, declared or {})
+            return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists)}
     except ConfigError as exc:
         return {"errors": exc.errors}
-    except Exception as exc:  # noqa: BLE001 (a fault of ours; or, outside of an SLS, modules that are older than the defaults)
-        return {"errors": [f"the pillar of {PILLAR} is not understood ({_place(exc)}); {OURS}"]}
+
+
+def _declared(pillar: Mapping[str, Any]) -> Any:
+    """Return the pillar key of the formula, with the overrides that the master gave this state run."""
+    declared, overrides = pillar.get(PILLAR), pillar.get(OVERRIDES)
+    return with_overrides(declared, overrides) if declared and isinstance(declared, dict) and overrides else declared
 
 
 def _node() -> dict[str, Any]:
@@ -301,6 +282,6 @@ def _addresses(facts: Mapping[str, Any]) -> list[str]:
     return [entry["address"] for entry in [*entries, *(facts.get("secondary") or [])] if entry["type"] in ("inet", "inet6")]
 
 
-def _pillar_cache() -> Any:
+def _pillar_cache(opts: Mapping[str, Any]) -> Any:
     """Return the master's cache of minions' pillars."""
-    return salt.cache.factory(__opts__, driver=__opts__.get("pillar.cache_driver"), expires=__opts__.get("pillar_cache_ttl"))
+    return salt.cache.factory(opts, driver=opts.get("pillar.cache_driver"), expires=opts.get("pillar_cache_ttl"))

@@ -1,35 +1,53 @@
-"""Compare the formula's synced Python files with those on the file server."""
+"""The formula's Python files on a machine, and whether they are those of the file server."""
 
+import glob
+import hashlib
 import os
+from collections.abc import Mapping
+from typing import Any
 
 import salt.fileclient
 import salt.utils.hashutils
 
-from k8s_core.system.loader import __context__, __opts__, __pillar__
-
 KINDS = ("utils", "modules", "states")
-CURRENT = "k8s_synced_current"  # only this answer is kept: the context outlives a sync
-# In the pillar of an orchestration's steps. The master has compared digests at its start, which saves a request for each file.
+CORE = "utils/k8s_core"
+MASTER_ONLY = f"{CORE}/master/"
+# In the pillar of a rollout's state runs. Its survey has compared the files, which saves a request for each.
 COMPARED = "kubernetes_controller_compared"
 
 
-def is_stale(saltenv: str) -> bool:
+def digest(content: bytes) -> str:
+    return hashlib.sha256(content).hexdigest()[:16]
+
+
+def installed(root: str) -> dict[str, str]:
+    """Return the digests of the formula's files in ``root``, Salt's extension_modules, by their paths below it."""
+    digests = {}
+    for pattern in (f"{kind}/{part}" for kind in KINDS for part in ("k8s_*.py", "k8s_*/**/*.py")):
+        for path in glob.glob(pattern, root_dir=root, recursive=True):
+            with open(os.path.join(root, path), "rb") as file:
+                digests[path] = digest(file.read())
+    return digests
+
+
+def is_stale(opts: Mapping[str, Any], saltenv: str) -> bool:
     """
-    Tell whether a sync from ``saltenv`` would add or replace a file of the formula. No file is downloaded.
+    Tell whether a sync from ``saltenv`` would add or replace a file that this machine needs. No file is downloaded.
 
     Modules that Salt loads in place, by ``module_dirs``, are never stale.
     """
-    root = __opts__["extension_modules"]
-    if __pillar__.get(COMPARED) or __context__.get(CURRENT) == saltenv or not os.path.isdir(f"{root}/utils/k8s_core"):
+    root = opts["extension_modules"]
+    if not os.path.isdir(f"{root}/{CORE}"):
         return False
-    with salt.fileclient.get_file_client(dict(__opts__)) as client:  # cp.hash_file would connect again for each file
-        for path in (path for kind in KINDS for path in client.file_list(saltenv, f"_{kind}/k8s_") if path.endswith(".py")):
-            served = client.hash_file(f"salt://{path}", saltenv)  # empty for a removed file that the cached list still has
-            if served and _digest(f"{root}/{path.removeprefix('_')}", served["hash_type"]) != served["hsum"]:
-                return True
-    __context__[CURRENT] = saltenv
+    unneeded = (f"_{MASTER_ONLY}",) if opts["file_client"] == "remote" else ()
+    with salt.fileclient.get_file_client(dict(opts)) as client:  # cp.hash_file would connect again for each file
+        for path in (path for kind in KINDS for path in client.file_list(saltenv, f"_{kind}/k8s_")):
+            if path.endswith(".py") and not path.startswith(unneeded):
+                served = client.hash_file(f"salt://{path}", saltenv)  # empty for a removed file that the cached list still has
+                if served and _hash(f"{root}/{path.removeprefix('_')}", served["hash_type"]) != served["hsum"]:
+                    return True
     return False
 
 
-def _digest(path: str, algorithm: str) -> str | None:
+def _hash(path: str, algorithm: str) -> str | None:
     return salt.utils.hashutils.get_hash(path, algorithm) if os.path.isfile(path) else None

@@ -12,14 +12,14 @@ import shlex
 import time
 from typing import Any
 
-from salt.exceptions import CommandExecutionError, SaltInvocationError
+from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import cluster, runs
+from k8s_core.master import cluster
 from k8s_core.master.backup import sets, transfer
+from k8s_core.master.step import Run, Stopped
+from k8s_core.master.transport import Transport
 from k8s_core.model.config.rows import Config
-from k8s_core.node.backup import objects
-from k8s_core.node.rollout import keys
 from k8s_core.system import files
 
 PLAN = "restore.json"
@@ -29,29 +29,12 @@ ASKED, BEGUN, DONE = "asked", "begun", "done"
 Plan = dict[str, Any]
 
 
-def chosen(file: str | None, former: str | None, options: dict[str, Any]) -> dict[str, str]:
-    """
-    Return the source of a restore, as ``propose`` takes it.
-
-    file, former, options
-        What the operator said; see ``k8s_rollout.restore``.
-
-    Raises SaltInvocationError if that is not one source.
-    """
-    given = {"file": os.path.abspath(file) if file else None, "from": options.get("from"), "former": former}
-    found = {key: str(value) for key, value in given.items() if value}
-    unknown = [name for name in options if name != "from" and not name.startswith("__")]
-    if len(found) != 1 or unknown:
-        raise SaltInvocationError("k8s_rollout.restore takes one of FILE, from=CONTROLLER and former=RESTORE, and confirm=…")
-    return found
-
-
 def plan(directory: str) -> Plan:
     """Return the plan of the last restore (dict); {} without one."""
     return files.load(os.path.join(directory, PLAN))
 
 
-def propose(cfg: Config, source: dict[str, str]) -> Plan:
+def propose(run: Run, source: dict[str, str]) -> Plan:
     """
     Bring a snapshot to all controllers, let one of them try it, and return the plan with the question for the operator
     (``said``).
@@ -62,7 +45,7 @@ def propose(cfg: Config, source: dict[str, str]) -> Plan:
 
     Nothing that serves is touched. If it fails, an earlier plan can still be confirmed.
     """
-    directory = cfg["backups"]["sets"]
+    directory = run.config["backups"]["sets"]
     sets.provide(directory)
     before = plan(directory)
     if before.get("state") == BEGUN:
@@ -72,24 +55,26 @@ def propose(cfg: Config, source: dict[str, str]) -> Plan:
     while (name := time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())) == before.get("name"):
         time.sleep(0.2)
     try:
-        made = _try(cfg, source, name, os.path.join(directory, f"restore-{name}.db.gz"))
+        made = _try(run, source, name, os.path.join(directory, f"restore-{name}.db.gz"))
         _write(directory, made)
     finally:
         _clear(directory)
     return made
 
 
-def _try(cfg: Config, source: dict[str, str], name: str, path: str) -> Plan:
-    nodes = list(cfg["controllers"])
-    found = _snapshot(nodes, name, source, path)
-    transfer.deliver(nodes, name, path)
-    found |= transfer.ask(nodes, "check", {"name": name})[nodes[0]]
-    known = transfer.ask(nodes, "known", {"name": name})
+def _try(run: Run, source: dict[str, str], name: str, path: str) -> Plan:
+    cfg, transport, nodes = run.config, run.transport, list(run.config["controllers"])
+    found = _snapshot(transport, nodes, name, source, path)
+    transfer.deliver(transport, nodes, name, path)
+    found |= transfer.ask(transport, nodes, "check", {"name": name})[nodes[0]]
+    known = transfer.ask(transport, nodes, "known", {"name": name})
     live = [node for node, said in known.items() if said["whole"]]
     if not live:
         _refuse_unreadable(cfg, source.get("file", ""))
-    tried = transfer.ask(live[:1], "rehearse", {"name": name}) if live else {}
-    sets.verify(source.get("file", ""), cfg["pki"], keys.reports(known))  # the rehearsal used the node's keys, not the set's
+    tried = transfer.ask(transport, live[:1], "rehearse", {"name": name}) if live else {}
+    reports = {node: response["keys"] for node, response in known.items() if "keys" in response}
+    # The rehearsal used the node's keys, not the set's.
+    sets.verify(source.get("file", ""), cfg["pki"], reports)
     for node, said in tried.items():
         found |= {**said, "node": node}
     made = {"name": name, "source": source, "state": ASKED, "at": time.time(), "path": path, **found}
@@ -125,12 +110,31 @@ def question(made: Plan, controllers: dict[str, str]) -> str:
     differing = made.get("differing")
     what = "The difference from the present data is not known: etcd does not answer, or has no data."
     if differing is not None:
-        what = objects.told(differing)
+        what = describe_differences(differing)
     return (
         f"The snapshot ({made['taken']}; revision {made['revision']}, {made['totalKey']} keys) {tried}.\n{what}\n"
         f"A restore stops the control plane on {', '.join(controllers)} for about a minute, and moves the present data aside.\n"
         f"Nothing was stopped yet. To restore: {command(made['source'], made['name'])}"
     )
+
+
+def describe_differences(differing: dict[str, Any]) -> str:
+    """Return what a restore would do to the objects of the cluster, from the comparison that a node made."""
+    verbs = {"lost": "would be lost", "back": "would come back", "former": "would be reverted"}
+    parts = [
+        f"{sum(differing[way].values())} {verb} ({_by_kind(differing[way])})" for way, verb in verbs.items() if differing[way]
+    ]
+    if not parts:
+        return "The cluster's objects are the same in it."
+    more = sum(differing["lost"].values()) - len(differing["names"])
+    lost = f"\nLost would be: {', '.join(differing['names'])}{f' and {more} more' * bool(more)}." * bool(differing["names"])
+    return f"Of the cluster's objects {'; '.join(parts)}.{lost}"
+
+
+def _by_kind(counts: dict[str, int], most: int = 6) -> str:
+    ranked = sorted(counts.items(), key=lambda item: -item[1])
+    more = sum(number for _, number in ranked[most:])
+    return ", ".join([f"{kind} {number}" for kind, number in ranked[:most]] + [f"{more} of other kinds"] * bool(more))
 
 
 def command(source: dict[str, str], confirm: str = "") -> str:
@@ -153,13 +157,14 @@ def refusal(made: Plan, confirm: str, source: dict[str, str], now: float) -> str
     return None
 
 
-def carry_out(cfg: Config, source: dict[str, str], confirm: str) -> Plan:
+def carry_out(run: Run, source: dict[str, str], confirm: str) -> Plan:
     """
     Give all members the data of the snapshot that a plan is about. Returns the plan, with ``away_s``: how long no API server
     served.
 
     Raises FormulaError. What was stopped is started again if no data were exchanged yet.
     """
+    cfg, transport = run.config, run.transport
     directory, nodes = cfg["backups"]["sets"], list(cfg["controllers"])
     made = plan(directory)
     if said := refusal(made, confirm, source, time.time()):
@@ -167,28 +172,28 @@ def carry_out(cfg: Config, source: dict[str, str], confirm: str) -> Plan:
     if made["state"] == DONE:
         return made
     if made["state"] == ASKED:
-        transfer.deliver(nodes, confirm, made["path"])  # a node may have been installed again since
-        known = transfer.ask(nodes, "known", {"name": confirm})
+        transfer.deliver(transport, nodes, confirm, made["path"])  # a node may have been installed again since
+        known = transfer.ask(transport, nodes, "known", {"name": confirm})
         bump = max(0, *(said["revision"] - made["revision"] for said in known.values())) + BUMP
         whole, joining = ([node for node, said in known.items() if said[key]] for key in ("whole", "joins"))
         made |= {"state": BEGUN, "bump": bump, "whole": whole, "joining": joining}
         _write(directory, made)
     order = {"name": confirm, "bump": made["bump"], "token": f"{cfg['cluster']['name']}-{confirm}"}
-    if any(said.get("step") is None for said in transfer.ask(nodes, "known", order).values()):
-        transfer.deliver(nodes, confirm, made["path"])
-    transfer.ask(nodes, "prepare", order)
-    if runs.stop_requested():  # from here on, the way to a cluster that serves leads forward
-        raise runs.Stopped
-    _stop(nodes, order, made["whole"])
-    cluster.renumber(cfg)
+    if any(said.get("step") is None for said in transfer.ask(transport, nodes, "known", order).values()):
+        transfer.deliver(transport, nodes, confirm, made["path"])
+    transfer.ask(transport, nodes, "prepare", order)
+    if run.stop_requested():  # from here on, the way to a cluster that serves leads forward
+        raise Stopped
+    _stop(transport, nodes, order, made["whole"])
+    cluster.note_restore(cfg)
     # Without a quorum of whole controllers none serves before a rollout has set up the others, and that starts them all. It also
     # starts those whose live API server may lack a key of the data.
     able = [node for node in made["whole"] if node not in made.get("joining", [])]
     starting = able if len(able) > len(nodes) // 2 else []
     if others := [node for node in nodes if node not in starting]:
-        transfer.ask(others, "replace", order)
+        transfer.ask(transport, others, "replace", order)
     if starting:
-        told = transfer.ask(starting, "start", order).values()
+        told = transfer.ask(transport, starting, "start", order).values()
         made["away_s"] = away_s([said.get("stopped") for said in told], [said.get("ready") for said in told])
     made |= {"state": DONE, "ended": time.time(), "said": ended(made)}
     _write(directory, made)
@@ -210,7 +215,7 @@ def away_s(stopped: list[float | None], ready: list[float | None]) -> float | No
     return round(min(filter(None, ready)) - max(filter(None, stopped)), 1)
 
 
-def _snapshot(nodes: list[str], name: str, source: dict[str, str], path: str) -> dict[str, Any]:
+def _snapshot(transport: Transport, nodes: list[str], name: str, source: dict[str, str], path: str) -> dict[str, Any]:
     """Put the snapshot of a source at a path on the master, and return what is known of it."""
     if source.get("file"):
         return sets.snapshot(source["file"], path)
@@ -223,26 +228,26 @@ def _snapshot(nodes: list[str], name: str, source: dict[str, str], path: str) ->
     faults = []
     for node in asked:
         try:
-            found |= transfer.ask([node], "save", order)
+            found |= transfer.ask(transport, [node], "save", order)
         except CommandExecutionError as exc:  # a machine that is new has no former data
             faults.append(str(exc))
     if not found:
         raise FormulaError("\n".join(faults))
     node = max(found, key=lambda one: found[one]["revision"])
-    transfer.fetch(node, found[node], path)
-    transfer.ask([one for one in found if one != node], "clear", {"name": name})
+    transfer.fetch(transport, node, found[node], path)
+    transfer.ask(transport, [one for one in found if one != node], "clear", {"name": name})
     return {"taken": f"what {node} has{' had before' * ('former' in source)}"}
 
 
-def _stop(nodes: list[str], order: dict[str, Any], whole: list[str]) -> None:
+def _stop(transport: Transport, nodes: list[str], order: dict[str, Any], whole: list[str]) -> None:
     """Stop everything on all controllers. If one cannot, start again what ran, unless data were exchanged already."""
     try:
-        transfer.ask(nodes, "stop", order)
+        transfer.ask(transport, nodes, "stop", order)
     except CommandExecutionError as exc:
-        known = transfer.ask(nodes, "known", order)
+        known = transfer.ask(transport, nodes, "known", order)
         if any(said.get("step") in ("aside", "in") for said in known.values()):
             raise
-        transfer.ask(whole, "start", {**order, "back": "as before"})
+        transfer.ask(transport, whole, "start", {**order, "back": "as before"})
         raise FormulaError(f"{exc}\nNo data were exchanged, and what had been stopped was started again.") from exc
 
 

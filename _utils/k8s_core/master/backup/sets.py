@@ -15,23 +15,22 @@ import shutil
 import tarfile
 import time
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import yaml
-from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master import minions
 from k8s_core.master.backup import transfer
 from k8s_core.master.pki import material
+from k8s_core.master.step import Run
 from k8s_core.model.config import clusters
 from k8s_core.model.config.certificates import encryption_keys
 from k8s_core.model.config.rows import Config, Pki
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.encryption import configuration
-from k8s_core.node.rollout import keys
+from k8s_core.model.pki.pairs import InUse
+from k8s_core.model.status import ClusterStatus
 from k8s_core.system import files, pillar
-from k8s_core.system.loader import __pillar__
 from k8s_core.system.pki import fingerprints
 
 SNAPSHOT, DECLARED, FACTS, CERTIFICATES = "etcd.db.gz", "pillar.sls", "facts.json", "pki"
@@ -52,61 +51,63 @@ def provide(directory: str) -> None:
         ) from exc
 
 
-def survey(cfg: Config, test: bool) -> tuple[list[str], fingerprints.Reports, list[str]]:
+class Backup(NamedTuple):
+    path: str
+    mib: float
+    node: str  # that gave the snapshot
+    warnings: list[str]
+
+
+def sources(cfg: Config, cluster: ClusterStatus) -> tuple[list[str], list[str]]:
     """
-    Return the controllers that can give a snapshot, the best first; the keys that they use; and warnings about the others.
+    Return the controllers that can give a snapshot, the best first, and warnings about the others.
 
     Raises FormulaError if there is none, or if the master does not have their keys.
     """
-    controllers, pki = cfg["controllers"], cfg["pki"]
-    answers, problems = minions.gather(list(controllers), test, {})
-    problems = [*problems, *minions.faults(controllers, answers)]
-    unsynced = [node for node, answer in answers.items() if isinstance(answer, str)]
-    problems += [f"{node}: {minions.why_unknown(answers[node])}" for node in unsynced if not test]
-    usable = {
-        node: answer for node, answer in answers.items() if isinstance(answer, dict) and answer.get("controllers") == controllers
-    }
-    if not usable and not (test and unsynced):
-        raise FormulaError("\n".join(problems))
-    reports = keys.reports(usable)
-    if errors := fingerprints.errors(pki, fingerprints.read(pki["directory"]), reports):
+    pki, statuses = cfg["pki"], cluster.nodes
+    if not statuses and not cluster.unsynced:
+        raise FormulaError("\n".join(cluster.errors))
+    if errors := fingerprints.errors(pki, fingerprints.read(pki["directory"]), cluster.keys):
         raise FormulaError(
             "\n".join([f"{pki['directory']} does not have the keys of the cluster, so the set could not be restored.", *errors])
             + f"\nPut them back first: {fingerprints.RUNBOOK}."
         )
-    stopped = [node for node, answer in usable.items() if cfg["etcd"]["managed"] and "etcd" not in answer["runs"]]
-    problems += [f"{node}: etcd does not run." for node in stopped]
+    stopped = [node for node, status in statuses.items() if cfg["etcd"]["managed"] and "etcd" not in status["runs"]]
     # A member that is cut off from the others still gives a snapshot, of old data. The leader has the latest.
-    isolated = [node for node in usable if node not in stopped and usable[node]["member"].get("isolated")]
-    problems += [f"{node}: its etcd member has no leader, so its data may be old." for node in isolated]
-    nodes = sorted(usable, key=lambda node: (not usable[node]["member"].get("leads"), node in stopped, node in isolated))
-    return nodes, reports, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
+    isolated = [node for node, status in statuses.items() if node not in stopped and status["member"].get("isolated")]
+    problems = [
+        *cluster.errors,
+        *(f"{node}: etcd does not run." for node in stopped),
+        *(f"{node}: its etcd member has no leader, so its data may be old." for node in isolated),
+    ]
+    nodes = sorted(statuses, key=lambda node: (not statuses[node]["member"].get("leads"), node in stopped, node in isolated))
+    return nodes, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
 
 
-def make(cfg: Config) -> dict[str, Any]:
-    """Make a set now. Returns its ``path`` and ``mib``, the ``node`` that gave the snapshot, and ``warnings`` (list)."""
-    directory, faults = cfg["backups"]["sets"], []
-    nodes, reports, warnings = survey(cfg, test=False)
+def make(run: Run) -> Backup:
+    cfg, transport, errors = run.config, run.transport, []
+    directory = cfg["backups"]["sets"]
+    nodes, warnings = sources(cfg, run.cluster)
     provide(directory)
     began = time.time()
     _remove(_unfinished(directory), before=began - ABANDONED_S)
     name = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(began))
     target, scratch = os.path.join(directory, f"kubernetes-{name}.tar"), os.path.join(directory, f".{name}.db.gz")
+    declared = clusters.declared(run.declaration.stored, run.request.cluster)  # without the overrides of this run
     try:
         for node in nodes:
             try:
-                saved = transfer.ask([node], "save", {"name": name})[node]
-                transfer.fetch(node, saved, scratch)
-                transfer.ask([node], "clear", {"name": name})
-            except CommandExecutionError as exc:
-                faults.append(str(exc))
+                saved = transfer.ask(transport, [node], "save", {"name": name})[node]
+                transfer.fetch(transport, node, saved, scratch)
+                transfer.ask(transport, [node], "clear", {"name": name})
+            except FormulaError as exc:
+                errors.append(str(exc))
                 continue
-            _write(cfg, target, scratch, {**saved, "node": node, "made": _said(began), "keys": reports})
-            mib = round(os.path.getsize(target) / (1 << 20), 1)
-            return {"path": target, "mib": mib, "node": node, "warnings": [*warnings, *faults]}
+            _write(cfg, declared, target, scratch, {**saved, "node": node, "made": _said(began), "keys": run.cluster.keys})
+            return Backup(target, round(os.path.getsize(target) / (1 << 20), 1), node, [*warnings, *errors])
     finally:
         _remove([path for path in _unfinished(directory) if name in path])
-    raise FormulaError("\n".join(faults))
+    raise FormulaError("\n".join(errors))
 
 
 def _unfinished(directory: str) -> list[str]:
@@ -229,14 +230,14 @@ def _expected(pki: Pki, names: list[str], live: fingerprints.Reports) -> fingerp
         paths = {name: fingerprints.secret_path(pki, texts, name, node) for name in names}
         known = {name: fingerprints.of_secret(texts[path]) for name, path in paths.items() if path in texts}
         known |= report["encryption"]
-        reports[node] = fingerprints.InUse(encryption={name: known[name] for name in names if name in known}, trusted={})
+        reports[node] = InUse(encryption={name: known[name] for name in names if name in known}, trusted={})
     return reports
 
 
 def _facts(file: str) -> dict[str, Any]:
     try:
         with tarfile.open(file) as archive:
-            return json.loads(_member(archive, FACTS).read())
+            return dict(json.loads(_member(archive, FACTS).read()))
     except (tarfile.TarError, KeyError, ValueError) as exc:
         raise FormulaError(f"{file}: {exc}. Is it a complete file of `salt-run k8s_rollout.backup`?") from exc
 
@@ -305,9 +306,7 @@ def _of_directory(file: str) -> Iterator[tuple[str, tarfile.TarInfo, bytes]]:
         raise FormulaError(f"{file}: {exc}. Is the file complete?") from exc
 
 
-def _write(cfg: Config, target: str, snapshot: str, facts: dict[str, Any]) -> None:
-    present = {**pillar.present_pillar(), clusters.CLUSTER: __pillar__.get(clusters.CLUSTER)}
-    declared = {PILLAR: clusters.declared(present)}
+def _write(cfg: Config, declared: Any, target: str, snapshot: str, facts: dict[str, Any]) -> None:
     facts = {key: facts[key] for key in ("made", "node", "revision", "totalKey", "hash", "binaries")} | {
         "formula": pillar.VERSION,
         "encryption": facts.get("encryption", []),
@@ -316,7 +315,7 @@ def _write(cfg: Config, target: str, snapshot: str, facts: dict[str, Any]) -> No
     _remove([f"{target}.part"])
     with open(f"{target}.part", "xb", opener=files.private) as file, tarfile.open(fileobj=file, mode="w") as archive:
         _add(archive, FACTS, json.dumps(facts, indent=1) + "\n")
-        _add(archive, DECLARED, "#!yaml\n" + yaml.safe_dump(json.loads(json.dumps(declared)), sort_keys=False))
+        _add(archive, DECLARED, "#!yaml\n" + yaml.safe_dump(json.loads(json.dumps({PILLAR: declared})), sort_keys=False))
         archive.add(snapshot, SNAPSHOT)
         archive.dereference = True  # a link would lead nowhere on a new master
         _add_directory(archive, cfg["pki"]["directory"], CERTIFICATES)

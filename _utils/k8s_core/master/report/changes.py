@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import NamedTuple
 
-from k8s_core.master.report.record import TableRow
+from k8s_core.model.record import TableRow
 
 HIDDEN = ("process", "generation")  # the reason, which stands in the heading, and digests
 

@@ -12,8 +12,8 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.report import changes, summary
-from k8s_core.master.report.output import printable
-from k8s_core.master.report.record import Data, Progress, TableRow
+from k8s_core.master.report.terminal import printable
+from k8s_core.model.record import Progress, Record, TableRow
 from k8s_core.system.files import account
 from k8s_core.system.files import write as to_disk
 
@@ -83,12 +83,12 @@ def element(name: str, *content: object, **attributes: object) -> Html:
     return Html(f"<{name}{named}>{inner}</{name}>")
 
 
-def write(source: str, data: Data, path: str | None) -> str:
+def write(source: str, data: Record, path: str | None) -> str:
     """
     Write a record as a page, for its owner alone, and return the path of that.
 
     source, data
-        Path of the record and its content, as ``output.find`` returns them.
+        Path of the record and its content, as ``store`` returns them.
     path
         Where to write it (default: beside the record).
 
@@ -104,7 +104,7 @@ def write(source: str, data: Data, path: str | None) -> str:
     return path
 
 
-def build(data: Data, verdict: str) -> str:
+def build(data: Record, verdict: str) -> str:
     """
     Return the record as a page of HTML.
 
@@ -135,7 +135,7 @@ def build(data: Data, verdict: str) -> str:
     return "\n".join(["<!DOCTYPE html>", '<html lang="en">', element("head", *head), element("body", *content), "</html>", ""])
 
 
-def _failures(data: Data) -> Iterable[Html]:
+def _failures(data: Record) -> Iterable[Html]:
     """Return each failure, and each thing that is not known yet, once, with all nodes that report it."""
     for title, found, kind in (
         ("What it would do" if summary.asks(data) else "What failed", summary.headed(data, "failures"), "failure"),
@@ -148,7 +148,7 @@ def _failures(data: Data) -> Iterable[Html]:
             yield element("pre", said, kind=kind)
 
 
-def _time_line(data: Data) -> Iterable[Html]:
+def _time_line(data: Record) -> Iterable[Html]:
     """Return a lane for each node and component that reported progress, in the order in which they were interrupted."""
     lanes: dict[tuple[str, str], list[Progress]] = {}
     for told in data.get("progress", []):
@@ -209,14 +209,14 @@ def _stretches(progress: list[Progress], end: float, old_serves: bool = False) -
             yield kind, told["after_s"], after["after_s"] if after else end, f"{told['step']} {told['said']}"
 
 
-def _outcome(row: TableRow, data: Data) -> str:
+def _outcome(row: TableRow, data: Record) -> str:
     """Return how the change of a component went, in a line."""
     away = f", down for {_number(row.get('away_s')):.1f} s" if row.get("away_s") else ""
     result = summary.outcome(row, data)
     return f"{result}{away}" if result else ""
 
 
-def _what_changed(data: Data) -> Iterable[Html]:
+def _what_changed(data: Record) -> Iterable[Html]:
     """Return what differs, as a diff; nodes on which it is the same stand together."""
     found, others = changes.grouped(data.get("rows", [])), summary.grouped(data.get("others", []))
     if found or others:
@@ -239,7 +239,7 @@ def _what_changed(data: Data) -> Iterable[Html]:
         yield element("pre", *told[:MOST])
 
 
-def _steps(data: Data) -> Iterable[Html]:
+def _steps(data: Record) -> Iterable[Html]:
     """Return the steps of the orchestration, and those that were not started."""
     rows = [
         element("tr", element("td", f"{_number(step.get('after_s')):.0f} s"), element("td", step["name"]),

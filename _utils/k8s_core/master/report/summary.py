@@ -5,8 +5,9 @@ import time
 from collections.abc import Iterable, Sized
 from typing import Any, Literal
 
-from k8s_core.master.report import record
-from k8s_core.master.report.record import Data, TableRow, Told
+from k8s_core.errors import log_ignored
+from k8s_core.model.record import UNKNOWN, Message, Record, TableRow
+from k8s_core.system import clock
 from k8s_core.system.pki import expiry
 
 HEADINGS = ("node", "component", "from", "to", "took", "not serving", "result")
@@ -14,60 +15,76 @@ HEADINGS = ("node", "component", "from", "to", "took", "not serving", "result")
 HARMLESS = ("prepare", "rehearse", "rehearsal", "snapshot", "turn")
 
 
-def summary(data: Data) -> str:
-    """Return the table, the sentences of what failed, and how it ended."""
-    rows = _rows(data)
-    blocks = [_table(rows, data)] if rows else []
-    heard_of = {row["node"] for row in rows} | {one["node"] for one in data["failures"] if one["said"] == record.SILENT}
-    beside, so_far = {one["node"] for one in data.get("others", [])}, " so far" * runs(data)
-    for what, there in (("changes beside components", True), (f"unchanged{so_far}", False)):
-        if nodes := [node for node in data["nodes"] if node not in heard_of and (node in beside) is there]:
-            blocks.append(f"{what}: {', '.join(nodes)}")
-    for heading, said in [*headed(data, "unknown"), *headed(data, "failures")]:
-        blocks.append("\n".join([heading, *(f"    {line}" for line in said.splitlines())]))
-    blocks += data.get("warnings", [])
-    first = _first_to_end(data.get("certificates") or {})
-    return "\n\n".join([*blocks, "\n".join([verdict(data), *([first] if first else []), *data.get("behind", []), *outage(data)])])
+def summary(record: Record) -> str:
+    """Return the table, what failed, and last of all how it ended."""
+    rows = _rows(record)
+    blocks = [_table(rows, record)] if rows else []
+    listed = {row["node"] for row in rows} | {
+        failure["node"] for failure in record["failures"] if failure.get("kind") == "silence"
+    }
+    others, so_far = {message["node"] for message in record.get("others", [])}, " so far" * is_running(record)
+    for label, has_others in (("changes beside components", True), (f"unchanged{so_far}", False)):
+        nodes = [node for node in record["nodes"] if node not in listed and (node in others) is has_others]
+        if nodes and (rows or has_others):
+            blocks.append(f"{label}: {', '.join(nodes)}")
+    for heading, text in [*headed(record, "unknown"), *headed(record, "failures")]:
+        blocks.append("\n".join([heading, *(f"    {line}" for line in text.splitlines())]))
+    ending = [_first_to_expire(record.get("certificates") or {}), verdict(record), *record.get("behind", []), *outage(record)]
+    return "\n\n".join([*blocks, *record.get("warnings", []), "\n".join(filter(None, ending))])
 
 
-def outage(data: Data) -> list[str]:
-    if not data.get("api_down"):
+def outage(record: Record) -> list[str]:
+    if not record.get("api_down"):
         return []
-    then = "Run the same command again" if data["result"] == "stopped" else "Fix the cause above, and run the same command again"
-    return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(data['api_down'])}. {then} to bring it back."]
+    then = (
+        "Run the same command again" if record["result"] == "stopped" else "Fix the cause above, and run the same command again"
+    )
+    return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}. {then} to bring it back."]
 
 
-def headed(data: Data, kind: Literal["unknown", "failures"]) -> list[tuple[str, str]]:
+def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[str, str]]:
     """
-    Return (heading, sentence) of what is not known yet, or of what failed.
+    Return heading and text of what is not known yet, or of what failed. A line that several nodes have is there once.
 
-    The name of a state says what should be, and would contradict the sentence. So the heading names what the state is about. What
-    the operator is asked to confirm has not failed.
+    The name of a state says what should be, and would contradict the text. So the heading names what the state is about.
     """
-    word = "FAILED on " if kind == "failures" else ""
-    # A record of a former release has no part.
-    about = grouped({**one, "state": one.get("part", one["state"])} for one in data.get(kind, []))
-    return [
-        ("To be confirmed" if said.endswith(record.CONFIRM) else f"{word}{', '.join(nodes)}: {part}", said)
-        for part, said, nodes in about
-    ]
+    by_part: dict[str, dict[str, list[str]]] = {}
+    questions = [("To be confirmed", message["said"]) for message in record.get(kind, []) if message.get("kind") == "question"]
+    for message in record.get(kind, []):
+        if message.get("kind") != "question":  # a record of release 0.1.0 has no part
+            lines = by_part.setdefault(message.get("part", message["state"]), {}).setdefault(message["node"], [])
+            lines += [] if message["said"] in "\n".join(lines) else message["said"].splitlines()
+    sections = []
+    for part, by_node in by_part.items():
+        by_nodes: dict[tuple[str, ...], list[str]] = {}
+        for node, lines in by_node.items():
+            for line in lines:
+                nodes = tuple(other for other in by_node if line in by_node[other])
+                if node == nodes[0]:
+                    by_nodes.setdefault(nodes, []).append(line)
+        prefix = "FAILED on " if kind == "failures" else ""
+        # What concerns fewer nodes comes first: the common lines tend to be the advice.
+        sections += [
+            (f"{prefix}{', '.join(sorted(nodes))}: {part}", "\n".join(by_nodes[nodes])) for nodes in sorted(by_nodes, key=len)
+        ]
+    return sections + questions
 
 
-def grouped(told: Iterable[Told]) -> list[tuple[str, str, list[str]]]:
-    """Return (state, sentence, nodes) of what states said: each sentence once, with all nodes that say it."""
-    found: dict[tuple[str, str], list[str]] = {}
-    for one in told:
-        found.setdefault((one["state"], one["said"]), []).append(one["node"])
-    return [(state, said, sorted({*nodes})) for (state, said), nodes in found.items()]
+def grouped(messages: Iterable[Message]) -> list[tuple[str, str, list[str]]]:
+    """Return state, text and nodes of each message once."""
+    nodes: dict[tuple[str, str], set[str]] = {}
+    for message in messages:
+        nodes.setdefault((message["state"], message["said"]), set()).add(message["node"])
+    return [(state, text, sorted(names)) for (state, text), names in nodes.items()]
 
 
-def _rows(data: Data) -> list[TableRow]:
+def _rows(record: Record) -> list[TableRow]:
     """Return what changed, could have, or is at work: the rows of the table in the order of the nodes."""
-    rows = [row for row in data["rows"] if row["result"] or row["step"] not in HARMLESS or _begun(row, data) is not None]
-    return sorted(rows, key=lambda row: ["master", *data["nodes"]].index(row["node"]))
+    rows = [row for row in record["rows"] if row["result"] or row["step"] not in HARMLESS or _begun(row, record) is not None]
+    return sorted(rows, key=lambda row: ["master", *record["nodes"]].index(row["node"]))
 
 
-def _first_to_end(certificates: dict[str, Any]) -> str | None:
+def _first_to_expire(certificates: dict[str, Any]) -> str | None:
     """Return a sentence on the certificate that ends first, or None."""
     ends = [
         (facts["days"], f"{who} {part} {file}: {expiry.said(facts)}")
@@ -79,35 +96,35 @@ def _first_to_end(certificates: dict[str, Any]) -> str | None:
     return f"The next certificate to expire: {min(ends)[1]}." if ends else None
 
 
-def outcome(row: TableRow, data: Data) -> str:
+def outcome(row: TableRow, record: Record) -> str:
     """Return how the change of a component of this record ended, or how far it is."""
     if row["result"]:
-        return row["result"]
-    since = _begun(row, data)
+        return str(row["result"])
+    since = _begun(row, record)
     if row["step"] in HARMLESS and since is None:
         return ""
-    if not runs(data):
+    if not is_running(record):
         return f"cut off after {row['step']}"
     return f"in {row['step']}" + ("" if since is None else f" for {max(0.0, time.time() - since):.0f} s")
 
 
-def _begun(row: TableRow, data: Data) -> float | None:
+def _begun(row: TableRow, record: Record) -> float | None:
     """Return when (epoch) the step began that a component is in now, or None if it is in none, or nobody knows."""
     place = (row["node"], row["component"])
-    told = [one for one in data.get("progress", []) if (one["node"], one["component"]) == place]
-    if not told or told[-1]["ok"] is not None or not runs(data):
+    told = [one for one in record.get("progress", []) if (one["node"], one["component"]) == place]
+    if not told or told[-1]["ok"] is not None or not is_running(record):
         return None
     # A step may say more while it lasts; it began with the first of these.
     first = list(itertools.takewhile(lambda one: one["step"] == told[-1]["step"], reversed(told)))[-1]
-    return record.epoch(data["started"]) + first["after_s"]
+    return clock.epoch(record["started"]) + first["after_s"]
 
 
-def _table(rows: list[TableRow], data: Data) -> str:
+def _table(rows: list[TableRow], record: Record) -> str:
     """Return rows of the record as a table of plain text."""
     cells = [HEADINGS] + [
         (
             row["node"], row["component"], _running(row["from"]), _running(row["to"]), _seconds(row["seconds"]),
-            _seconds(row["away_s"]), outcome(row, data),
+            _seconds(row["away_s"]), outcome(row, record),
         )
         for row in rows
     ]  # fmt: skip
@@ -127,49 +144,50 @@ def _seconds(number: object) -> str:
     return f"{number:.1f} s" if isinstance(number, (int, float)) else "-"
 
 
-def verdict(data: Data) -> str:
-    """Return the sentence on how a rollout ended, or that it still runs."""
-    rows = _rows(data)
-    what = "The test run" if data["test"] else f"The {data.get('what', 'rollout')}"
-    began, left = f"{what} of {data['started']}", data["not_started"]
-    if data["result"] == "running":
-        if not runs(data):
-            return f"{began} was cut off: nothing more is known of it."
-        if data.get("turn"):
-            return f"{began} waits for {data['turn']} to end."
-        at = f": {data['awaits']}" if data.get("awaits") else ""
-        return f"{began} still runs{at}."
-    if pending := _pending(data):
-        return f"The {data.get('what', 'rollout')} of {data['started']} {pending}."
+def verdict(record: Record) -> str:
+    """Return how a run ended, with its own result, or that it still runs."""
+    noun, left = record.get("what", "rollout"), record["not_started"]
+    subject = f"The {'test run' if record['test'] else noun} of {record['started']}"
+    if record["result"] == "running":
+        if not is_running(record):
+            return f"{subject} was cut off: nothing more is known of it."
+        if record.get("turn"):
+            return f"{subject} waits for {record['turn']} to end."
+        return f"{subject} still runs: {record['awaits']}." if record.get("awaits") else f"{subject} still runs."
+    if asks(record):
+        return f"The {noun} of {record['started']} has not begun: nothing was changed yet."
+    if record["result"] == "ok" and record.get("pending"):
+        return f"The {noun} of {record['started']} {record['pending']}.\n{record.get('summary', '')}".rstrip()
+    if record["result"] == "ok":
+        return f"{subject} succeeded after {record['seconds']} s: {_result(record)}"
     rest = f" Not started: {count(left, 'step')}, the first is {left[0]!r}." if left else ""
-    if data["result"] == "ok":
-        unknown = [row for row in rows if row["result"] == record.UNKNOWN]
-        known = [row for row in rows if row["result"] != record.UNKNOWN]
-        changes = f"{count(known, 'component')} {'would change' if data['test'] else 'changed'}"
-        more = f", {len(unknown)} {record.UNKNOWN}" if unknown else ""
-        return f"{began} succeeded after {data['seconds']} s: {changes}{more}."
-    if data["result"] == "stopped":
-        return f"{began} was STOPPED after {data['seconds']} s, as requested. The same command continues from there.{rest}"
-    if data["result"] == "paused":
-        return f"{began} is PAUSED after {data['seconds']} s, for the reason above. The same command continues from there."
-    return f"{began} FAILED after {data['seconds']} s.{rest}"
+    if record["result"] == "stopped":
+        return f"{subject} was STOPPED after {record['seconds']} s, as requested. The same command continues from there.{rest}"
+    if record["result"] == "paused":
+        return f"{subject} is PAUSED after {record['seconds']} s, for the reason above. The same command continues from there."
+    return f"{subject} FAILED after {record['seconds']} s.{rest}"
 
 
-def _pending(data: Data) -> str:
-    """Return what a run has not done although nothing went wrong, in words that follow its name; "" for nothing."""
-    if asks(data):
-        return "has not begun: nothing was changed yet"
-    return data.get("pending", "") if data["result"] == "ok" else ""
+def _result(record: Record) -> str:
+    rows, own = _rows(record), record.get("summary", "")
+    unknown = [row for row in rows if row["result"] == UNKNOWN]
+    changed = [row for row in rows if row["result"] != UNKNOWN]
+    if own and not rows:
+        idle = record.get("what") in ("rollout", "renewal", "plan") and not record.get("others")
+        return f"{own} Nothing to do." if idle else own
+    if record.get("what") == "defragmentation":
+        return f"{count(changed, 'member')} {'would be ' * record['test']}defragmented." if changed else "no member needs it."
+    more = f", {len(unknown)} {UNKNOWN}" if unknown else ""
+    return f"{count(changed, 'component')} {'would change' if record['test'] else 'changed'}{more}. {own}".rstrip()
 
 
-def asks(data: Data) -> bool:
+def asks(record: Record) -> bool:
     """Tell whether a run only asked the operator to confirm what it would do."""
-    return bool(data["failures"]) and all(one["said"].endswith(record.CONFIRM) for one in data["failures"])
+    return bool(record["failures"]) and all(failure.get("kind") == "question" for failure in record["failures"])
 
 
-def runs(data: Data) -> bool:
-    """Tell whether a rollout still runs."""
-    return data["result"] == "running" and any(map(_is_salt, data["pids"]))
+def is_running(record: Record) -> bool:
+    return record["result"] == "running" and any(map(_is_salt, record["pids"]))
 
 
 def count(things: Sized, name: str) -> str:
@@ -181,5 +199,6 @@ def _is_salt(pid: int) -> bool:
     try:
         with open(f"/proc/{pid}/cmdline", "rb") as handle:
             return b"salt" in handle.read()
-    except OSError:
+    except OSError as exc:
+        log_ignored(exc)
         return False

@@ -5,7 +5,6 @@ Material has the names of the pillar's tables, such as ``kubernetes-ca.crt``; ``
 the merged configuration everywhere.
 """
 
-import os
 import posixpath
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -213,7 +212,7 @@ def switched_off(cfg: Shared) -> dict[ComponentKey, str]:
     return {key: home for key, home in schema.homes(cfg).items() if not runs(cfg, key)}
 
 
-def notes(cfg: AnyConfig, exists: Callable[[str], bool] = os.path.lexists) -> list[str]:
+def notes(cfg: AnyConfig, exists: Callable[[str], bool]) -> list[str]:
     """Return a sentence for each component that the formula started here, and that goes on although it is switched off."""
     warnings = []
     for key, home in switched_off(cfg).items():

@@ -1,6 +1,5 @@
 """The files that a node fetches (source, checksum, and the links that lead to them), and the releases that it keeps."""
 
-import os
 from collections.abc import Callable
 from typing import Literal
 
@@ -48,7 +47,7 @@ def releases(cfg: Shared) -> list[Releases]:
     ]
 
 
-def notes(cfg: NodeConfig, exists: Callable[[str], bool] = os.path.exists) -> list[str]:
+def notes(cfg: NodeConfig, exists: Callable[[str], bool]) -> list[str]:
     """
     Return a sentence if this node lacks files that no pinned checksum vouches for; none once they are there.
 

@@ -5,7 +5,6 @@ from collections.abc import Callable, Mapping
 from typing import Any
 
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.system import files
 
 SUPPORTED = {"release": ("1.35", "1.37"), "etcd:release": ("3.6", "3.7")}  # from and to, both included
 HOMES = {"release": ("apiserver", "controller_manager", "scheduler"), "etcd:release": ("etcd",)}
@@ -37,7 +36,7 @@ def unsaid(pillar: Mapping[str, Any]) -> list[str]:
     return [key for key, section in (("release", pillar), ("etcd:release", etcd)) if not (section or {}).get("release")]
 
 
-def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str] = files.text) -> dict[str, Any]:
+def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> dict[str, Any]:
     """
     Return the defaults with the releases that are live on this node, so that a newer formula upgrades nothing by itself.
 

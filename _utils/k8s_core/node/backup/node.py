@@ -15,11 +15,10 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.backup import transfer
 from k8s_core.model.config import schedule, schema
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.config.schema import API, ORDER
-from k8s_core.node.backup import data, objects
+from k8s_core.node.backup import data, objects, transfer
 from k8s_core.node.component import endpoint, gate, identity, process
 from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, room, snapshot

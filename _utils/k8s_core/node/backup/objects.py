@@ -59,22 +59,6 @@ def compared(present: Stored, stored: Stored, prefix: str) -> dict[str, Any]:
     return {**{way: dict(sorted(found.items())) for way, found in ways.items()}, "names": names}
 
 
-def told(differing: dict[str, Any]) -> str:
-    """
-    Return in sentences what a restore would do to the objects of the cluster. Plain function.
-
-    differing
-        What ``compared`` returned.
-    """
-    words = {"lost": "would be lost", "back": "would come back", "former": "would be reverted"}
-    parts = [f"{sum(differing[way].values())} {said} ({_some(differing[way])})" for way, said in words.items() if differing[way]]
-    if not parts:
-        return "The cluster's objects are the same in it."
-    more = sum(differing["lost"].values()) - len(differing["names"])
-    lost = f"\nLost would be: {', '.join(differing['names'])}{f' and {more} more' * bool(more)}." * bool(differing["names"])
-    return f"Of the cluster's objects {'; '.join(parts)}.{lost}"
-
-
 def _object(key: str, prefix: str) -> tuple[str | None, str]:
     """Return kind and name of the object under a key; no kind if it is no object, or one that comes and goes by itself."""
     above = f"{prefix}/"
@@ -85,9 +69,3 @@ def _object(key: str, prefix: str) -> tuple[str | None, str]:
     kind = "/".join(parts[:2]) if parts[0] == "services" else parts[1] if grouped else parts[0]
     name = "/".join(parts[2 if grouped or parts[0] == "services" else 1 :])
     return None if kind in PASSING else KINDS.get(kind, kind), name
-
-
-def _some(found: dict[str, int], most: int = 6) -> str:
-    first = sorted(found.items(), key=lambda one: -one[1])
-    more = sum(number for _, number in first[most:])
-    return ", ".join([f"{kind} {number}" for kind, number in first[:most]] + [f"{more} of other kinds"] * bool(more))

@@ -18,6 +18,7 @@ from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.status import same_data
 from k8s_core.node.component import adoption, endpoint
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import disk
@@ -143,7 +144,7 @@ def judged(known: Identity, declared: Identity, live: Settings, settings: Settin
             f"{key}: {what}: there is no namespace kube-system, so this is not the data of the cluster, whose kube-system has "
             f"the UID {known.get('kube_system') or 'that is encrypted'}. {LOST} Let the API server use the data of this cluster."
         )
-    elif not same(known, declared):
+    elif not same_data(known, declared):
         found.append(
             f"{key}: {what}: these are not this cluster's data (found: {_said(declared)}; expected: {_said(known)}). "
             f"{LOST} Point the API server to the data of this cluster."
@@ -204,24 +205,11 @@ def differs(row: Row) -> str | None:
         return None
     known = remembered(row)
     found = served(row) if known else {}
-    if found and same(known, found):
+    if found and same_data(known, found):
         found = {} if not known.get("kube_system") or not _is_empty(row) else {"empty": True}
     if not found:
         return None
     return f"it does not serve this cluster's data (found: {_said(found)}; expected: {_said(known)})"
-
-
-def same(one: Identity, other: Identity) -> bool:
-    """
-    Tell whether two identities can be those of the same data.
-
-    one, other
-        See ``remembered``. Facts that only one side knows are ignored; the UID counts more than etcd's id.
-    """
-    for key in ("kube_system", "etcd_cluster"):
-        if one.get(key) and other.get(key):
-            return bool(one[key] == other[key])
-    return True
 
 
 def _said(found: Identity) -> str:

@@ -4,10 +4,11 @@ import datetime
 import json
 import urllib.parse
 from collections.abc import Collection, Iterable, Iterator, Mapping
-from typing import Any, TypedDict
+from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.rows import ApiRow
+from k8s_core.model.status import DependentPods, PodGroup
 from k8s_core.node.component import endpoint
 from k8s_core.system import https
 
@@ -19,22 +20,6 @@ CNI_CONFIG = "/cni/net.d"
 # lifetime, or ten minutes, is for the pod to read it.
 DEFAULT_TOKEN_S, MAX_TOKEN_S = 3600, 24 * 3600 + 600
 MAX_NAMES = 20
-
-
-class Group(TypedDict):
-    """Some pods. A cluster may have too many to name them all."""
-
-    count: int
-    names: list[str]
-
-
-class Dependents(TypedDict):
-    """The pods that would be cut off if the former CA or key were dropped now."""
-
-    restart: Group  # read the former CA when they started
-    wait: Group  # have a token that is replaced by ``until``
-    until: str
-    recreate: Group  # use a token Secret, which nothing replaces
 
 
 def survey(api: ApiRow, signed: Mapping[str, str | None]) -> dict[str, Any]:
@@ -52,7 +37,7 @@ def survey(api: ApiRow, signed: Mapping[str, str | None]) -> dict[str, Any]:
     return {"now": now, "dependents": dependents(pods, secrets, {name: time or now for name, time in signed.items()}, now)}
 
 
-def dependents(pods: Iterable[Object], token_secrets: Iterable[Object], signed: Mapping[str, str], now: str) -> Dependents:
+def dependents(pods: Iterable[Object], token_secrets: Iterable[Object], signed: Mapping[str, str], now: str) -> DependentPods:
     """Sort out the pods that are on a node and have not ended. ``signed`` is as in ``survey``."""
     created = {_name(secret): secret["metadata"]["creationTimestamp"] for secret in token_secrets}
     restart, wait, recreate, until = [], [], [], ""
@@ -71,16 +56,6 @@ def dependents(pods: Iterable[Object], token_secrets: Iterable[Object], signed: 
                 wait.append(name)
                 until = max(until, replaced)
     return {"restart": _group(restart), "wait": _group(wait), "until": until, "recreate": _group(recreate)}
-
-
-def advice(pods: Dependents) -> list[str]:
-    """Return what the operator has to do, or wait for, before the former CA or key can be dropped; [] for nothing."""
-    groups = (
-        (pods["restart"], "Restart these pods (`kubectl rollout restart`). They may trust only the former CA"),
-        (pods["wait"], f"Wait until {pods['until']}, or restart these pods. They may have a token of the former key until then"),
-        (pods["recreate"], "Create the token Secrets of these pods again, then restart them. Nothing renews such a token"),
-    )
-    return [f"{text}: {_listed(group)}." for group, text in groups if group["count"]]
 
 
 def _token_lifetime_s(pod: Object) -> int:
@@ -133,13 +108,8 @@ def _items(api: ApiRow, resource: str, selector: str, accept: str = "application
                 return
 
 
-def _group(names: list[str]) -> Group:
+def _group(names: list[str]) -> PodGroup:
     return {"count": len(names), "names": names[:MAX_NAMES]}
-
-
-def _listed(group: Group) -> str:
-    others = group["count"] - len(group["names"])
-    return ", ".join(group["names"]) + f" and {others} more" * bool(others)
 
 
 def _name(item: Object) -> str:

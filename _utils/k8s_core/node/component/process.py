@@ -8,6 +8,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.rows import ApiRow
+from k8s_core.model.status import PROGRESS
 from k8s_core.node.component import shared
 from k8s_core.node.generation import disk, store
 from k8s_core.system import checksums, files, pillar, processes
@@ -15,7 +16,6 @@ from k8s_core.system.loader import __opts__, __salt__
 
 UNITS = "/etc/systemd/system"
 UNIT_MODE = 0o600  # nothing in it is secret, but the CIS benchmark wants it so (1.1.1 to 1.1.8)
-PROGRESS = "kubernetes_controller/progress"
 
 
 def unit_differs(row: ApiRow) -> bool:

@@ -18,6 +18,7 @@ from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
 from k8s_core.model.etcd.types import FirstStart, Me, State, Survey
+from k8s_core.model.status import MemberStatus
 from k8s_core.node.etcd import datadir, etcdctl, membership, room, survey
 from k8s_core.node.generation import disk
 from k8s_core.system import files, pillar
@@ -106,7 +107,7 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
     return said
 
 
-def standing(known: transition.Known, lost: Collection[str]) -> dict[str, Any]:
+def standing(known: transition.Known, lost: Collection[str]) -> MemberStatus:
     """
     Return, for the master, whether this node's member leads (``leads``) or knows no leader (``isolated``), whether etcd is
     full (``full``), whether a certificate that the member runs with has ended (``ended``), and the changes of membership

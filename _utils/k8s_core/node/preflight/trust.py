@@ -6,9 +6,8 @@ same key. What clients hold on to (``clients``) is not secret and is compared as
 """
 
 import glob
-import hashlib
 import os
-from typing import Any, NamedTuple, TypedDict
+from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
@@ -18,6 +17,7 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
+from k8s_core.model.status import ROTATED_KINDS, TrustReport, trust_fingerprint
 from k8s_core.node.component import adoption
 from k8s_core.node.encryption import stored
 from k8s_core.node.generation import disk
@@ -34,7 +34,6 @@ PRESENTS = {
 }
 TRUSTS_ETCD = {"kube-apiserver": ("etcd-cafile",), "etcd": ("trusted-ca-file", "peer-trusted-ca-file")}
 SHARED = ("encryption", "issuers", "service-account")  # what clients meet at each API server, whoever wrote or signed it
-ROTATED = ("service-account", "client-ca", "serving-ca", "front-proxy-ca", "etcd-ca")
 WHERE = {"encryption": "encryption", "issuers": "apiserver:settings:service-account-issuer"}
 WAYS = {
     "encryption": (
@@ -75,25 +74,10 @@ class Thing(NamedTuple):
     resource: str = ""  # that is encrypted
 
 
-class Report(TypedDict):
-    """The fingerprints of the CAs and service-account keys in the live generations of a node."""
-
-    accepts: dict[str, list[str]]  # by kind
-    signs: list[str]
-
-
-def report(components: Components) -> Report:
+def report(components: Components) -> TrustReport:
     accepted = accepts(components)
-    signs = {thing.fingerprint for row in components.values() for thing in writes(row).values() if thing.kind in ROTATED}
-    return {"accepts": {kind: accepted[kind] for kind in ROTATED}, "signs": sorted(signs)}
-
-
-def fingerprints(text: str) -> dict[str, str]:
-    """Return by kind what a ``Report`` has of a CA's certificate, or of the public key of service accounts."""
-    if authorities := pem.authorities(text):
-        return {kind: _marked(kind, authorities[0]) for kind in ROTATED if kind != "service-account"}
-    keys = pem.public_keys(text)
-    return {"service-account": _marked("service-account", keys[0])} if keys else {}
+    signs = {thing.fingerprint for row in components.values() for thing in writes(row).values() if thing.kind in ROTATED_KINDS}
+    return {"accepts": {kind: accepted[kind] for kind in ROTATED_KINDS}, "signs": sorted(signs)}
 
 
 def writes(row: Row, directory: str | None = None) -> dict[str, Thing]:
@@ -117,7 +101,9 @@ def writes(row: Row, directory: str | None = None) -> dict[str, Thing]:
     key = files.text(flags.get(SIGNS.get(row["name"], ""), ""))
     for fingerprint in pem.public_keys(key)[:1] if key else []:
         said = f"the key with which {row['name']} signs service account tokens"
-        found[f"service-account {row['name']}"] = Thing("service-account", _marked("service-account", fingerprint), said)
+        found[f"service-account {row['name']}"] = Thing(
+            "service-account", trust_fingerprint("service-account", fingerprint), said
+        )
     return found | _presented(row, flags, directory or os.path.join(row["home"], "live"))
 
 
@@ -150,7 +136,7 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
         "encryption": [f"{resource} {key.fingerprint}" for resource, keys in encrypted.items() for key in keys],
         **clients.held(flags),
         "service-account": [
-            _marked("service-account", key)
+            trust_fingerprint("service-account", key)
             for path in schema.listed(api.get("service-account-key-file") or api.get("tls-private-key-file", ""))
             for key in pem.public_keys(files.text(path))
         ],
@@ -247,12 +233,8 @@ def _flags(row: Row, directory: str | None) -> Settings:
     return disk.flags(row["home"]) or adoption.adopted(row)
 
 
-def _marked(kind: str, text: str) -> str:
-    return hashlib.sha256(f"{schema.FORMULA} {kind}\0{text}".encode()).hexdigest()
-
-
 def _authorities(kind: str, path: str) -> list[str]:
-    return [_marked(kind, one) for one in pem.authorities(files.text(path))]
+    return [trust_fingerprint(kind, one) for one in pem.authorities(files.text(path))]
 
 
 def _keys(kind: str, options: dict[str, Any]) -> list[Key]:
@@ -260,7 +242,7 @@ def _keys(kind: str, options: dict[str, Any]) -> list[Key]:
     if kind == PLAIN:
         return [Key(PLAIN, "", PLAIN)]
     keys = options.get("keys") or [{"name": options.get("name", ""), "secret": options.get("apiVersion", "v1")}]
-    return [Key(kind, key["name"], _marked("encryption", f"{kind}\0{key['name']}\0{key['secret']}")) for key in keys]
+    return [Key(kind, key["name"], trust_fingerprint("encryption", f"{kind}\0{key['name']}\0{key['secret']}")) for key in keys]
 
 
 def _presented(row: Row, flags: Settings, directory: str) -> dict[str, Thing]:
@@ -279,7 +261,7 @@ def _presented(row: Row, flags: Settings, directory: str) -> dict[str, Thing]:
         signer = pem.signed_by(text, list(known.values())) if text else None
         if signer:
             said = f"the CA that signed the certificate of {row['name']} ({name})"
-            found[f"{kind} {row['name']} {name}"] = Thing(kind, _marked(kind, signer), said)
+            found[f"{kind} {row['name']} {name}"] = Thing(kind, trust_fingerprint(kind, signer), said)
     return found
 
 

@@ -14,6 +14,7 @@ from k8s_core.model import messages
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
+from k8s_core.model.status import same_data
 from k8s_core.node.component import endpoint, gate, identity, process
 from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, room, snapshot
@@ -311,7 +312,7 @@ def _serves_the_same(row: Row, api: Row) -> None:
     """Raise Failed if the copy of the data, as the API server on the sandbox reads it, is not that of this cluster."""
     known = identity.remembered(row)
     found = sandbox.inside(identity.served, api)
-    if "identity" not in row["ignore"] and not identity.same(known, found):
+    if "identity" not in row["ignore"] and not same_data(known, found):
         raise Failed(row["name"], f"on a copy of the data it serves other data than this cluster's: {found} instead of {known}")
 
 

@@ -24,8 +24,8 @@ from k8s_core.node.component import process, shared, turn
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.node.generation.disk import Files
-from k8s_core.system import files, processes, run
-from k8s_core.system.loader import __opts__, __salt__
+from k8s_core.system import files, pillar, processes, run
+from k8s_core.system.loader import __salt__
 
 TEMPLATES = "salt://kubernetes_controller/files/endpoint"
 CHECKS = {"haproxy": ["-c", "-f"], "keepalived": ["--config-test", "--use-file"]}  # in the order in which they start
@@ -43,7 +43,7 @@ def contents(api: Row, words: dict[str, Any]) -> Files:
 
     Raises FormulaError if a template is missing or cannot be rendered.
     """
-    saltenv, values = __opts__.get("saltenv") or "base", {**words, "directory": f"{shared.home(api)}/live"}
+    saltenv, values = pillar.saltenv(), {**words, "directory": f"{shared.home(api)}/live"}
     texts = {shared.FACTS: json.dumps({key: words[key] for key in ("address", "port", "peers")}) + "\n"}
     for name in [name for program in CHECKS for name in (f"{program}.conf", _unit_file(program))]:
         template = __salt__["cp.get_file_str"](f"{TEMPLATES}/{name}", saltenv=saltenv)

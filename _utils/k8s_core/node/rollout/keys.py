@@ -1,8 +1,6 @@
 """The keys that controllers use: a node reads their fingerprints from its live generations, and the master collects them."""
 
 import os
-from collections.abc import Mapping
-from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
@@ -28,11 +26,6 @@ def in_use(components: Components) -> InUse:
                     keys = fingerprints.of_public_keys(text)
                     trusted[reference] = trusted.get(reference, keys) & keys  # a bundle has other CAs, too
     return {"encryption": encryption, "trusted": {reference: sorted(keys) for reference, keys in trusted.items()}}
-
-
-def reports(answers: Mapping[str, Any]) -> dict[str, InUse]:
-    """Return what ``in_use`` returned on each minion that reported it, as the field ``keys`` of its answer."""
-    return {node: answer["keys"] for node, answer in answers.items() if isinstance(answer, dict) and "keys" in answer}
 
 
 def _secrets(text: str) -> dict[str, str]:

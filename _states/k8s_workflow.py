@@ -1,0 +1,84 @@
+"""
+The master's workflows, for ``state.orchestrate``.
+"""
+
+import os
+from typing import Any
+
+import salt.config
+import salt.utils.args
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.errors import ConfigError, FormulaError
+from k8s_core.master import commands
+from k8s_core.master.declaration import Declaration
+from k8s_core.model import arguments, request
+from k8s_core.model.config import clusters
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.request import Request, Worker, Workflow
+from k8s_core.system import pillar
+from k8s_core.system.loader import __opts__, __pillar__
+
+
+def run(name: str, workflow: str) -> dict[str, Any]:
+    """
+    Run a workflow on the master, as ``salt-run k8s_rollout.WORKFLOW`` does: under the run lock, and with a record.
+
+    name
+        A sentence.
+    workflow
+        The name of an SLS in ``kubernetes_controller/orchestrate``, which documents its arguments.
+
+    The arguments are in the ``pillar`` of the orchestration. Salt's output lists each step as a state of its own.
+
+    .. code-block:: yaml
+
+        The control plane is as declared:
+          k8s_workflow.run:
+            - workflow: deploy
+    """
+    try:
+        if __opts__.get("__role") != "master":
+            raise FormulaError("A workflow runs on the master: use `salt-run state.orchestrate`.")
+        typed = salt.utils.args.parse_input(__opts__.get("arg") or [], condition=False)
+        declaration = _declaration(typed[1])
+        return commands.run_as_state(name, _request(workflow, declaration, *typed), declaration)
+    except FormulaError as exc:
+        return {"name": name, "result": False, "changes": {}, "comment": f"{exc}\nNothing was started."}
+
+
+def _declaration(typed: dict[str, Any]) -> Declaration:
+    """Minions get only an environment that the caller chose. Otherwise each keeps its own."""
+    saltenv, pillarenv = __opts__.get("saltenv"), __opts__.get("pillarenv")
+    if pillarenv and not typed.get("pillarenv") and pillarenv == salt.config.master_config(__opts__["conf_file"])["pillarenv"]:
+        pillarenv = None
+    merged = {key: __pillar__.get(key) for key in pillar.KEYS if key in __pillar__}
+    return Declaration(__opts__, typed.get("saltenv") or (saltenv if saltenv != "base" else None), pillarenv, merged)
+
+
+def _request(workflow: str, declaration: Declaration, positional: list[Any], typed: dict[str, Any]) -> Request:
+    if workflow not in [*Workflow]:
+        raise ConfigError([f"workflow: expected one of {', '.join(Workflow)}."])
+    overrides = typed["pillar"] if isinstance(typed.get("pillar"), dict) else {}
+    if str(typed.get("mods") or next(iter(positional), "")).startswith(f"{PILLAR}."):  # a site's own SLS has its own keys
+        arguments.parse({"pillar": arguments.overrides}, {"pillar": overrides})
+    merged = {name: __pillar__.get(name) for name in request.ARGUMENTS if name in __pillar__}
+    values = request.parse_arguments(request.passed(merged, declaration.stored, overrides) if merged else {})
+    if restore := __pillar__.get("kubernetes_controller_restore"):
+        source = {
+            key: os.path.abspath(value) if key == "file" else str(value) for key, value in restore.get("source", {}).items()
+        }
+        values |= {"source": source, "token": restore.get("confirm") and str(restore["confirm"])}
+    if worker := __pillar__.get("kubernetes_controller_worker"):
+        values["worker"] = Worker(str(worker.get("name", "")), str(worker.get("address", "")), worker.get("server") or "")
+    return Request(
+        Workflow(workflow),
+        cluster=__pillar__.get(clusters.CLUSTER),
+        test=bool(__opts__["test"]),
+        overrule_test=typed.get("test") is False,
+        saltenv=declaration.saltenv,
+        pillarenv=declaration.pillarenv,
+        **values,
+    )

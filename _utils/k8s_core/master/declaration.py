@@ -1,0 +1,74 @@
+"""What the master's pillar declares, for one command."""
+
+import functools
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import salt.loader
+import salt.utils.minions
+
+from k8s_core.errors import ConfigError
+from k8s_core.master.formula import Formula
+from k8s_core.model.config import clusters, resolve
+from k8s_core.model.config.rows import Config
+from k8s_core.model.request import with_overrides
+from k8s_core.system import pillar, rendering
+
+RECORD_DIR = "/var/log/kubernetes_controller"
+
+
+@dataclass
+class Declaration:
+    """Pillar and formula in the environments of a command, each read once. The pillar cache is bypassed."""
+
+    opts: Mapping[str, Any]
+    saltenv: str | None = None
+    pillarenv: str | None = None
+    merged: Mapping[str, Any] | None = None  # the pillar of an orchestration, in which Salt has merged the overrides
+
+    @property
+    def environment(self) -> str:
+        return self.saltenv or self.opts.get("saltenv") or "base"
+
+    @functools.cached_property
+    def formula(self) -> Formula:
+        return Formula.read(self.opts, self.environment)
+
+    @functools.cached_property
+    def stored(self) -> Mapping[str, Any]:
+        """The pillar of the master's own id. Raises ``Unrendered`` with file and line."""
+        grains = self.opts.get("grains") or salt.loader.grains(self.opts)
+        return self._compile(self.opts["id"], grains)
+
+    def reload(self) -> "Declaration":
+        return Declaration(self.opts, self.saltenv, self.pillarenv, self.merged)
+
+    def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
+        """Return the key ``kubernetes_controller`` of one cluster. Raises ConfigError if it is not clear which one is meant."""
+        return clusters.declared(with_overrides(self.stored if self.merged is None else self.merged, overrides or {}), cluster)
+
+    def resolve(self, declared: Any) -> Config:
+        """Return the configuration of the cluster. Raises ConfigError with every mistake."""
+        if self.formula.defaults.get("version") != pillar.VERSION:
+            raise ConfigError([f"This master has version {pillar.VERSION} of the modules. Run `salt-run saltutil.sync_all`."])
+        with pillar.understood():
+            return resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
+
+    def record_dir(self, cluster: str | None) -> str:
+        """Return ``rollout:record_dir``, also of a pillar that is invalid: the record tells why."""
+        declared = self.declared(cluster)
+        rollout = declared.get("rollout") if isinstance(declared, Mapping) else None
+        directory = rollout.get("record_dir") if isinstance(rollout, Mapping) else None
+        return directory if isinstance(directory, str) and directory.startswith("/") else RECORD_DIR
+
+    def rendering_errors(self, minion: str) -> list[str]:
+        """Return file and line of what keeps Salt from rendering the pillar of a minion. The minion is not told these."""
+        try:
+            self._compile(minion, salt.utils.minions.get_minion_data(minion, self.opts)[1] or {})
+        except rendering.Unrendered as exc:
+            return exc.errors
+        return []
+
+    def _compile(self, minion: str, grains: Mapping[str, Any]) -> Mapping[str, Any]:
+        return rendering.compile_pillar(self.opts, grains, minion, self.environment, self.pillarenv or self.opts.get("pillarenv"))

@@ -1,0 +1,133 @@
+"""The one loop that executes workflows. It owns the run lock, cancellation, progress and the record."""
+
+import collections
+import contextlib
+import logging
+import signal
+import threading
+import traceback
+from collections.abc import Callable, Iterable, Iterator
+from typing import Protocol
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master import survey
+from k8s_core.master.declaration import Declaration
+from k8s_core.master.lock import run_lock
+from k8s_core.master.report.reporter import Reporter
+from k8s_core.master.step import Plan, Run, Step, refusal
+from k8s_core.master.transport import Transport
+from k8s_core.model.config.rows import Config
+from k8s_core.model.request import Request
+from k8s_core.model.result import Outcome, Result
+
+log = logging.getLogger(__name__)
+
+Steps = Callable[[Config, Request], Iterable[Step]]
+VALID_PILLAR = "The pillar of kubernetes_controller is valid"
+
+
+class Observer(Protocol):
+    def started(self, step: Step) -> None: ...
+    def ended(self, step: Step, result: Result) -> None: ...
+    def skipped(self, steps: Iterable[Step]) -> None: ...
+
+
+def run(workflow: Steps, request: Request, declaration: Declaration, reporter: Reporter) -> None:
+    """Run a workflow. ``reporter`` has the result then."""
+    try:
+        directory = declaration.record_dir(request.cluster)
+    except FormulaError as exc:  # nobody knows whose record it would be
+        reporter.refused(refusal(VALID_PILLAR, str(exc)))
+        return
+    with reporter.recording(directory), stop_signals() as stop, contextlib.ExitStack() as stack:
+
+        def keep_waiting(holder: str) -> bool:
+            reporter.waits_for_lock(holder)
+            return not stop.is_set()
+
+        if not request.test and not stack.enter_context(run_lock(directory, reporter.description, keep_waiting)):
+            reporter.refused(refusal("This run has the lock", "Another run still changes this cluster. Nothing was started."))
+            return
+        if reporter.has_lock():  # after a wait, in which the pillar may have changed
+            declaration = declaration.reload()
+        try:
+            config = declaration.resolve(declaration.declared(request.cluster, request.pillar))
+        except FormulaError as exc:
+            reporter.refused(refusal(VALID_PILLAR, str(exc)))
+            return
+        transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
+        transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop.is_set())
+        stack.callback(transport.close)
+        context = Run(request, config, declaration, transport, stop.is_set)
+        outcome = execute([Plan("The workflow is planned", lambda _: workflow(config, request))], context, reporter)
+        with suppress(CommandExecutionError, OSError):  # the run has ended, and its result is to be shown
+            survey.complete_health(context)
+        reporter.finish(outcome, context)
+
+
+def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
+    """Execute steps in their order. After a failure, a pause or a request to stop, no later step begins."""
+    queue, outcome = collections.deque(steps), Outcome.OK
+    while queue and outcome is Outcome.OK:
+        if run.stop_requested():
+            outcome = Outcome.STOPPED
+        elif isinstance(step := queue.popleft(), Plan):
+            queue.extendleft(reversed(_expand(step, run)))
+        elif not (result := _execute_step(step, run, observer)).passed:
+            outcome = result.outcome
+            for remedy in step.on_failure:
+                _execute_step(remedy, run, observer)
+            queue = collections.deque(later for later in queue if later.title not in [done.title for done in step.on_failure])
+    while run.undo and outcome is not Outcome.OK:
+        _execute_step(run.undo.pop(), run, observer)
+    observer.skipped(queue)
+    return outcome
+
+
+def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
+    observer.started(step)
+    if step.changes_nodes and not run.test:
+        run.health.clear()
+    try:
+        result = step.attempt(run)
+    except Exception as exc:  # noqa: BLE001 (the run has to end in order, with its record)
+        result = Result(_internal_error(exc), Outcome.FAILED)
+    observer.ended(step, result)
+    return result
+
+
+def _expand(plan: Plan, run: Run) -> list[Step]:
+    try:
+        return list(plan.expand(run))
+    except (CommandExecutionError, OSError) as exc:
+        return [refusal(plan.title, plan.explain(exc, run))]
+    except Exception as exc:  # noqa: BLE001 (as above)
+        return [refusal(plan.title, _internal_error(exc))]
+
+
+def _internal_error(error: Exception) -> str:
+    """The message of an unexpected exception may quote a secret, so only its type and place are shown."""
+    log.debug("Internal error %s:\n%s", type(error).__name__, "".join(traceback.format_tb(error.__traceback__)))
+    frame = traceback.extract_tb(error.__traceback__)[-1]
+    place = f"{frame.filename.rpartition('/')[2]}, {frame.name}, line {frame.lineno}"
+    return f"Internal error of the formula: {type(error).__name__} in {place}. Please report it, with the output of `-l debug`."
+
+
+@contextlib.contextmanager
+def stop_signals() -> Iterator[threading.Event]:
+    """
+    Turn SIGINT and SIGTERM into a request to stop, and ignore SIGHUP: a closed terminal does not end a run.
+
+    Where Salt runs a workflow in a thread, as the reactor does, it handles the signals itself.
+    """
+    stop, previous = threading.Event(), {}
+    if threading.current_thread() is threading.main_thread():
+        previous = {number: signal.signal(number, lambda *_: stop.set()) for number in (signal.SIGINT, signal.SIGTERM)}
+        previous[signal.SIGHUP] = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        yield stop
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)

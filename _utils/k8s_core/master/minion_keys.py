@@ -1,0 +1,69 @@
+"""The Salt keys of minions on this master."""
+
+from collections.abc import Mapping, Sequence
+from typing import Any
+
+import salt.key
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import messages
+
+Keys = Mapping[str, Sequence[str]]  # minion ids by the state of their keys, as in ``salt-key -L``
+ADVICE = {
+    "minions": (
+        "Its key is accepted. Check that salt-minion runs there, has room on its disk (`df -h /var`) and reaches this master "
+        "(`salt {node} test.ping`). A minion before Salt 3006.12 or 3007.4 cannot log in (minimum_auth_version). "
+        "If the machine is gone, docs/runbook.md, 'A controller is gone', says how to replace it and "
+        "how to change the others meanwhile."
+    ),
+    "minions_pre": "Its key waits to be accepted: `salt-key -a {node}`.",
+    "minions_rejected": "Its key was rejected (`salt-key -L`).",
+    "minions_denied": "Its key was denied, as the master has another key for this id (`salt-key -L`).",
+}
+
+
+def known(opts: Mapping[str, Any]) -> Keys:
+    """Return the keys, or {} if they cannot be listed. For decisions that are safe without them."""
+    with suppress(FormulaError):
+        return _list(opts)
+    return {}
+
+
+def admitted(opts: Mapping[str, Any]) -> list[str]:
+    """Return the minions whose keys are accepted, or wait for that. Raises FormulaError if the keys cannot be listed."""
+    keys = _list(opts)
+    if not keys.get("minions"):  # Salt lists a directory that it cannot read as an empty one
+        raise FormulaError("Cannot list the Salt keys of this master: none is accepted. Check `salt-key -L`.")
+    return [*keys["minions"], *keys.get("minions_pre", ())]
+
+
+def reject(opts: Mapping[str, Any], node: str) -> None:
+    """Reject a key, accepted or not. The master then replaces the key with which it publishes. Raises FormulaError."""
+    try:
+        with salt.key.get_key(opts) as keys:
+            keys.reject(match_dict={state: [node] for state in ("minions", "minions_pre")}, include_accepted=True)
+    except Exception as exc:  # whatever the master's store of keys raises
+        raise FormulaError(f"Cannot reject the Salt key of {node}: {exc}") from exc
+    if node in admitted(opts):  # Salt only logs a key that it cannot move
+        raise FormulaError(f"The Salt key of {node} is still accepted. Run `salt-key -r {node} --include-accepted`.")
+
+
+def no_response(node: str, keys: Keys) -> str:
+    """Return the error for a declared controller that did not respond, with what its key tells of the cause."""
+    error = f"kubernetes_controller:controllers:{node}: the minion did not answer"
+    if state := next((state for state in ADVICE if node in keys.get(state, ())), None):
+        return f"{error}. {ADVICE[state].format(node=node)}"
+    accepted = keys.get("minions") or []
+    return (
+        f"{error}: this master has no key of that id{messages.hint(node, accepted)}. Correct the id, or accept the key of that "
+        f"minion (accepted: {messages.some(accepted, 10) or 'none'})."
+    )
+
+
+def _list(opts: Mapping[str, Any]) -> Keys:
+    try:
+        # The master's cache of keys is up to a minute old, and an eviction has to see its own rejection.
+        with salt.key.get_key({**opts, "key_cache": ""} if opts.get("key_cache") else opts) as keys:
+            return dict(keys.list_keys())
+    except Exception as exc:  # whatever the master's store of keys raises
+        raise FormulaError(f"Cannot list the Salt keys of this master: {exc}. Check that `salt-key -L` works.") from exc

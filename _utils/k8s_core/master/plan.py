@@ -1,0 +1,177 @@
+"""How a rollout goes over the controllers: pure functions of the configuration and the survey."""
+
+from collections.abc import Collection
+from dataclasses import dataclass, field, replace
+from typing import Literal
+
+from k8s_core.model import bootstrap, messages
+from k8s_core.model.config import releases, schema
+from k8s_core.model.config.rows import Config
+from k8s_core.model.config.schema import API
+from k8s_core.model.status import ClusterStatus, MemberStatus, NodeStatus
+
+CLEAN = "`salt {0} state.apply kubernetes_controller.clean`"
+Mode = Literal["automatic", "renewals"]
+
+
+@dataclass(frozen=True)
+class Membership:
+    """How the members of etcd, and the machines, follow the declared controllers."""
+
+    keeper: str  # the controller that removes other members
+    notes: list[str] = field(default_factory=list)  # for the operator: the changes in their order, and what stays
+    changes: bool = False  # of etcd's members
+    remove_first: bool = False  # members that are lost leave before anything else changes
+    remove_last: bool = False  # undeclared members leave when no API server uses them any more
+    replace: list[str] = field(default_factory=list)  # controllers whose data are lost
+    leaving: list[str] = field(default_factory=list)  # former controllers that are cleaned
+    vacated: list[str] = field(default_factory=list)  # addresses at which no controller is by the end of this run
+    refusal: str = ""  # why they must not leave
+
+
+@dataclass(frozen=True)
+class Phase:
+    sls: list[str]  # below kubernetes_controller
+    nodes: list[str]  # in their order
+
+
+@dataclass(frozen=True)
+class RolloutPlan:
+    installed: bool  # something of the formula is live, so all rehearse before any changes
+    serving: bool  # an API server may serve, so one node changes after another
+    phases: list[Phase]
+    mode: Mode
+    etcd_full: bool  # then it has no room for the restart lock; while one node changes after another, none is needed
+    newcomers: list[str]  # do not share the cluster's address until all others know them
+    membership: Membership
+    converged: list[str]  # nodes on which no SLS has anything to do
+
+
+def mode(config: Config, scheduled: bool) -> Mode:
+    """``rollout:mode: manual`` waits for an operator. A run that nobody started promotes only renewed certificates then."""
+    return "renewals" if scheduled and config["rollout"]["mode"] != "automatic" else "automatic"
+
+
+def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> RolloutPlan:
+    controllers, statuses = config["controllers"], cluster.nodes
+    idle = [node for node, status in statuses.items() if API not in status["runs"]]  # one that did not report may serve
+    installed = len(idle) < len(controllers) or any(API in status["live"] for status in statuses.values())
+    members = {node: status["member"] for node, status in statuses.items()} if installed and config["etcd"]["managed"] else {}
+    stopped, blank = _without_member(config, cluster)
+    stopped += [node for node, member in members.items() if member.get("ended")]
+    lost = blank if cluster.state.get("members") else []
+    # A member that is started alone waits for the others, so without a quorum all start at once.
+    serving = len(idle) < len(controllers) and _has_quorum(config, cluster.state, {*lost, *stopped})
+    members_serving = members if serving else {}
+
+    # What does not serve comes first, then what has a new address, since the others wait for it. etcd's leader goes last.
+    moved = [node for node, address in controllers.items() if cluster.state.get("nodes", {}).get(node, address) != address]
+    order = sorted(controllers, key=lambda node: (node not in idle, node not in moved))
+    etcd_order = sorted(order, key=lambda node: (node not in stopped + blank, bool(members_serving.get(node, {}).get("leads"))))
+    phases = [Phase(sls, etcd_order if sls == ["etcd"] else order) for sls in config["phases"]]
+    # Nothing may be newer than its API server (https://kubernetes.io/releases/version-skew-policy/), so on the way back API
+    # servers go last. One that does not run has to be repaired first, though: nothing passes its gate beside it.
+    if serving and not idle and any(_is_downgrade(status, config) for status in statuses.values()):
+        phases.sort(key=lambda phase: (phase.sls != ["etcd"], "apiserver" in phase.sls))
+
+    membership = _membership(config, cluster, members_serving)
+    if mode(config, scheduled) != "automatic":  # only the operator lets a machine go
+        membership = replace(membership, remove_first=False, remove_last=False, leaving=[], vacated=[], refusal="")
+    newcomers = [node for node, address in controllers.items() if bootstrap.is_new_place(cluster.state, address)]
+    # The survey's test run knew nothing of machines that come or go.
+    steady = not (newcomers or membership.changes or membership.remove_last or membership.leaving or membership.vacated)
+    return RolloutPlan(
+        installed=installed,
+        serving=serving,
+        phases=phases,
+        mode=mode(config, scheduled),
+        etcd_full=any(member.get("full") for member in members.values()),
+        newcomers=newcomers if config["endpoint"]["managed"] else [],
+        membership=membership,
+        converged=[node for node, status in statuses.items() if status.get("converged") and serving and steady],
+    )
+
+
+def needs(status: NodeStatus | None, sls: Collection[str]) -> bool:
+    """Tell whether some SLS may have something to do on a node. Its status rules that out only for those of a component."""
+    idle = {key for key, component in schema.CONTROL_PLANE.items() if status and component not in status["due"]}
+    return any(name.rpartition(".")[2] not in idle for name in sls)
+
+
+def replaced(config: Config, cluster: ClusterStatus) -> list[str]:
+    """Return the controllers whose members are replaced: nothing of them is there, or the operator says that they are lost."""
+    lost = _without_member(config, cluster)[1] if cluster.state.get("members") else []
+    return sorted({*lost, *config["rollout"]["replace"]} - {*_kept(config, cluster)})
+
+
+def _kept(config: Config, cluster: ClusterStatus) -> list[str]:
+    named = config["rollout"]["replace"] if config["etcd"]["managed"] else []
+    return [node for node in named if node in cluster.nodes and cluster.nodes[node]["data"]]
+
+
+def _without_member(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str]]:
+    """Return the controllers whose member is installed and does not run, and those that have nothing of one."""
+    idle = [node for node, status in cluster.nodes.items() if API not in status["runs"]]
+    if not config["etcd"]["managed"] or len(idle) == len(config["controllers"]):
+        return [], []
+    down = {node: status for node, status in cluster.nodes.items() if "etcd" not in status["runs"]}
+    stopped = [node for node, status in down.items() if "etcd" in status["live"]]
+    return stopped, [node for node, status in down.items() if node not in stopped and not status["data"]]
+
+
+def _has_quorum(config: Config, state: bootstrap.Mark, without: Collection[str]) -> bool:
+    names = {address: node for node, address in state.get("nodes", {}).items()}  # a machine may have another minion id now
+    voters = set(state.get("members") or config["controllers"])
+    return len(voters - {names.get(config["controllers"][node], node) for node in without}) > len(voters) // 2
+
+
+def _is_downgrade(status: NodeStatus, config: Config) -> bool:
+    return releases.minor(status["live"].get(API)) > releases.minor(config["release"])
+
+
+def _membership(config: Config, cluster: ClusterStatus, members: dict[str, MemberStatus]) -> Membership:
+    changes = next((member["changes"] for member in members.values() if member.get("changes")), [])
+    kinds, lost = {change["how"] for change in changes}, replaced(config, cluster)
+    staying = [node for node in members if node not in lost and all(change["minion"] != node for change in changes)]
+    silent = [node for node, former in cluster.former.items() if not former.responds]
+    installed = [node for node, former in cluster.former.items() if former.installed]
+    restored = cluster.state.get("members") == {}  # maybe on other machines: what still serves may be the original
+    originals = [node for node in installed if restored and cluster.former[node].serving is not False]
+    leaving = [node for node in installed if node not in originals]
+    may_return = [node for node in silent if not cluster.former[node].rejected]
+    places = [place for key in bootstrap.PLACES for place in (cluster.state.get(key) or {}).items()]
+    notes = [
+        *(change["said"] for change in changes),
+        *(f"{node} does not answer, and stays as it is. If it comes back: {CLEAN.format(node)}" for node in silent),
+        *(
+            f"{node} still serves, maybe as the original of this copy, and stays. If it is to go: {CLEAN.format(node)}"
+            for node in originals
+        ),
+        *(
+            f"kubernetes_controller:rollout:replace: {node} has data in {config['etcd']['data_dir']}/member, so its member "
+            f"stays. If they are of no use, move them away, and run this again. Otherwise take {node} out of this list."
+            for node in _kept(config, cluster)
+        ),
+    ]
+    return Membership(
+        keeper=next(iter(staying or config["controllers"])),
+        notes=notes,
+        changes=bool(changes),
+        remove_first="remove" in kinds and bool(staying),
+        remove_last=bool(config["etcd"]["managed"] and cluster.former or kinds & {"release", "vote"}),
+        replace=lost,
+        leaving=leaving,
+        vacated=sorted({address for node, address in places if node not in may_return} - {*config["controllers"].values()}),
+        refusal="" if "names" in config["rollout"]["ignore"] else _workers_cut_off(cluster, leaving),
+    )
+
+
+def _workers_cut_off(cluster: ClusterStatus, leaving: Collection[str]) -> str:
+    return "\n".join(
+        f"kubernetes_controller:controllers: {node} is not declared any more, but workers find the API servers only there "
+        f"({messages.some(former.workers, 5)}), and would be NotReady. Declare it again, give the API servers an address that "
+        "stays (kubernetes_controller:endpoint), and roll out. Then lead the workers there (docs/workers.md, Point workers to "
+        f"another address), and take {node} out. {messages.override('names')}"
+        for node, former in cluster.former.items()
+        if node in leaving and former.workers and former.serving  # where no API server runs, nothing is lost
+    )

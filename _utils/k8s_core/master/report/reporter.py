@@ -1,0 +1,171 @@
+"""Reports a run while it lasts: lines on the terminal, a log, and the record."""
+
+import concurrent.futures
+import contextlib
+import glob
+import os
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from k8s_core.errors import suppress
+from k8s_core.master.pki import workers
+from k8s_core.master.report import store, terminal
+from k8s_core.master.report.record import Recorder, part_of, word
+from k8s_core.master.step import Report, Run, Step
+from k8s_core.master.steps.nodes import Apply
+from k8s_core.model.record import Record
+from k8s_core.model.request import Request
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import files
+from k8s_core.system.pki import expiry
+
+Printer = Callable[[str], None]
+QUIET_S = 15  # without a line, until one tells what is being waited for
+MAX_LINE_CHARS = 2000
+
+
+class Reporter:
+    """``show`` prints a line, and ``alert`` one that explains a long wait. Steps with nothing to do go only to the log."""
+
+    def __init__(self, jid: str, what: str, request: Request, show: Printer, alert: Printer) -> None:
+        self._recorder, self._show, self._alert = Recorder(jid, what, request.test, time.time()), show, alert
+        self._printer = concurrent.futures.ThreadPoolExecutor(max_workers=1)  # a terminal that hangs holds up no step
+        cluster = f" of {request.cluster}" if request.cluster else ""
+        self._heading = f"{what} {jid}{cluster}, all times UTC. Ctrl-C stops it after the current step."
+        self._path: str | None = None  # of record and log, without the suffix
+        self._step, self._began, self._spoke = "", 0.0, time.monotonic()
+        self._waited = self._stopping = False
+        self.results: list[tuple[Step, Result, float]] = []  # with the seconds that each took
+        self.location = ""  # for the operator: where the record is, or why there is none
+
+    @property
+    def record(self) -> Record:
+        return self._recorder.record
+
+    @property
+    def description(self) -> str:
+        return f"the {self.record['what']} of {self.record['started']}"
+
+    @contextlib.contextmanager
+    def recording(self, directory: str) -> Iterator[None]:
+        """Keep the record in ``directory``. At the end, all lines are printed."""
+        self.record["turn"] = "" if self.record["test"] else "another run"
+        try:
+            self._path = store.create(directory, self.record["started"])
+            self.location = f"Record: {self._path}.json, log: {os.path.basename(self._path)}.log"
+        except OSError as exc:
+            self._cannot_record(directory, exc)
+        with self._printer:
+            self._write(self._heading)
+            yield
+        with suppress(OSError):
+            store.prune(directory)
+
+    def waits_for_lock(self, holder: str) -> None:
+        if not self._waited or holder != self.record["turn"]:
+            self._waited, self.record["turn"] = True, holder
+            text = terminal.line("master", f"waits for {holder} to end. Ctrl-C gives up.")
+            self._printer.submit(self._alert, text)
+            self._write(text, shown=False)
+
+    def has_lock(self) -> bool:
+        """Note that the run may begin. Returns whether it had to wait."""
+        self.record["turn"] = ""
+        self._save()
+        return self._waited
+
+    def refused(self, step: Report) -> None:
+        """End a run that could not begin."""
+        self.started(step)
+        self.ended(step, step.result)
+        self._recorder.end(Outcome.FAILED, time.time())
+        self._save()
+
+    def started(self, step: Step) -> None:
+        self._step, self._began = step.title, time.time()
+        self.record["awaits"] = f"{step.title} (since {terminal.time_of_day(self._began)})"
+        nodes = step.nodes if isinstance(step, Apply) else ()
+        self._recorder.add_nodes(nodes)
+        if step.listed:
+            self._line(f"{step.title}: starts" + (f" on {', '.join(nodes)}" if len(nodes) > 1 else ""), shown=step.changes_nodes)
+
+    def ended(self, step: Step, result: Result) -> None:
+        if not step.listed:
+            return
+        now, part = time.time(), ", ".join(map(part_of, step.sls or ["control plane"])) if isinstance(step, Apply) else step.part
+        self._recorder.step(step.title, part, result, self._began, now)
+        self.results.append((step, result, now - self._began))
+        # A failure, a question and an answer are printed once, at the end.
+        text = result.message if result.passed or result.responses else result.outcome.name.lower()
+        text = "ended" if result.passed and result.summary and "\n" in text else text
+        shown = step.changes_nodes or bool(result.changes and not result.summary) or isinstance(step, Report) and step.prominent
+        self._line(f"{step.title}: {text} ({now - self._began:.1f} s)", shown=shown)
+
+    def skipped(self, steps: Iterable[Step]) -> None:
+        self.record["not_started"] = [*dict.fromkeys(step.title for step in steps if step.listed)]
+
+    def progress(self, node: str, event: Mapping[str, Any]) -> None:
+        self._recorder.add_nodes([node])
+        if self._recorder.progress(node, event, time.time()):
+            text = " ".join(str(event.get("said")).split())[:MAX_LINE_CHARS]
+            self._line(f"{event['component']:<23}  {word(event.get('step')):<8}  {text}", node)
+
+    def waiting(self, nodes: Sequence[str], activity: str, stopping: bool) -> None:
+        if stopping and not self._stopping:
+            self._stopping = True
+            self._line("stopping: the current step finishes, and no other step starts")
+        elif time.monotonic() - self._spoke > QUIET_S:
+            what = f"{activity} on" if activity else "no answer yet from"
+            self.record["awaits"] = f"{self._step} (since {terminal.time_of_day(self._began)}); {what} {', '.join(nodes)}"
+            self._line(f"waiting for {self._step} (for {time.time() - self._began:.0f} s); {what} {', '.join(nodes)}")
+
+    def finish(self, outcome: Outcome, run: Run) -> None:
+        record = self.record
+        surveyed = run.cluster.nodes or run.cluster.unsynced or run.cluster.errors
+        record["nodes"] = [*dict.fromkeys([*(run.config["controllers"] if surveyed else ()), *record["nodes"]])]
+        record["certificates"] = {node: expiry.judged(health["certificates"]) for node, health in run.health.items()}
+        with suppress(OSError, ValueError):
+            record["certificates"]["master"] = _master_certificates(run.config["pki"]["directory"])
+        self._recorder.end(outcome, time.time())
+        if record["result"] in ("failed", "stopped") and not run.test:
+            serving = {node: run.health[node]["serving"] for node in record["nodes"] if node in run.health}
+            record["api_down"] = [] if True in serving.values() else [node for node in serving if serving[node] is False]
+        record["awaits"] = ""
+        self._save()
+
+    def append_to_log(self, text: str) -> None:
+        if self._path:
+            with suppress(OSError), open(f"{self._path}.log", "a", encoding="utf-8", opener=files.private) as file:
+                file.write(f"{terminal.printable(text)}\n")
+
+    def _line(self, text: str, source: str = "master", shown: bool = True) -> None:
+        self._write(terminal.line(source, text), shown)
+
+    def _write(self, text: str, shown: bool = True) -> None:
+        if shown:
+            self._spoke = time.monotonic()
+            self._printer.submit(self._show, text)
+        self.append_to_log(text)
+        self._save()
+
+    def _save(self) -> None:
+        try:
+            if self._path:
+                store.save(self._path, self.record)
+        except OSError as exc:
+            self._cannot_record(os.path.dirname(str(self._path)), exc)
+
+    def _cannot_record(self, directory: str, error: OSError) -> None:
+        """The run goes on: a repair must not fail because the master's disk is full."""
+        self._path = None
+        self.location = (
+            f"kubernetes_controller:rollout:record_dir: no record of this rollout can be kept in {directory}: {error.strerror}. "
+            f"As root: install -d -m 0700 -o {files.account()} {directory}"
+        )
+
+
+def _master_certificates(root: str) -> dict[str, Any]:
+    shares = glob.glob(f"hosts/*/{workers.KEY}", root_dir=root)
+    parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *shares)}
+    return {part: certificates for part, certificates in parts.items() if certificates}

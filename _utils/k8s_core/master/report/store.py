@@ -1,0 +1,104 @@
+"""The directory of records on the master."""
+
+import glob
+import itertools
+import json
+import os
+from collections.abc import Iterator
+from typing import cast
+
+from k8s_core.errors import suppress
+from k8s_core.master.report import summary
+from k8s_core.model.record import Record
+from k8s_core.system import files
+
+NO_ROLLOUT = ("preparation", "backup", "survey")  # runs that change no controller
+KEEP, NEWEST = 100, 20  # records: how many of each kind stay, and how many tell how long a change takes
+# Records of release 0.2.0 have no ``kind``. These texts stood for it.
+FORMER_KINDS = {"To do it, run this again with confirm=True.": "question", "The next rollout goes on from there.": "silence"}
+
+
+def create(directory: str, started: str) -> str:
+    """Reserve the file of a record, and return its path without ``.json``. Raises OSError."""
+    os.makedirs(directory, mode=0o700, exist_ok=True)
+    base = os.path.join(directory, f"rollout-{started.replace(':', '').replace('-', '')}")
+    path, numbers = base, itertools.count(2)
+    while True:
+        try:
+            os.close(os.open(f"{path}.json", os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600))
+            return path
+        except FileExistsError:  # another run began in the same second
+            path = f"{base}-{next(numbers)}"
+
+
+def save(path: str, record: Record) -> None:
+    """Write a record. ``last.json`` leads to it, unless it waits for the run lock. Raises OSError."""
+    with open(f"{path}.json.new", "w", encoding="utf-8", opener=files.private) as handle:
+        handle.write(json.dumps(record, indent=1, default=str) + "\n")
+    os.replace(f"{path}.json.new", f"{path}.json")
+    if not record.get("turn"):
+        os.symlink(f"{os.path.basename(path)}.json", f"{path}.json.link")
+        os.replace(f"{path}.json.link", os.path.join(os.path.dirname(path), "last.json"))
+
+
+def prune(directory: str) -> None:
+    """Remove the oldest records. Plans, backups and runs that never began are counted apart: they push no rollout out."""
+    names = sorted({name.partition(".")[0] for name in os.listdir(directory) if name.startswith("rollout-")})
+    if len(names) <= KEEP:
+        return
+    rollouts = [name for name in names if _is_rollout(load(os.path.join(directory, f"{name}.json")))]
+    others = [name for name in names if name not in rollouts]
+    for name, suffix in itertools.product(rollouts[:-KEEP] + others[:-KEEP], ("json", "log", "html")):
+        with suppress(OSError):
+            os.unlink(os.path.join(directory, f"{name}.{suffix}"))
+
+
+def path_of(directory: str, name: str = "last") -> str:
+    """``name`` may end in ``.json``."""
+    return os.path.realpath(os.path.join(directory, f"{os.path.basename(name).removesuffix('.json')}.json"))
+
+
+def load(path: str) -> Record:
+    """Return a record of any release; only ``retcode`` and ``error`` if it cannot be read."""
+    try:
+        with open(path, encoding="utf-8") as handle:
+            record = json.load(handle)
+    except (OSError, ValueError) as exc:
+        return {"retcode": 1, "error": f"{path} cannot be read: {exc}"}
+    for failure, (ending, kind) in itertools.product(record.get("failures", ()), FORMER_KINDS.items()):
+        if failure["said"].endswith(ending):
+            failure.setdefault("kind", kind)
+    return cast(Record, record)
+
+
+def last_rollout(directory: str) -> Record:
+    """
+    Return the newest record of a run that could change a controller; if there is none, the newest. A run that waits for the lock
+    is only named, in ``behind``.
+    """
+    newest = load(path_of(directory))
+    if "error" in newest:
+        return newest
+    record = newest if _is_rollout(newest) else next(filter(_is_rollout, _newest_first(directory)), newest)
+    waiting = [run for run in itertools.islice(_newest_first(directory), NEWEST) if run.get("turn") and summary.is_running(run)]
+    return {**record, "behind": [*map(summary.verdict, reversed(waiting))]} if waiting else record
+
+
+def durations(directory: str) -> dict[str, float]:
+    """Return the seconds that the last successful change of each kind took, by keys such as ``kube-apiserver restart``."""
+    records = [*itertools.islice(filter(_is_rollout, _newest_first(directory)), NEWEST)]
+    return {
+        f"{row['component']} {str(row['process']).partition(' ')[0]}": row["seconds"]
+        for record in reversed(records)
+        for row in record["rows"]
+        if row["result"] == "new serving" and isinstance(row["seconds"], (int, float))
+    }
+
+
+def _is_rollout(record: Record) -> bool:
+    return record.get("test") is False and record.get("what") not in NO_ROLLOUT and not record.get("turn")
+
+
+def _newest_first(directory: str) -> Iterator[Record]:
+    paths = glob.glob(os.path.join(glob.escape(directory), "rollout-*.json"))
+    return map(load, sorted(paths, key=lambda path: path.removesuffix(".json"), reverse=True))

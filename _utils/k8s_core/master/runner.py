@@ -1,0 +1,137 @@
+"""What the functions of all runners have in common: checked arguments, an exit status, and errors as sentences."""
+
+import functools
+import inspect
+import logging
+import os
+from collections.abc import Callable, Mapping, MutableMapping, Sequence
+from typing import Any
+
+import salt.loader
+import salt.version
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import ConfigError, suppress
+from k8s_core.master.declaration import Declaration
+from k8s_core.master.report import terminal
+from k8s_core.model import arguments
+from k8s_core.model.record import Record
+from k8s_core.system import synced
+
+Command = Callable[..., Any]
+CLIENT_KEYWORDS = ("timeout", "full_return", "print_event", "tgt", "tgt_type")  # salt-api passes them on with the arguments
+OLDEST_MASTER = (3008, 2)  # before, RunnerClient is no context manager; as in map.jinja and FORMULA
+RESTARTED = "k8s_restarted"  # in the context
+
+
+class _Outdated(Exception):
+    """The code that runs was just replaced by a sync."""
+
+
+class Runner:
+    """``opts``, ``context`` and ``runners`` are the loader's."""
+
+    def __init__(self, name: str, opts: Mapping[str, Any], context: MutableMapping[str, Any], runners: Mapping[str, Any]) -> None:
+        self._name, self._opts, self._context, self._runners = name, opts, context, runners
+        for logger in ("salt.runner", "salt.minion"):  # salt-run ends each command with a warning on its own unclosed resources
+            logging.getLogger(logger).addFilter(_is_shown)
+
+    def command(
+        self, former_order: Sequence[str] = (), extra: Mapping[str, arguments.Parser] | None = None
+    ) -> Callable[[Command], Command]:
+        """
+        Decorate a runner function whose arguments have the types of ``model.arguments``. A wrong one ends it with exit status 1
+        before it begins, and so does a CommandExecutionError. Salt itself would print the usage and exit with 0.
+
+        ``former_order`` has the positional arguments of an earlier release. They count if the values fit their types. ``extra``
+        has the parsers of what ``**options`` takes.
+        """
+
+        def decorate(function: Command) -> Command:
+            @functools.wraps(function)
+            def run(*positional: Any, **keywords: Any) -> Any:
+                if tuple(salt.version.__version_info__[:2]) < OLDEST_MASTER:
+                    return self.failed(
+                        f"This master runs Salt {salt.version.__version__}, and this formula needs 3008.2 or newer. "
+                        "Upgrade Salt. Nothing was started."
+                    )
+                if not self._is_typed:
+                    keywords = {name: value for name, value in keywords.items() if name not in CLIENT_KEYWORDS}
+                try:
+                    return function(**_bind(function, positional, keywords, former_order, extra))
+                except _Outdated:
+                    return self._restart(function.__name__, positional, keywords)
+                except ConfigError as exc:
+                    return self.failed(f"{exc}\nNothing was started.")
+                except CommandExecutionError as exc:
+                    return self.failed(str(exc))
+
+            # Salt checks keywords against the wrapped function, and passes unknown ones only to a signature that takes any.
+            parameters = [p for p in inspect.signature(function).parameters.values() if p.kind is not p.VAR_KEYWORD]
+            signature = inspect.Signature([*parameters, inspect.Parameter("options", inspect.Parameter.VAR_KEYWORD)])
+            del run.__wrapped__
+            vars(run)["__signature__"] = signature
+            return run
+
+        return decorate
+
+    def declaration(self, saltenv: str | None, pillarenv: str | None) -> Declaration:
+        """A ``saltenv`` in the master's configuration counts as if the command named it."""
+        return Declaration(self._opts, saltenv or self._opts.get("saltenv"), pillarenv)
+
+    def sync(self, declaration: Declaration) -> None:
+        """Bring the master's modules up to date. If this code is among them, the command starts again."""
+        root = self._opts["extension_modules"]
+        if self._context.get(RESTARTED) or declaration.formula.matches(synced.installed(root), master=True):
+            return
+        is_synced = os.path.realpath(__file__).startswith(os.path.realpath(root) + os.sep)
+        environments = [*dict.fromkeys(["base", declaration.environment])]  # a sync removes the modules of all others
+        for kind in (*synced.KINDS, *["runners"] * is_synced):
+            self._runners[f"saltutil.sync_{kind}"](saltenv=environments)
+        if is_synced:
+            raise _Outdated
+
+    def show(self, text: str, aside: bool = False) -> None:
+        terminal.show(self._opts, text, aside)
+
+    def failed(self, error: str) -> Record:
+        """Show an error, and return it as a dictionary: Salt takes the exit status only from that."""
+        self.show(error)
+        return self.answer({"retcode": 1, "error": error})
+
+    def answer(self, record: Record) -> Record:
+        """Return what was shown already, with its exit status. Salt prints it only with ``--out``."""
+        self._context["retcode"] = record["retcode"]
+        if not self._opts.get("output"):
+            # Salt has no outputter that prints nothing. Without this, the whole record would follow the summary.
+            with suppress(KeyError, ReferenceError, AttributeError):
+                globals()["__jid_event__"].print_func = None  # Salt puts it beside the function that it calls, which is ``run``
+        return record
+
+    @property
+    def _is_typed(self) -> bool:
+        """Whether salt-run started this, and not a schedule, a reactor or salt-api."""
+        return bool(self._opts.get("fun"))
+
+    def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any]) -> Any:
+        context = {RESTARTED: True}
+        result = salt.loader.runner(dict(self._opts), context=context)[f"{self._name}.{function}"](*positional, **keywords)
+        self._context["retcode"] = context.get("retcode", 0)
+        return result
+
+
+def _is_shown(record: logging.LogRecord) -> bool:
+    return not str(record.msg).startswith("unclosed ")
+
+
+def _bind(
+    function: Command,
+    positional: Sequence[Any],
+    keywords: Mapping[str, Any],
+    former_order: Sequence[str],
+    extra: Mapping[str, arguments.Parser] | None,
+) -> dict[str, Any]:
+    if former_order and positional and type(positional[0]) is not int:  # a number is the name of a cluster
+        with suppress(ConfigError):
+            return arguments.bind(function, positional, keywords, former_order, extra)
+    return arguments.bind(function, positional, keywords, extra=extra)

@@ -1,0 +1,105 @@
+"""What a workflow consists of: steps, which are values, and the run in which the engine executes them."""
+
+import os
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, field
+from typing import Any, ClassVar
+
+from salt.exceptions import CommandExecutionError, SaltInvocationError
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.declaration import Declaration
+from k8s_core.master.transport import Transport
+from k8s_core.model.config.rows import Config
+from k8s_core.model.request import Request
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import ClusterStatus, Health
+from k8s_core.system import files
+
+CONFIRM = "Nothing was changed. To do it, run this again with confirm=True."
+STOPPED = "Stopped, as requested."
+
+
+class Stopped(FormulaError):
+    """A long step has ended early, as the operator asked."""
+
+
+@dataclass
+class Run:
+    """What steps work with, and what they leave for later steps."""
+
+    request: Request
+    config: Config
+    declaration: Declaration
+    transport: Transport
+    stop_requested: Callable[[], bool] = lambda: False
+    cluster: ClusterStatus = field(default_factory=ClusterStatus)  # as of the last survey
+    health: dict[str, Health] = field(default_factory=dict)  # of the nodes that nothing has changed since they reported it
+    undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
+    planned_paths: set[str] = field(default_factory=set)  # a test run: the files that the master would have made by now,
+    planned_files: dict[str, Any] = field(default_factory=dict)  # and what controllers are told of them
+
+    @property
+    def test(self) -> bool:
+        return self.request.test
+
+    @property
+    def changed(self) -> Outcome:
+        """The outcome of a step that has something to change."""
+        return Outcome.PLANNED if self.test else Outcome.OK
+
+
+@dataclass(frozen=True)
+class Step:
+    """In a test run, a step changes nothing and reports what it would change."""
+
+    title: str  # what is true after it
+    on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
+    part: ClassVar[str] = ""  # what a failure is about, for its heading
+    changes_nodes: ClassVar[bool] = False  # then its start is printed, too
+    listed: ClassVar[bool] = True  # False for bookkeeping that tells the operator nothing
+
+    def execute(self, run: Run) -> Result:
+        """Raises FormulaError or OSError for a failure that needs no more than its message."""
+        raise NotImplementedError
+
+    def attempt(self, run: Run) -> Result:
+        try:
+            return self.execute(run)
+        except Stopped:
+            return Result(STOPPED, Outcome.STOPPED)
+        except (CommandExecutionError, SaltInvocationError, OSError) as exc:
+            return Result(self.explain(exc, run), Outcome.FAILED)
+
+    def explain(self, error: Exception, run: Run) -> str:
+        if isinstance(error, PermissionError) and os.geteuid() and "pki" in run.config:
+            advice = files.access_advice(str(error.filename), run.config["pki"]["directory"])
+            user = files.account()
+            return f"{error.filename}: the salt-master runs as {user}, who has no access to it. {advice}, and run this again."
+        return str(error)
+
+
+@dataclass(frozen=True)
+class Plan(Step):
+    """Steps that depend on what the steps before have found. The engine puts them in its place."""
+
+    expand: Callable[[Run], Iterable[Step]]
+
+
+@dataclass(frozen=True)
+class Report(Step):
+    """A step whose result the plan knows already: a note, a refusal or a question."""
+
+    result: Result
+    prominent: bool = False  # printed at once
+
+    def execute(self, run: Run) -> Result:
+        return self.result
+
+
+def refusal(title: str, message: str) -> Report:
+    return Report(title, Result(message, Outcome.FAILED))
+
+
+def question(title: str, message: str) -> Report:
+    return Report(title, Result(f"{message}\n{CONFIRM}", Outcome.UNCONFIRMED))

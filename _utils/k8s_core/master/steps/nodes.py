@@ -1,0 +1,149 @@
+"""Steps that ask the controllers, or run states on minions."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master import cluster, plan, survey
+from k8s_core.master.pki import rotation, workers
+from k8s_core.master.step import Run, Step
+from k8s_core.model import result
+from k8s_core.model.config.rows import Config
+from k8s_core.model.request import Options
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import pillar, synced
+
+FORMULA = "kubernetes_controller"
+
+
+def options(config: Config, **rollout: Any) -> Options:
+    """Return the options that give a node the master's ``rollout``, and so the operator's overrides, with these changes."""
+    return Options({"rollout": {**config["rollout"], **rollout}})
+
+
+@dataclass(frozen=True)
+class Survey(Step):
+    """Changes nothing but the formula's code on the controllers."""
+
+    title: str = "Every controller answers and has a valid pillar"
+    compare: Options | None = None  # a controller whose components are up to date tests the whole formula with these
+    required: bool = True  # False: controllers may be missing
+    part = "controllers"
+
+    def execute(self, run: Run) -> Result:
+        if errors := survey.master_errors(run):
+            raise FormulaError("\n".join(errors))
+        config, directory = run.config, run.config["pki"]["directory"]
+        state = cluster.read(directory)
+        compare = {**self.compare.pillar(), synced.COMPARED: True} if self.compare else None
+        run.cluster = survey.gather(run, config["controllers"], state, bare=not state, compare=compare)
+        if not self.required:
+            return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
+        if not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):  # it decides what other members must do
+            run.cluster = survey.gather(run, config["controllers"], state, lost=lost)
+        verdict = agreement(run)
+        if verdict.passed:
+            run.cluster.former = survey.former_controllers(run, state)
+            run.cluster.has_workers = bool(workers.names(config["pki"])) and not rotation.status(directory)
+        return verdict
+
+
+@dataclass(frozen=True)
+class CheckControllers(Step):
+    """The survey of ``k8s_controllers.agreed``, which knows nothing of the cluster but its controllers."""
+
+    def execute(self, run: Run) -> Result:
+        run.cluster = survey.gather(run, run.config["controllers"], {})
+        return agreement(run)
+
+
+def agreement(run: Run) -> Result:
+    """Judge whether the surveyed controllers can take part in the run."""
+    statuses, errors = run.cluster.nodes, list(run.cluster.errors)
+    if not (run.test or run.request.overrule_test) and (nodes := [node for node in statuses if statuses[node]["test"]]):
+        errors.append(
+            f"{', '.join(nodes)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
+            "there. Remove it, or add test=False to this salt-run command."
+        )
+    if errors:
+        return Result("\n".join([*errors, "Nothing was changed on the master or on a node."]), Outcome.FAILED)
+    if nodes := run.cluster.unsynced:
+        message = (
+            f"Not known yet: {', '.join(nodes)}: no modules of this version of the formula. The first real run sends them, or "
+            f"now `salt -L {','.join(nodes)} saltutil.sync_all`; then test again."
+        )
+        return Result(message, Outcome.UNKNOWN)
+    notes = survey.grouped({node: status["notes"] for node, status in statuses.items()})
+    return Result(f"{', '.join(statuses)}: answered, and the pillar is valid.", warnings=notes)
+
+
+@dataclass(frozen=True)
+class Apply(Step):
+    """One state run, on all ``nodes`` at once."""
+
+    nodes: Sequence[str]
+    sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
+    options: Options = field(default_factory=Options)
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
+        if run.cluster.nodes.keys() >= {*self.nodes}:
+            values[synced.COMPARED] = True
+        return apply(run, self.nodes, [f"{FORMULA}.{name}" for name in self.sls] or [FORMULA], values)
+
+
+def apply(run: Run, nodes: Sequence[str], sls: Sequence[str], values: Mapping[str, Any]) -> Result:
+    pillar.forget(run.transport.opts, nodes)
+    responses = run.transport.apply(nodes, sls, values, run.test)
+    if failed := [node for node, response in responses.items() if result.failed(response)]:
+        return Result(f"Failed on {', '.join(failed)}.", Outcome.FAILED, responses=responses)
+    for node, response in responses.items():
+        states = list(result.states(response).values())
+        for state in states if not run.test else ():
+            if "certificates" in state and len(states) == 1:  # health.sls, which ends a rollout
+                run.health[node] = {"serving": True, "certificates": state["certificates"]}
+    if changed := [node for node, response in responses.items() if result.changed(response)]:
+        return Result(f"{'Would change' if run.test else 'Changed'} {', '.join(changed)}.", run.changed, responses=responses)
+    return Result("Nothing to change.", responses=responses)
+
+
+@dataclass(frozen=True)
+class StartAll(Step):
+    title: str = "All controllers start together"
+    part = "control plane"
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        nodes = list(run.config["controllers"])
+        responses = run.transport.call(nodes, "k8s_component.start")
+        errors = {node: [str(responses.get(node, "no answer"))] for node in nodes if not isinstance(responses.get(node), list)}
+        if errors:
+            raise FormulaError("\n".join(survey.grouped(errors)))
+        return Result(f"Started on {', '.join(nodes)}.")
+
+
+@dataclass(frozen=True)
+class RecordCluster(Step):
+    """With cluster.json, no controller ever bootstraps an empty cluster in the place of this one."""
+
+    title: str = "The master knows that the cluster exists"
+    members_changed: bool = False  # they may have other ids now
+    part = "cluster"
+
+    def execute(self, run: Run) -> Result:
+        pki, controllers = run.config["pki"], run.config["controllers"]
+        state, message = cluster.read(pki["directory"]), "The cluster exists, and the master knows it."
+        if cluster.is_complete(run.config, state) and not self.members_changed:
+            return Result(message)
+        if run.test:
+            return Result("cluster.json would be written as the controllers report it.", Outcome.PLANNED)
+        responses = run.transport.call(controllers, "k8s_controller.report")
+        reports = {node: report for node, report in responses.items() if isinstance(report, dict)}
+        written = cluster.write(pki, cluster.after_rollout(state, controllers, reports))
+        pillar.forget(run.transport.opts, controllers if written else ())  # or they may bootstrap for as long as it is cached
+        return Result(message, changes=dict.fromkeys(written, "the cluster exists"))
+
+    def explain(self, error: Exception, run: Run) -> str:
+        return f"cluster.json was not written: {error}."

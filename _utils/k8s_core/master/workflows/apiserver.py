@@ -1,0 +1,119 @@
+"""Rotations that take the API servers through a configuration between the live one and the declared one."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from k8s_core.master import survey
+from k8s_core.master.pki import material, shared
+from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.steps.nodes import Apply, Survey, options
+from k8s_core.master.workflows import deploy
+from k8s_core.model.config import placeholders, schema
+from k8s_core.model.config.rows import Config
+from k8s_core.model.encryption import configuration
+from k8s_core.model.request import Options, Request
+from k8s_core.model.result import Outcome, Result
+
+ISSUER = "service-account-issuer"
+
+
+def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
+    """All API servers accept the new issuer of service-account tokens, and then it signs."""
+    yield from deploy.pki(config, request)
+    yield Plan("The new issuer signs", lambda run: _issuer_steps(config, request, accepted_first(run)))
+
+
+def _issuer_steps(config: Config, request: Request, issuers: list[str]) -> Iterator[Step]:
+    if issuers:
+        yield from _api_servers("trust", config, options(config, mode="automatic"), apiserver={"settings": {ISSUER: issuers}})
+    if issuers and request.test:
+        message = "Not known yet: the rollout by which the new issuer signs. It begins when all API servers accept that one."
+        yield Report("sign, rolled out to every controller", Result(message, Outcome.UNKNOWN))
+        return
+    yield from deploy.rollout(config)
+    if not request.test:
+        yield _done("The declared issuer signs service-account tokens.")
+
+
+def accepted_first(run: Run) -> list[str]:
+    """
+    Return the declared issuers, with those first that every API server accepts now: the first one signs.
+
+    Returns [] if that is not needed, as all accept the first one, or leads nowhere, as they accept none that is declared. The
+    controllers only choose among what the operator declared.
+    """
+    config, nodes = run.config, list(run.config["controllers"])
+    declared = schema.listed(config["apiserver"]["settings"].get(ISSUER) or [])
+    if len(declared) < 2:
+        return []
+    responses = run.transport.call(nodes, "k8s_controller.issuers", config["conf_dir"])
+    live = [issuers for issuers in responses.values() if issuers and isinstance(issuers, list)]
+    values = placeholders.values(config, nodes[0])
+    accepted = [issuer for issuer in declared if all(placeholders.fill(issuer, values) in issuers for issuers in live)]
+    return [] if declared[0] in accepted or not accepted else [*dict.fromkeys([*accepted, *declared])]
+
+
+def rotate_encryption(config: Config, request: Request) -> Iterator[Step]:
+    """The new keys are added everywhere, then they write, stored objects are written again, and then the former keys go."""
+    yield Survey()
+    yield Plan("The stored objects are re-encrypted", lambda run: _encryption_steps(config, _live_encryption(run)))
+
+
+def _encryption_steps(config: Config, live: Mapping[str, Any]) -> Iterator[Step]:
+    errors = {
+        node: ["its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not answer")]
+        for node, response in live.items()
+        if not (isinstance(response, dict) and response.get("serves"))
+    }
+    if errors:
+        lines = [*survey.grouped(errors), "Keys are replaced only while all controllers serve; nothing was touched."]
+        yield refusal("Every controller serves before keys are replaced", "\n".join(lines))
+        return
+    plan = encryption_plan(config, dict(live))
+    if plan["fault"]:
+        yield refusal("The formula can check the rotation", f"{plan['fault']} Nothing was touched.")
+        return
+    yield from (IssueCertificates(), AwaitCertificates())
+    if plan["notes"]:
+        yield Report("A former key is used again", Result("See the warning.", warnings=plan["notes"]))
+    for stage in plan["steps"]:
+        if stage["step"] == "rewrite":
+            yield Apply("rewrite, stored objects are under the new key", list(config["controllers"])[:1], ["encryption"])
+        else:
+            rollout = options(config, mode="automatic", **({"drop_encryption_keys": True} if stage["step"] == "drop" else {}))
+            yield from _api_servers(stage["step"], config, rollout, encryption=stage["encryption"] or config["encryption"])
+    yield IssueCertificates("The former keys are no longer handed out", dropped=True, existence=("", None))
+    if not plan["steps"]:
+        yield _done("The encryption is as declared on every controller.")
+    else:
+        yield Plan(
+            "The rotation is complete", lambda run: [] if run.test else [_done("Stored objects are under the declared keys.")]
+        )
+
+
+def encryption_plan(config: Config, live: dict[str, Any]) -> dict[str, Any]:
+    """Return ``steps``, ``fault`` and ``notes`` from each controller's ``k8s_encryption.live``; see ``k8s_encryption.plan``."""
+    if errors := configuration.judged(live, material.key_names(config)) or configuration.differing(config["encryption"], live):
+        return {"steps": [], "fault": "\n".join(errors), "notes": []}
+    elsewhere = [resource for response in live.values() for resource in response.get("elsewhere") or []]
+    providers = {node: response["providers"] for node, response in live.items()}
+    notes = shared.former(config["pki"], *configuration.newly_writing(config["encryption"], providers))
+    return {**configuration.plan(config["encryption"], providers, elsewhere), "notes": notes}
+
+
+def _live_encryption(run: Run) -> dict[str, Any]:
+    responses = run.transport.call(run.config["controllers"], "k8s_encryption.live")
+    return {node: responses.get(node) for node in run.config["controllers"]}
+
+
+def _api_servers(stage: str, config: Config, rollout: Options, **sections: Any) -> Iterator[Step]:
+    """Bring values that the pillar does not have to one API server after another."""
+    nodes, interim = list(config["controllers"]), Options({**rollout.overrides, **sections})
+    yield Apply(f"{stage}, every controller passed its rehearsal", nodes, ["rehearsal"], interim)
+    for node in nodes:
+        yield Apply(f"{stage}, the API server of {node}", [node], ["apiserver"], interim)
+
+
+def _done(message: str) -> Step:
+    return Report("The rotation is complete", Result(message, summary=message))

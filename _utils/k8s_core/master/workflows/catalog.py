@@ -1,0 +1,29 @@
+"""All workflows by their names."""
+
+from typing import NamedTuple
+
+from k8s_core.master.engine import Steps
+from k8s_core.master.workflows import apiserver, deploy, evict, maintenance, rotate
+from k8s_core.model.request import Workflow
+
+
+class Entry(NamedTuple):
+    steps: Steps
+    noun: str  # for a run of it, in messages and in the record's ``what``
+
+
+WORKFLOWS = {
+    Workflow.DEPLOY: Entry(deploy.deploy, "rollout"),
+    Workflow.RENEW: Entry(deploy.deploy, "renewal"),
+    Workflow.CONTROLLERS: Entry(deploy.controllers, "survey"),
+    Workflow.PKI: Entry(deploy.pki, "preparation"),
+    Workflow.ROTATE_CA: Entry(rotate.rotate_ca, "rotation"),
+    Workflow.ROTATE_SERVICE_ACCOUNT: Entry(rotate.rotate_service_account, "rotation"),
+    Workflow.ROTATE_ISSUER: Entry(apiserver.rotate_issuer, "rotation"),
+    Workflow.ROTATE_ENCRYPTION: Entry(apiserver.rotate_encryption, "rotation"),
+    Workflow.EVICT: Entry(evict.evict, "eviction"),
+    Workflow.BACKUP: Entry(maintenance.backup, "backup"),
+    Workflow.RESTORE: Entry(maintenance.restore, "restore"),
+    Workflow.DEFRAGMENT: Entry(maintenance.defragment, "defragmentation"),
+    Workflow.WORKER: Entry(maintenance.worker, "preparation"),
+}

@@ -1,0 +1,125 @@
+"""From a pillar to a healthy control plane."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from k8s_core.master import cluster as cluster_state
+from k8s_core.master import plan as planning
+from k8s_core.master.pki import admin
+from k8s_core.master.plan import RolloutPlan
+from k8s_core.master.step import Plan, Report, Step, refusal
+from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
+from k8s_core.master.steps.nodes import Apply, RecordCluster, Survey, options
+from k8s_core.master.steps.workers import RenewWorkers
+from k8s_core.model.config.rows import Config
+from k8s_core.model.config.schema import API
+from k8s_core.model.request import Options, Request
+from k8s_core.model.result import Result
+from k8s_core.model.status import ClusterStatus
+
+REHEARSAL = "Every controller passes preflight and rehearsal"
+HEALTH = "Every component of every controller serves"
+
+
+def deploy(config: Config, request: Request) -> Iterator[Step]:
+    """Bring every controller to the declared configuration. Certificates that are due are renewed on the way."""
+    compare = None if request.force else options(config, mode=planning.mode(config, request.scheduled))
+    return _deploy(config, Survey(compare=compare), request.scheduled, request.force)
+
+
+def rollout(config: Config) -> Iterator[Step]:
+    """A deploy within another workflow, which has changed something and needs all of it on the controllers."""
+    return _deploy(config, Survey(), scheduled=False, force=False)
+
+
+def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool) -> Iterator[Step]:
+    yield survey
+    yield Plan("The rollout is possible", lambda run: refusals(config, run.cluster, scheduled))
+    yield IssueCertificates(force=force, provisional=True)
+    yield AwaitCertificates()
+    yield Plan("The controllers are rolled out", lambda run: node_steps(config, run.cluster, scheduled))
+
+
+def controllers(config: Config, request: Request) -> Iterator[Step]:
+    yield Survey()
+
+
+def pki(config: Config, request: Request) -> Iterator[Step]:
+    yield from (Survey(), IssueCertificates(), AwaitCertificates())
+
+
+def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterator[Step]:
+    if message := planning.rollout(config, cluster, scheduled).membership.refusal:
+        yield refusal("Nobody relies on a controller or member that leaves", message)
+    if message := admin.unresolvable_endpoint_error(config):
+        yield refusal("The operator finds the API servers", message)
+
+
+def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> Iterator[Step]:
+    """The steps once the controllers have their certificates. Pure."""
+    plan = planning.rollout(config, cluster, scheduled)
+    for note in plan.membership.notes:
+        yield Report("Controllers", Result(note), prominent=True)
+    if len(plan.converged) == len(config["controllers"]):
+        yield KeepCertificates()
+        yield _up_to_date(cluster)
+    elif not cluster.unsynced:
+        yield from _changes(config, cluster, plan)
+    if not cluster.unsynced and (plan.membership.changes or not cluster_state.is_complete(config, cluster.state)):
+        yield RecordCluster(members_changed=plan.membership.changes)
+    if cluster.has_workers and not cluster.unsynced:
+        yield RenewWorkers()
+    if config["admin"]["kubeconfig"]:
+        yield WriteKubeconfig()
+
+
+def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan) -> Iterator[Step]:
+    """All nodes at once where nothing serves yet, one node after another where something does."""
+    nodes, membership = list(config["controllers"]), plan.membership
+    common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
+    for_etcd = _without_restart_lock(common) if plan.etcd_full else common
+    if plan.installed:
+        yield Apply(REHEARSAL, nodes, ["rehearsal"], common)
+    yield KeepCertificates()
+    for node in membership.leaving if config["endpoint"]["managed"] else ():
+        yield Apply(f"{node} leaves the address of the cluster to the others", [node], ["handover"], common)
+    if not plan.serving:
+        yield Apply("All controllers are set up at once, as nothing serves yet", nodes, [], for_etcd)
+    if plan.serving and membership.remove_first:
+        yield Apply("Lost members leave etcd", [membership.keeper], ["members"], common)
+    for phase in plan.phases if plan.serving else ():
+        for node in phase.nodes:
+            if node not in plan.converged and planning.needs(cluster.nodes.get(node), phase.sls):
+                yield Apply(f"{', '.join(phase.sls)} of {node}", [node], phase.sls, for_etcd if phase.sls == ["etcd"] else common)
+    if plan.newcomers:
+        introduced = replace(common, introduced=True)
+        yield Apply("New controllers share the address of the cluster", plan.newcomers, ["endpoint"], introduced)
+    yield from _departures(plan, common)
+    if plan.serving:
+        yield Apply(HEALTH, nodes, ["health"], replace(common, repaired=True))
+
+
+def _departures(plan: RolloutPlan, common: Options) -> list[Step]:
+    """A node that cannot be cleaned holds up neither the others nor the removal of its member, which no API server uses now."""
+    steps: list[Step] = []
+    if plan.serving and plan.membership.remove_last:
+        removing = replace(common, remove_members=True)
+        steps = [Apply("Members that are no longer declared leave etcd", [plan.membership.keeper], ["members"], removing)]
+    for node in reversed(plan.membership.leaving):
+        steps.insert(
+            0, Apply(f"{node} is no longer a controller and is cleaned", [node], ["clean"], common, on_failure=(*steps,))
+        )
+    return steps
+
+
+def _without_restart_lock(common: Options) -> Options:
+    values = common.overrides["rollout"]
+    return replace(common, overrides={"rollout": {**values, "ignore": [*values["ignore"], "turn"]}})
+
+
+def _up_to_date(cluster: ClusterStatus) -> Step:
+    live = next(iter(cluster.nodes.values()))["live"]
+    releases = ", ".join(f"{label} {live[name]}" for name, label in ((API, "Kubernetes"), ("etcd", "etcd")) if live.get(name))
+    subject = "The controller is" if len(cluster.nodes) == 1 else f"{len(cluster.nodes)} controllers are"
+    message = f"{subject} up to date and healthy ({releases})."
+    return Report(HEALTH, Result(message, summary=message))

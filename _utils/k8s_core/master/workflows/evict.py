@@ -1,0 +1,131 @@
+"""
+Replace keys without overlap, and evict a machine that somebody took over.
+
+The new keys pass their rehearsal beside what runs. Then everything stops on all controllers, and only then anything starts. So
+there is no moment at which both former and new keys are trusted.
+"""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
+from typing import cast
+
+from k8s_core.master import cluster, eviction
+from k8s_core.master import plan as planning
+from k8s_core.master.pki import rotation
+from k8s_core.master.step import Plan, Run, Step, question, refusal
+from k8s_core.master.steps import workers
+from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.steps.nodes import Apply, StartAll, Survey, options
+from k8s_core.master.steps.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
+from k8s_core.master.workflows import deploy
+from k8s_core.model.config.rows import Config
+from k8s_core.model.request import Request, with_overrides
+from k8s_core.model.status import ClusterStatus
+
+# Other controllers do not know the new keys, and clients of the former ones are cut off: that is what was confirmed.
+CONFIRMED = ("overlap", "client-ca", "service-account-key", "etcd", "turn", "neighbours")
+
+
+@dataclass(frozen=True)
+class Replacement:
+    """Keys to replace, or why that is refused."""
+
+    names: Sequence[str] = ()
+    minion_workers: Sequence[str] = ()
+    other_workers: Sequence[str] = ()
+    question: str = ""
+    refusal: str = ""
+
+
+def evict(config: Config, request: Request) -> Iterator[Step]:
+    """The machine, a controller or a worker, loses its Salt key, its etcd member, and every key that was on it."""
+    yield Plan("The machine is evicted", lambda run: eviction_steps(config, request, inspect_eviction(run, request.evict)))
+
+
+def eviction_steps(config: Config, request: Request, keys: Replacement) -> Iterator[Step]:
+    minion = request.evict
+    if obstacle := _obstacle(f"The eviction of {minion} is confirmed", request, keys):
+        yield obstacle
+        return
+    yield RejectMinion(f"The Salt key of {minion} is rejected", minion)
+    yield Survey()
+    yield workers.WithdrawWorker(f"The master has no files for a worker {minion}", minion)
+    yield Plan(f"{minion} is not a member of etcd", lambda run: _remove_member(config, run.cluster, minion))
+    yield from replacement_steps(config, keys) if keys.names else deploy.rollout(config)
+    yield ListAccess()
+
+
+def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
+    def expand(run: Run) -> list[Step]:
+        keys = inspect_rotation(run, request.authority, request.until)
+        obstacle = _obstacle("The rotation without overlap is confirmed", request, keys)
+        return [obstacle] if obstacle else [Survey(), *replacement_steps(config, keys)]
+
+    yield Plan("The keys are replaced", expand)
+
+
+def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
+    nodes, ignored = list(config["controllers"]), config["rollout"]["ignore"]
+    # An evicted machine may go on holding the shared address. That must not stop the replacement, so it is checked last.
+    unblocked = [*dict.fromkeys([*ignored, "holders"])]
+    together = replace(options(config, mode="automatic", ignore=[*dict.fromkeys([*unblocked, *CONFIRMED])]), together=True)
+    yield ReplaceKeys("The keys are replaced on the master", keys.names)
+    yield IssueCertificates()
+    yield AwaitCertificates()
+    yield Apply("Every controller passed its rehearsal with the new keys", nodes, ["rehearsal"], together)
+    yield Apply("Every controller is stopped and has the new keys", nodes, ["switch"], together)
+    yield StartAll()
+    yield Apply("Every controller serves with the new keys", nodes, [], together)
+    yield from deploy.rollout(cast(Config, with_overrides(config, {"rollout": {"ignore": unblocked}})))
+    yield AdvanceRotation("The keys are replaced everywhere", keys.names, "end")
+    if keys.minion_workers:
+        yield update_workers(keys.minion_workers)
+    if keys.other_workers:
+        yield workers.ReportCutOffWorkers("Workers that are no minions need their new files", keys.other_workers)
+    if config["endpoint"]["managed"] and "holders" not in ignored:
+        yield Apply("The shared address has one holder", nodes, ["health"], options(config))
+
+
+def update_workers(names: Sequence[str]) -> Step:
+    return Apply("Workers that are minions have certificates from the new CAs", names, ["worker"])
+
+
+def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | None) -> Replacement:
+    pki, controllers = run.config["pki"], run.config["controllers"]
+    plan = rotation.plan(pki, authority, until, overlap=False)
+    minions, others = workers.affected(run, plan["names"])
+    error = plan["fault"] or eviction.other_controllers(cluster.read(pki["directory"]), controllers)
+    return Replacement(plan["names"], minions, others, eviction.ends(plan["names"], list(controllers), others), error)
+
+
+def inspect_eviction(run: Run, minion: str) -> Replacement:
+    """Keys that the machine had and that were replaced since are not replaced again."""
+    if not minion:
+        return Replacement(refusal="""Name the machine: pillar='{"evict": "controller-2"}'.""")
+    pki, controllers = run.config["pki"], run.config["controllers"]
+    known, names = eviction.had(pki, minion)
+    names = names or rotation.exchanged(pki["directory"])
+    plan = rotation.plan(pki, names, overlap=False) if names else None
+    error = eviction.refusal(minion, controllers, cluster.read(pki["directory"]), known) or (plan["fault"] if plan else "")
+    if not error and run.transport.opts.get("open_mode"):
+        error = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
+    if error:
+        return Replacement(refusal=error)
+    names = list(plan["names"]) if plan else []
+    minions, others = ([name for name in group if name != minion] for group in workers.affected(run, names))
+    text = eviction.question(minion, names, list(controllers), eviction.by_hand(run.config, minion), others)
+    return Replacement(names, minions, others, text)
+
+
+def _obstacle(title: str, request: Request, keys: Replacement) -> Step | None:
+    if keys.refusal:
+        return refusal(title, keys.refusal)
+    return question(title, keys.question) if request.test or not request.confirm else None
+
+
+def _remove_member(config: Config, status: ClusterStatus, minion: str) -> Iterator[Step]:
+    if config["etcd"]["managed"] and planning.rollout(config, status).serving:
+        # Whoever has a certificate of etcd can hold the restart lock for ever.
+        unlocked = options(config, ignore=[*dict.fromkeys([*config["rollout"]["ignore"], "turn"])])
+        first = list(config["controllers"])[:1]
+        yield Apply(f"{minion} is not a member of etcd", first, ["members"], replace(unlocked, remove_members=True))

@@ -1,0 +1,61 @@
+"""Backup, restore, defragmentation, and the files of a worker."""
+
+from collections.abc import Iterator
+from dataclasses import replace
+
+from k8s_core.master import plan as planning
+from k8s_core.master.step import Plan, Step, refusal
+from k8s_core.master.steps.backup import RestoreSnapshot, TrySnapshot, UnpackCertificates, WriteBackup
+from k8s_core.master.steps.nodes import Apply, Survey, options
+from k8s_core.master.steps.workers import PrepareWorker
+from k8s_core.master.workflows import deploy
+from k8s_core.model.config.rows import Config
+from k8s_core.model.request import Request
+from k8s_core.model.status import ClusterStatus
+
+
+def backup(config: Config, request: Request) -> Iterator[Step]:
+    """One dated set on the master, from which the cluster can be rebuilt. One controller that answers is enough."""
+    yield Survey("A controller answers", required=False)
+    yield WriteBackup()
+
+
+def restore(config: Config, request: Request) -> Iterator[Step]:
+    """Without a token, one controller tries the snapshot and the operator is asked. With it, all members get its data."""
+    if len(request.source) != 1:
+        yield refusal("The restore has a source", "Name one source: FILE, from=CONTROLLER or former=RESTORE.")
+        return
+    yield UnpackCertificates("The master has the certificates of the cluster", request.source.get("file", ""))
+    yield from deploy.pki(config, request)
+    if request.token:
+        yield RestoreSnapshot("All members of etcd have the data of the snapshot", request.source, request.token)
+        yield from deploy.rollout(config)
+    else:
+        yield Apply("Every controller has the binaries", list(config["controllers"]), ["binaries"], options(config))
+        yield TrySnapshot("The snapshot passed its rehearsal", request.source)
+
+
+def defragment(config: Config, request: Request) -> Iterator[Step]:
+    """Each member of etcd gives back the space that its data do not use, the leader last."""
+    if not config["etcd"]["managed"]:
+        message = (
+            "kubernetes_controller:etcd:managed is false, so defragment this etcd yourself, where it runs. Nothing was done."
+        )
+        yield refusal("An external etcd is not defragmented", message)
+        return
+    yield Survey()
+    yield Plan("The members are defragmented", lambda run: _defragment(config, run.cluster))
+
+
+def _defragment(config: Config, cluster: ClusterStatus) -> Iterator[Step]:
+    plan, ignored = planning.rollout(config, cluster), config["rollout"]["ignore"]
+    for_etcd = options(config, ignore=[*ignored, "turn"] if plan.etcd_full else ignored)
+    for node in plan.phases[0].nodes:
+        yield Apply(f"The member of {node} is defragmented", [node], ["defragment"], for_etcd)
+    repaired = replace(options(config), repaired=True)
+    yield Apply("Every component serves, and etcd accepts writes", list(config["controllers"]), ["health"], repaired)
+
+
+def worker(config: Config, request: Request) -> Iterator[Step]:
+    title = "The master has what the worker needs to join"
+    yield PrepareWorker(title, request.worker) if request.worker else refusal(title, "Run `salt-run k8s_rollout.worker NAME IP`.")

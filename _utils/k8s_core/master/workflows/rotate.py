@@ -1,0 +1,110 @@
+"""Replace CAs or the service-account key while clients of both are served. Each stage is a change on the master and a rollout."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import cast
+
+from k8s_core.master.pki import rotation
+from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.steps import workers
+from k8s_core.master.steps.nodes import Apply, Survey, options
+from k8s_core.master.steps.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
+from k8s_core.master.workflows import deploy, evict
+from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.pki import pem
+from k8s_core.model.pki.pairs import SERVICE_ACCOUNT
+from k8s_core.model.request import Request
+from k8s_core.model.result import Result
+from k8s_core.model.status import ROTATED_KINDS, TrustReport, trust_fingerprint
+from k8s_core.system import files
+
+
+@dataclass(frozen=True)
+class Rotation:
+    """What is left to do."""
+
+    names: Sequence[str]
+    stages: Sequence[rotation.Step]  # an interrupted rotation begins with the stage at which the master's files are
+    begins: bool = False
+    waited: bool = False  # for workers that are no minions
+    rewinds: Sequence[RewindRotation] = ()
+    minion_workers: Sequence[str] = ()
+    other_workers: Sequence[str] = ()
+    status: Mapping[str, str] = field(default_factory=dict)
+
+
+def rotate_ca(config: Config, request: Request) -> Iterator[Step]:
+    """The next CA is trusted everywhere, then it signs, then the former is dropped."""
+    if not request.overlap:
+        yield from evict.rotate_without_overlap(config, request)
+    elif message := rotation.plan(config["pki"], request.authority, request.until)["fault"]:
+        yield refusal("The rotation is possible", message)
+    else:
+        yield Survey()
+        yield Plan("The rotation is rolled out", lambda run: steps(config, request, inspect(run, request)))
+
+
+def rotate_service_account(config: Config, request: Request) -> Iterator[Step]:
+    return rotate_ca(config, replace(request, authority=SERVICE_ACCOUNT))
+
+
+def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
+    """Pure. A test run has no rollouts: they depend on files that it does not make."""
+    yield from todo.rewinds
+    if todo.begins:
+        yield Apply("Every controller serves before a rotation begins", list(config["controllers"]), ["health"], options(config))
+    waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
+    stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]
+    for stage in stages:
+        if stage == "drop" and todo.minion_workers and not request.test:
+            yield evict.update_workers(todo.minion_workers)
+        yield AdvanceRotation(f"{stage}, the files on the master", todo.names, stage)
+        if stage != "end" and not request.test:
+            yield from deploy.rollout(config)
+        if stage == "sign" and todo.other_workers and (waits or todo.stages[-1] == "sign"):
+            yield workers.WaitForWorkers("Workers that are no minions get their files by hand", todo.names, todo.other_workers)
+        if stage == "sign" and not request.ignore_pods and {*todo.names} & {*USED_BY_PODS}:
+            yield CheckPods("No pod depends on the former CA or key", todo.names, pause=not request.until)
+    if not stages:
+        message = " ".join(todo.status.values())
+        yield Report("The rotation is beyond that step already", Result(message, summary=message))
+
+
+def inspect(run: Run, request: Request) -> Rotation:
+    """All rotations that are ahead of the controllers are rewound, not only those asked for: any of them blocks each rollout."""
+    pki = run.config["pki"]
+    signing = rotation.signing(pki["directory"])
+    responses = run.transport.call(run.cluster.nodes if signing else (), "k8s_controller.trust")
+    reports = [cast(TrustReport, report) for report in responses.values() if isinstance(report, dict)]
+    rewinds = [step for name, stage in signing.items() if (step := rewind(pki, name, stage, reports))]
+    plan = rotation.plan(pki, request.authority, request.until, rewound={step.name: step.stage for step in rewinds})
+    minions, others = workers.affected(run, plan["names"])
+    status = rotation.status(pki["directory"])
+    return Rotation(plan["names"], plan["steps"], plan["begins"], plan.get("waited", False), rewinds, minions, others, status)
+
+
+def rewind(pki: Pki, name: str, stage: str, reports: Collection[TrustReport]) -> RewindRotation | None:
+    """Return the way back if the controllers have not completed a stage before that of the master's files."""
+    title = f"The rotation of {name} is where the controllers are"
+    new_path, *former_paths = rotation.halves(pki, name)
+    new = _fingerprints(files.text(new_path))
+    for path in former_paths:
+        former = _fingerprints(files.text(path))
+        trusted = {
+            (former.get(kind) in accepted, new.get(kind) in accepted)
+            for report in reports
+            for kind, accepted in report["accepts"].items()
+        }
+        if (True, False) in trusted:  # the former one alone; if another controller has dropped it, there is no way back
+            return None if (False, True) in trusted else RewindRotation(title, name, "trust", path)
+        if stage == "drop" and any({*former.values()} & {*report["signs"]} for report in reports):
+            return RewindRotation(title, name, "sign", path)
+    return None
+
+
+def _fingerprints(text: str) -> dict[str, str]:
+    """Return by kind what a TrustReport has of a CA's certificate, or of the public key of service accounts."""
+    if authorities := pem.authorities(text):
+        return {kind: trust_fingerprint(kind, authorities[0]) for kind in ROTATED_KINDS if kind != SERVICE_ACCOUNT}
+    keys = pem.public_keys(text)
+    return {SERVICE_ACCOUNT: trust_fingerprint(SERVICE_ACCOUNT, keys[0])} if keys else {}

@@ -1,0 +1,72 @@
+"""The record of a run, as it is stored and returned. The names of its fields are released."""
+
+from typing import Any, Literal, TypedDict
+
+Status = Literal["running", "ok", "failed", "stopped", "paused"]
+RETCODES: dict[Status, int] = {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}
+FACTS = ("from", "to", "process", "seconds", "away_s", "result", "step")  # of a row of the table
+UNKNOWN = "not known yet"  # the result of a row in a test run
+TableRow = dict[str, Any]  # node, component, FACTS (None for what is not known), and ``changes`` as its state has them
+
+
+class Step(TypedDict):
+    """A step that ended."""
+
+    name: str
+    seconds: float
+    result: bool | None
+    nodes: list[str]  # on which it changed something, or failed
+    after_s: float  # when it began, since the run did
+
+
+class Progress(TypedDict):
+    """What a node reported of a component while it was changed."""
+
+    after_s: float
+    node: str
+    component: str  # several, joined by commas, if they are rehearsed together
+    step: str
+    said: str
+    ok: bool | None  # how the step ended; None if it began
+
+
+class _Kind(TypedDict, total=False):
+    kind: Literal["question", "silence"]  # of a failure that is no error message
+
+
+class Message(_Kind):
+    """The comment of a state or step."""
+
+    node: str
+    state: str  # its name, which says what should be
+    part: str  # what it is about
+    said: str
+
+
+class Record(TypedDict, total=False):
+    error: str  # alone, with ``retcode``, if there is no record
+    clusters: dict[str, str]  # with ``retcode``, of a run over several: a sentence for each
+    jid: str
+    what: str
+    pids: list[int]
+    test: bool
+    started: str
+    seconds: float
+    result: Status
+    retcode: int
+    summary: str  # the answer to the command, beside the components that changed
+    rows: list[TableRow]
+    steps: list[Step]
+    failures: list[Message]
+    not_started: list[str]
+    nodes: list[str]
+    unknown: list[Message]
+    others: list[Message]  # what changed, or would, beside components
+    progress: list[Progress]
+    warnings: list[str]
+    pending: str  # what a run has not done that did all its steps, in words that follow its name
+    api_down: list[str]  # after a failure or a stop at which no API server is ready: the controllers that reported so
+    certificates: dict[str, Any]  # at the end, by minion and component
+    awaits: str  # while it runs: the present step
+    turn: str  # until it has the run lock: the run that holds it
+    behind: list[str]  # beside what ``last`` shows: a sentence on each run that waits for the lock

@@ -1,0 +1,138 @@
+"""What the operator asks of the master, and what the master asks of a node."""
+
+import enum
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from k8s_core.errors import ConfigError
+from k8s_core.model import arguments
+from k8s_core.model.config.schema import PILLAR
+
+# What an orchestration takes from the top of ``pillar={...}``.
+ARGUMENTS: dict[str, arguments.Parser] = {
+    "scheduled": arguments.boolean,
+    "force": arguments.boolean,
+    "authority": arguments.names,
+    "until": arguments.until,
+    "overlap": arguments.boolean,
+    "confirm": arguments.boolean,
+    "evict": arguments.text,
+    "ignore_pods": arguments.boolean,
+}
+# The sections that one run may override: these reach the controllers, or only the master reads them.
+OVERRIDABLE = {"rollout", "pki", "admin", "backups", "worker"}
+# Overrides travel under a key of their own, so that Salt's settings for merging pillars do not apply to them.
+OVERRIDES = "kubernetes_controller_overrides"
+
+
+class Workflow(str, enum.Enum):
+    """The master's workflows. Each has an SLS of this name below ``orchestrate/``."""
+
+    DEPLOY = "deploy"
+    RENEW = "renew"
+    CONTROLLERS = "controllers"
+    PKI = "pki"
+    ROTATE_CA = "rotate_ca"
+    ROTATE_SERVICE_ACCOUNT = "rotate_service_account"
+    ROTATE_ISSUER = "rotate_issuer"
+    ROTATE_ENCRYPTION = "rotate_encryption"
+    EVICT = "evict"
+    BACKUP = "backup"
+    RESTORE = "restore"
+    DEFRAGMENT = "defragment"
+    WORKER = "worker"
+
+
+@dataclass(frozen=True)
+class Worker:
+    name: str
+    address: str
+    server: str = ""
+
+
+@dataclass(frozen=True)
+class Request:
+    """One command. ``k8s_rollout`` documents the arguments."""
+
+    workflow: Workflow
+    cluster: str | None = None
+    pillar: Mapping[str, Any] = field(default_factory=dict)
+    test: bool = False
+    overrule_test: bool = False  # the operator said test=False, which also changes minions that have ``test: True``
+    saltenv: str | None = None
+    pillarenv: str | None = None
+    scheduled: bool = False
+    force: bool = False
+    authority: str | list[str] | None = None
+    until: str | None = None
+    overlap: bool = True
+    confirm: bool = False
+    ignore_pods: bool = False
+    evict: str = ""
+    since: str = ""
+    source: Mapping[str, str] = field(default_factory=dict)  # of a restore: file, from or former
+    token: str | None = None  # confirms a restore
+    worker: Worker | None = None
+
+
+@dataclass(frozen=True)
+class Options:
+    """What one state run on a node gets beside its pillar."""
+
+    overrides: Mapping[str, Any] = field(default_factory=dict)  # below kubernetes_controller
+    vacated: tuple[str, ...] = ()  # addresses at which no controller is any more
+    introduced: bool = False  # the other controllers know this one, so it may share the cluster's address
+    remove_members: bool = False  # undeclared etcd members are removed even if they respond
+    repaired: bool = False  # earlier steps start what does not serve, so a test run cannot judge the health
+    together: bool = False  # all controllers stop before any starts
+
+    def pillar(self) -> dict[str, Any]:
+        values = {
+            OVERRIDES: dict(self.overrides),
+            "kubernetes_controller_left": list(self.vacated),
+            "kubernetes_controller_known": self.introduced,
+            "kubernetes_controller_release": self.remove_members,
+            "kubernetes_controller_mended_before": self.repaired,
+            "kubernetes_controller_together": self.together,
+        }
+        return {key: value for key, value in values.items() if value}
+
+
+def parse_arguments(pillar: Mapping[str, Any], **explicit: Any) -> dict[str, Any]:
+    """Return the ARGUMENTS among the keys of ``pillar={...}``, with those that the command has itself. Raises ConfigError."""
+    values = arguments.parse(
+        ARGUMENTS, {name: value for name, value in pillar.items() if name in ARGUMENTS and value is not None}
+    )
+    if conflicts := [name for name in values if explicit.get(name, values[name]) != values[name]]:
+        raise ConfigError([f"pillar: {name} is an argument of this command. Pass it as {name}=…" for name in conflicts])
+    return values | explicit
+
+
+def passed(merged: Mapping[str, Any], stored: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:
+    """
+    Return the part of an orchestration's pillar that its caller passed. Salt merges that into the stored pillar without a trace.
+
+    Only ``typed``, the ``pillar={...}`` of a command line, shows a passed value that equals the stored one.
+    """
+    return {name: value for name, value in merged.items() if value != stored.get(name) or value == typed.get(name)}
+
+
+def validate_overrides(pillar: Mapping[str, Any]) -> None:
+    """Raise ConfigError if ``pillar={...}`` has values that would reach no controller."""
+    if sections := sorted({*pillar.get(PILLAR, {})} - OVERRIDABLE):
+        keys = ", ".join(f"{PILLAR}:{section}" for section in sections)
+        message = (
+            f"pillar={{...}}: {keys} would not reach the controllers: of the values for one run, they get only those below "
+            f"{PILLAR}:rollout. Write it into the pillar. `salt-run k8s_rollout.plan` shows what it changes."
+        )
+        raise ConfigError([message])
+
+
+def with_overrides(base: Mapping[str, Any], overrides: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge dictionaries recursively. Lists and other values are replaced."""
+    merged = dict(base)
+    for key, value in overrides.items():
+        nested = isinstance(value, Mapping) and isinstance(base.get(key), Mapping)
+        merged[key] = with_overrides(base[key], value) if nested else value
+    return merged

@@ -1,0 +1,83 @@
+"""How a step of a workflow ended."""
+
+import enum
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, NamedTuple
+
+
+class Outcome(enum.Enum):
+    OK = enum.auto()
+    PLANNED = enum.auto()  # a test run: a real one would change something
+    UNKNOWN = enum.auto()  # a test run cannot tell
+    FAILED = enum.auto()
+    UNCONFIRMED = enum.auto()  # the message is a question for the operator
+    PAUSED = enum.auto()
+    STOPPED = enum.auto()
+
+
+@dataclass(frozen=True)
+class Result:
+    message: str = ""
+    outcome: Outcome = Outcome.OK
+    changes: Mapping[str, Any] = field(default_factory=dict)  # on the master, as a state reports them
+    warnings: Sequence[str] = ()
+    responses: Mapping[str, Any] = field(default_factory=dict)  # of a state run, by node; None for one that did not respond
+    summary: str = ""  # the answer to the command
+    pending: str = ""  # what the command has not done although nothing failed, in words that follow its name
+
+    @property
+    def passed(self) -> bool:
+        return self.outcome in (Outcome.OK, Outcome.PLANNED, Outcome.UNKNOWN)
+
+    @property
+    def salt_result(self) -> bool | None:
+        return self.outcome is Outcome.OK or (None if self.passed else False)
+
+    @property
+    def affected_nodes(self) -> list[str]:
+        """The nodes whose state run failed or changed something."""
+        return [node for node, response in self.responses.items() if failed(response) or changed(response)]
+
+    def as_state(self, name: str) -> dict[str, Any]:
+        """Return this as Salt's states do. What nodes did is in the form that Salt prints for ``salt.state``."""
+        responses = {node: self.responses[node] or False for node in self.affected_nodes}
+        changes = {"out": "highstate", "ret": responses} if responses else dict(self.changes)
+        optional = {"warnings": list(self.warnings), "pending": self.pending}
+        required = {"name": name, "result": self.salt_result, "changes": changes, "comment": self.message}
+        return required | {key: value for key, value in optional.items() if value}
+
+
+class Tag(NamedTuple):
+    """The key of a state in the result of a state run."""
+
+    module: str
+    id: str
+    name: str
+    function: str
+
+    @classmethod
+    def parse(cls, key: str) -> "Tag":
+        parts = str(key).split("_|-")
+        return cls(*parts) if len(parts) == len(cls._fields) else cls("", str(key), "", "")
+
+
+def states(response: object) -> dict[str, dict[str, Any]]:
+    """Return the states in a node's response to a state run, by Salt's tags. Errors of rendering have none."""
+    return {tag: state for tag, state in response.items() if isinstance(state, dict)} if isinstance(response, dict) else {}
+
+
+def failed(response: object) -> bool:
+    return not isinstance(response, dict) or any(
+        not isinstance(state, dict) or state.get("result") is False for state in response.values()
+    )
+
+
+def changed(response: object) -> bool:
+    return any(state.get("changes") for state in states(response).values())
+
+
+def converged(response: object) -> bool:
+    """Tell whether a test run found nothing to do, and nothing that it cannot judge."""
+    results = [state.get("result") is True for state in states(response).values()]
+    return bool(results) and all(results) and not failed(response) and not changed(response)

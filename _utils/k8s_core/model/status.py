@@ -1,0 +1,135 @@
+"""What a controller reports to the master, and what the master makes of all reports. Nothing in it is secret."""
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, TypedDict
+
+from cryptography import x509
+
+from k8s_core.model.config.schema import FORMULA
+from k8s_core.model.pki.pairs import InUse
+
+PROGRESS = "kubernetes_controller/progress"  # the tag of events
+
+
+class MemberChange(TypedDict):
+    how: str  # a ``transition.Change.how``
+    minion: str
+    said: str
+
+
+class MemberStatus(TypedDict, total=False):
+    """The etcd member of a controller."""
+
+    leads: bool
+    isolated: bool  # it knows no leader
+    full: bool  # etcd has the alarm NOSPACE
+    ended: bool  # a certificate that it runs with has expired
+    changes: list[MemberChange]  # which lead to the declared controllers
+
+
+class Health(TypedDict):
+    """What the record of a run keeps of a controller."""
+
+    serving: bool | None  # whether its API server is ready; None if it has none
+    certificates: dict[str, Any]  # as ``k8s_certificate.expiry`` returns them
+
+
+class NodeStatus(TypedDict, total=False):
+    """A controller's response to the survey. If it has ``errors``, the fields below ``unrendered`` are missing."""
+
+    formula: str  # a digest of ``code``
+    code: dict[str, str]  # digests of the formula's Python files, by their paths below extension_modules
+    errors: list[str]
+    unrendered: bool  # Salt cannot render its pillar
+    notes: list[str]  # on what the operator may not mean
+    test: bool  # Salt makes a test run of every state run that does not say test=False
+    saltenv: str  # from which it takes SLS
+    controllers: dict[str, str]  # as its pillar declares them
+    files: dict[str, str]  # fingerprints of what the master handed out
+    runs: list[str]  # of API server and etcd, those whose units run
+    live: dict[str, str | None]  # of these two, the releases of the live generations
+    good: list[str]  # of these two, those with a generation that has passed its gate
+    data: bool  # it has data of a managed etcd
+    keys: InUse
+    member: MemberStatus
+    due: list[str]  # the components for which a run would find something to do
+    converged: bool  # a test run of the whole formula found nothing to do; missing if there was none
+    health: Health
+
+
+@dataclass(frozen=True)
+class FormerController:
+    """A machine that the cluster had, and that the pillar does not declare any more."""
+
+    responds: bool
+    rejected: bool = False  # its Salt key
+    installed: bool = False  # it has something of the formula
+    serving: bool | None = None  # its API server runs; None if that is not known
+    workers: tuple[str, ...] = ()  # that know the API servers only at its address
+
+
+@dataclass
+class ClusterStatus:
+    """The result of the survey: all that a plan depends on."""
+
+    nodes: dict[str, NodeStatus] = field(default_factory=dict)  # those with this formula and a valid pillar
+    unsynced: list[str] = field(default_factory=list)  # lack this version of the formula; a test run does not send it
+    errors: list[str] = field(default_factory=list)  # on the other controllers
+    state: dict[str, Any] = field(default_factory=dict)  # cluster.json on the master
+    former: dict[str, FormerController] = field(default_factory=dict)
+    has_workers: bool = False  # that a rollout brings their certificates; a rotation does that itself
+
+    @property
+    def keys(self) -> dict[str, InUse]:
+        return {node: status["keys"] for node, status in self.nodes.items()}
+
+
+class TrustReport(TypedDict):
+    """The fingerprints of the CAs and service-account keys in the live generations of a node."""
+
+    accepts: dict[str, list[str]]  # by kind
+    signs: list[str]
+
+
+class PodGroup(TypedDict):
+    """Some pods. A cluster may have too many to name them all."""
+
+    count: int
+    names: list[str]
+
+
+class DependentPods(TypedDict):
+    """The pods that would be cut off if the former CA or key were dropped now."""
+
+    restart: PodGroup  # read the former CA when they started
+    wait: PodGroup  # have a token that is replaced by ``until``
+    until: str
+    recreate: PodGroup  # use a token Secret, which nothing replaces
+
+
+ROTATED_KINDS = ("service-account", "client-ca", "serving-ca", "front-proxy-ca", "etcd-ca")  # of a TrustReport
+
+
+def trust_fingerprint(kind: str, text: str) -> str:
+    """Return by what controllers name a CA or key that they accept."""
+    return hashlib.sha256(f"{FORMULA} {kind}\0{text}".encode()).hexdigest()
+
+
+def file_fingerprint(text: str | bytes) -> str:
+    """Return by what a handed-out file is compared. White space at its ends does not count, as Salt's pillar may drop it."""
+    content = text.encode() if isinstance(text, str) else text
+    return hashlib.sha256(FORMULA.encode() + b" file " + content.strip()).hexdigest()
+
+
+def certificate_identity(certificate: x509.Certificate) -> dict[str, str]:
+    return {"issuer": certificate.issuer.rfc4514_string(), "serial": f"{certificate.serial_number:x}"}
+
+
+def same_data(first: Mapping[str, Any], second: Mapping[str, Any]) -> bool:
+    """Tell whether two identities can be those of the same data. A fact that one side lacks is ignored."""
+    for key in ("kube_system", "etcd_cluster"):  # the UID counts more: a restore changes etcd's id
+        if first.get(key) and second.get(key):
+            return bool(first[key] == second[key])
+    return True

@@ -1,0 +1,11 @@
+"""Timestamps as Kubernetes writes them: UTC, in whole seconds. They compare as text."""
+
+import datetime
+
+
+def timestamp(seconds: float) -> str:
+    return f"{datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+
+
+def epoch(text: str) -> float:
+    return datetime.datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()
