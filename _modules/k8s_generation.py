@@ -167,7 +167,7 @@ def remember_failure(home: str, name: str, reason: str) -> bool:
 
         salt 'controller-1' k8s_generation.remember_failure /var/lib/kubernetes 3f9c0d1e2b3a4c5d 'it crashed'
     """
-    store.remember_failure(home, name, reason)
+    store.record_failure(home, name, reason)
     return True
 
 

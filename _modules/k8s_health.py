@@ -34,7 +34,7 @@ def status() -> dict[str, Any]:
         __context__["retcode"] = 1
         return {"pillar": exc.errors}
     __context__["retcode"] = int(not all(answer.ok for answer in answers.values()))
-    return {name: f"{'ok' if answer.ok else 'NOT OK'}  {answer.said}" for name, answer in answers.items()}
+    return {name: f"{'ok' if answer.ok else 'NOT OK'}  {answer.message}" for name, answer in answers.items()}
 
 
 def metrics(path: str | None = None) -> str:

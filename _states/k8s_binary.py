@@ -76,7 +76,7 @@ def installed(name: str, row: Download) -> dict[str, Any]:
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
     try:
-        hindrance = binaries.in_the_way(row)
+        hindrance = binaries.link_conflict(row)
         if hindrance:
             return ret | {"result": False, "comment": hindrance}
         reasons, closed = binaries.missing(row, not __opts__["test"]), binaries.closed(row)
@@ -89,8 +89,8 @@ def installed(name: str, row: Download) -> dict[str, Any]:
         if __opts__["test"]:
             if reasons and not row["checksum"]:
                 mirror.published(row)  # it fails if the mirror has no such release
-            said = f"{row['source']} would be fetched." if reasons else f"{', '.join(closed)} would be opened to all."
-            return ret | {"result": None, "changes": changes, "comment": said}
+            message = f"{row['source']} would be fetched." if reasons else f"{', '.join(closed)} would be opened to all."
+            return ret | {"result": None, "changes": changes, "comment": message}
         binaries.open_up(row)
         if not reasons:
             return ret | {"changes": changes, "comment": f"{', '.join(closed)} are accessible to all users again."}

@@ -25,8 +25,8 @@ def running(name: str, component: Row) -> dict[str, Any]:
         Its row of the configuration's ``components``: references only, no secrets.
 
     A declared generation that differs from the live one is written beside it, rehearsed if it has not passed yet, promoted by
-    one rename under the turn, and taken up by a reload if the component can reload it, otherwise by a restart. If it does not
-    pass its gate, the good one is put back and proven. A generation that failed by its own fault is not tried again until
+    one rename under the restart lock, and taken up by a reload if the component can reload it, otherwise by a restart. If it does
+    not pass its gate, the good one is put back and proven. A generation that failed by its own fault is not tried again until
     ``k8s_component.retry``. With ``rollout:mode: manual`` nothing is promoted.
 
     .. code-block:: yaml
@@ -65,7 +65,7 @@ def switched(name: str, component: Row) -> dict[str, Any]:
         if not changes:
             return ret
         if not __opts__["test"]:
-            together.stand(component)
+            together.stop_and_promote(component)
     except (CommandExecutionError, OSError) as exc:
         return ret | {"result": False, "comment": f"{name}: {exc}"}
     done = "would stop" if __opts__["test"] else "is stopped"

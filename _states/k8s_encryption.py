@@ -44,6 +44,6 @@ def rewritten(name: str, api: Row) -> dict[str, Any]:
     except (CommandExecutionError, OSError) as exc:
         return ret | {"result": False, "comment": str(exc)}
     if left:
-        said = ", ".join(f"{number} {resource}" for resource, number in left.items())
-        return ret | {"result": False, "changes": changes, "comment": f"etcd still holds objects under another key: {said}."}
+        remaining = ", ".join(f"{number} {resource}" for resource, number in left.items())
+        return ret | {"result": False, "changes": changes, "comment": f"etcd still holds objects under another key: {remaining}."}
     return ret | {"changes": changes, "comment": "Objects were rewritten; etcd holds none under another key."}

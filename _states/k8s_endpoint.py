@@ -25,7 +25,7 @@ def running(name: str, api: Row, words: dict[str, Any]) -> dict[str, Any]:
     words
         The values (dict) for the templates in ``files/endpoint``.
 
-    Each program checks its configuration first. A new one is reloaded, under the turn; a new unit needs a restart. If the
+    Each program checks its configuration first. A new one is reloaded, under the restart lock; a new unit needs a restart. If the
     generation does not pass its gate, the good one is put back. It is not tried again until ``k8s_component.retry endpoint``.
 
     .. code-block:: yaml

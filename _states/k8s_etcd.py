@@ -11,7 +11,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.rows import Row
 from k8s_core.node.component import process
-from k8s_core.node.etcd import room
+from k8s_core.node.etcd import quota
 from k8s_core.node.rollout import defragmentation, departure
 from k8s_core.system.loader import __opts__
 
@@ -27,8 +27,8 @@ def settled(name: str, component: Row, release: bool = False) -> dict[str, Any]:
     release
         Remove members that still answer, too: no API server names them any more (default False: those that are gone).
 
-    One member after another leaves, each under the turn, and only while that does not put the quorum at risk. A member that
-    the cluster never had as a controller is left alone.
+    One member after another leaves, each under the restart lock, and only while that does not put the quorum at risk. A member
+    that the cluster never had as a controller is left alone.
 
     .. code-block:: yaml
 
@@ -44,8 +44,8 @@ def settled(name: str, component: Row, release: bool = False) -> dict[str, Any]:
         return ret | {"result": False, "comment": str(exc)}
     if not changes:
         return ret
-    said = {change.member: str(change) for change in changes}
-    return ret | {"result": None if __opts__["test"] else True, "changes": said, "comment": "; ".join(said.values())}
+    lines = {change.member: str(change) for change in changes}
+    return ret | {"result": None if __opts__["test"] else True, "changes": lines, "comment": "; ".join(lines.values())}
 
 
 def writable(name: str, component: Row) -> dict[str, Any]:
@@ -66,17 +66,17 @@ def writable(name: str, component: Row) -> dict[str, Any]:
             - component: {{ cfg.components["etcd"] | json }}
     """
     ret = {"name": name, "result": True, "changes": {}}
-    way, said = room.outlook(component)
+    way, message = quota.outlook(component)
     if way in ("none", "full"):
-        return ret | {"result": way == "none", "comment": said}
+        return ret | {"result": way == "none", "comment": message}
     if way == "disarm":
         ret["changes"] = {"alarm": {"old": "NOSPACE", "new": None}}
     if __opts__["test"]:
-        return ret | {"result": None, "comment": said}
+        return ret | {"result": None, "comment": message}
     if way == "wait":
-        process.tell(component["name"], "room", said)
+        process.tell(component["name"], "room", message)
     try:
-        return ret | {"comment": defragmentation.relieve(component) or said}
+        return ret | {"comment": defragmentation.relieve(component) or message}
     except CommandExecutionError as exc:
         return ret | {"result": False, "changes": {}, "comment": f"etcd accepts no writes: {exc}"}
 
@@ -90,8 +90,8 @@ def defragmented(name: str, component: Row) -> dict[str, Any]:
     component
         etcd's row of the configuration's ``components``.
 
-    The member answers nobody meanwhile, so it holds the turn, and another one leads. If etcd is full former versions are given up
-    first, and it takes writes again when the last member has room.
+    The member answers nobody meanwhile, so it holds the restart lock, and another one leads. If etcd is full former versions are
+    given up first, and it takes writes again when the last member has room.
 
     .. code-block:: yaml
 
@@ -107,7 +107,7 @@ def defragmented(name: str, component: Row) -> dict[str, Any]:
         changes = {"etcd": "compacted and defragmented" if before.full else "defragmented"}
         if __opts__["test"]:
             return ret | {"result": None, "changes": changes, "comment": f"{before.in_full()}: the member would be defragmented."}
-        return ret | {"changes": changes, "comment": defragmentation.carry_out(component, before)}
+        return ret | {"changes": changes, "comment": defragmentation.run(component, before)}
     except (CommandExecutionError, OSError) as exc:
         return ret | {"result": False, "comment": f"etcd: {exc}"}
 

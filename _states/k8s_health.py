@@ -53,18 +53,18 @@ def ready(
             - components: {{ cfg.components | json }}
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    patience = 0 if __opts__["test"] else timeout_s
+    wait_s = 0 if __opts__["test"] else timeout_s
     unwell = None if __opts__["test"] and mended_before else False
     try:
-        waited = {key: gate.wait(row, timeout_s=patience, consecutive=1) for key, row in components.items()}
+        waited = {key: gate.wait(row, timeout_s=wait_s, consecutive=1) for key, row in components.items()}
         answers = {key: health.with_room(components[key], answer) for key, answer in waited.items()}
         if endpoint and endpoint["managed"]:
-            answers["endpoint"] = shared.check(endpoint, components["kube-apiserver"], patience)
-        faults = health.member_faults(components, patience)
+            answers["endpoint"] = shared.check(endpoint, components["kube-apiserver"], wait_s)
+        faults = health.member_faults(components, wait_s)
     except CommandExecutionError as exc:
         return ret | {"result": unwell, "comment": str(exc)}
-    lines = [f"{'ok    ' if answer.ok else 'NOT OK'} {key}  {answer.said}" for key, answer in answers.items()]
+    lines = [f"{'ok    ' if answer.ok else 'NOT OK'} {key}  {answer.message}" for key, answer in answers.items()]
     lines += [f"NOT OK {fault}" for fault in faults.persistent + faults.transient]
     good = not any(faults) and all(answer.ok for answer in answers.values())
-    told = {"certificates": expiry.expiry(components), "comment": "\n".join(lines)}
-    return ret | told | {"result": good or (False if faults.persistent else unwell)}
+    report = {"certificates": expiry.expiry(components), "comment": "\n".join(lines)}
+    return ret | report | {"result": good or (False if faults.persistent else unwell)}

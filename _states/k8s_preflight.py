@@ -45,20 +45,20 @@ def passed(
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
     if not __opts__["test"]:
         build.sweep_drafts()
-    changing, found, unknowable = check.compare(components, __opts__["test"])
+    changing, errors, unknowable = check.compare(components, __opts__["test"])
     answer: check.Findings = {"errors": [], "warnings": [], "notes": []}
-    if changing or found or unknowable:
+    if changing or errors or unknowable:
         try:
             answer = check.check(changing, components, __opts__["test"])
         except (CommandExecutionError, OSError) as exc:
-            found.append(str(exc))
-    found += answer["errors"] + (address.refusals(**shared) if shared else [])
+            errors.append(str(exc))
+    errors += answer["errors"] + (address.refusals(**shared) if shared else [])
     if answer["warnings"]:
         ret["warnings"] = answer["warnings"]
     unknown = ["Not known yet: " + "; ".join(unknowable)] if unknowable else []
-    if found:
-        return ret | {"result": False, "comment": "\n".join([*dict.fromkeys(found), *unknown, "Nothing was touched."])}
+    if errors:
+        return ret | {"result": False, "comment": "\n".join([*dict.fromkeys(errors), *unknown, "Nothing was touched."])}
     if unknown:
         return ret | {"result": None, "unknown": True, "comment": unknown[0]}
-    said = f"{', '.join(components)}: certificates, files and flags fit together."
-    return ret | {"comment": "\n".join([said, *notes, *answer["warnings"], *answer["notes"]])}
+    message = f"{', '.join(components)}: certificates, files and flags fit together."
+    return ret | {"comment": "\n".join([message, *notes, *answer["warnings"], *answer["notes"]])}

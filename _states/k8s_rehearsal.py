@@ -50,5 +50,5 @@ def passed(name: str, components: Components) -> dict[str, Any]:
         if __opts__["test"] and isinstance(exc, NotYetAvailable):
             return ret | {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
         changed = f"\nWhat differs from what runs: {decision.reasons(components)}." if isinstance(exc, Failed) else ""
-        return ret | {"result": False, "comment": f"The rehearsal failed: {steps.way_out(exc)}{changed}"}
+        return ret | {"result": False, "comment": f"The rehearsal failed: {steps.explain(exc)}{changed}"}
     return ret | {"comment": f"{answer['said']}, in {answer['seconds']} s."}

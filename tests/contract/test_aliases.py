@@ -201,7 +201,7 @@ def test_failed_stage_restore_keeps_the_snapshot(node, call, tmp_path, monkeypat
         raise CommandExecutionError("no space left")
 
     (tmp_path / "sandbox").mkdir()
-    monkeypatch.setattr("k8s_core.node.rehearsal.room.WHERE", str(tmp_path / "sandbox"))
+    monkeypatch.setattr("k8s_core.node.rehearsal.scratch.WHERE", str(tmp_path / "sandbox"))
     node.fake("node.rehearsal.sandbox.restore", consume)
     backup = tmp_path / "backup.db"
     backup.write_bytes(b"data")

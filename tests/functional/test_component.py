@@ -104,17 +104,17 @@ class Component:
 
     def try_(self, testmode, row=None, again=True):
         """Apply in the mode of the test. Of what a rollout would leave out, no run may have anything to tell."""
-        rests = self.minion.core["node.rollout.decision._rests"](row or self.row)
+        rests = self.minion.core["node.rollout.decision._is_converged"](row or self.row)
         ret = self.apply(testmode, self.minion, STATE, self.name, component=row or self.row, again=again)
         assert not rests or (ret.result, ret.changes) == (True, {})
         return ret
 
     def gets_turn(self, *runs):
-        """Let it have the turn, as all neighbours are ready; what holds it ``runs``, or not, each time that it is asked."""
-        self.minion.fake("node.component.turn.neighbours_ready")
+        """Let it have the lock, as all neighbours are ready; what holds it ``runs``, or not, each time that it is asked."""
+        self.minion.fake("node.component.restart_lock.neighbours_ready")
         holder = mock.create_autospec(Companion, instance=True)
         holder.runs.side_effect = runs or None
-        return self.minion.fake("node.component.turn.take", return_value=holder)
+        return self.minion.fake("node.component.restart_lock.acquire", return_value=holder)
 
     def links(self):
         return self.minion.core["node.generation.disk.links"](str(self.home))
@@ -301,7 +301,7 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
             ("node.component.identity.differs", None),
             ("node.component.identity.remember", {}),
         ),
-        *(("node.rehearsal.stamps.needed", False), ("node.generation.owners.belong", {})),
+        *(("node.rehearsal.stamps.needed", False), ("node.generation.owners.fix_ownership", {})),
         ("node.etcd.membership.first_start", FirstStart(state="new", initial_cluster="ALL")),
     ):
         node.fake(name, return_value=answer)
@@ -321,7 +321,7 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
 @pytest.mark.parametrize("stopped", [[], ["https://10.8.0.103:2379"]], ids=["others serve", "another one is stopped"])
 def test_a_member_of_etcd_waits_only_for_one_that_does_not_run(node, rows, stopped):
     node.fake("node.etcd.etcdctl.closed", side_effect=stopped.__contains__)
-    assert node.core["node.rollout.promotion._waits"](rows()["etcd"]) is bool(stopped)
+    assert node.core["node.rollout.promotion._dependency_is_down"](rows()["etcd"]) is bool(stopped)
 
 
 def test_a_component_that_stopped_is_started(scheduler, testmode):
@@ -535,12 +535,12 @@ def test_what_does_not_pass_its_rehearsal_is_not_promoted(scheduler):
 
 
 def test_an_answer_that_hangs_is_not_all_the_patience_with_what_runs(scheduler):
-    """Else an API server that is only busy is restarted without the turn and whatever its neighbours are."""
+    """Else an API server that is only busy is restarted without the restart lock and whatever its neighbours are."""
     scheduler.run()
     hangs_s = scheduler.minion.core.names("system.https")["TIMEOUT_S"]
     asked = scheduler.minion.fake("node.component.endpoint.serves", return_value=False)
     scheduler.run(scheduler.declare({"settings": {"v": 4}}))
-    assert asked.call_args.kwargs["patience_s"] > 2 * hangs_s
+    assert asked.call_args.kwargs["timeout_s"] > 2 * hangs_s
 
 
 def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
@@ -549,12 +549,12 @@ def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
     for name in (
         "node.generation.store.promote",
         "node.component.process.install_unit",
-        "node.generation.owners.belong",
+        "node.generation.owners.fix_ownership",
         "node.etcd.etcdctl.hand_over",
     ):
         node.fake(name, lambda *args, _name=name, **kw: done.append(_name))
     node.fake("system.processes.restart", lambda name: done.append("restart"))
-    put_back = node.core["node.rollout.promotion._put_back"]
+    put_back = node.core["node.rollout.promotion._restore_good"]
     put_back(rows()["etcd"], "0123", time.monotonic())
     assert done[-2:] == ["node.etcd.etcdctl.hand_over", "restart"]
     done.clear()
@@ -569,7 +569,7 @@ def test_a_turn_that_was_lost_is_not_used(scheduler):
     take = scheduler.gets_turn(False)
     ret = scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes) == (False, {})
-    assert "the turn was lost while waiting" in ret.comment
+    assert "the restart lock was lost while waiting" in ret.comment
     assert scheduler.links() == {"live": good, "good": good}
     take.return_value.end.assert_called_once_with()
 
@@ -740,7 +740,7 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
     assert ret.result is False
     assert "is back and serves: fine" in ret.comment
     assert [scheduler.systemd.tell.call_args.kwargs[name] for name in ("seconds", "away_s")] == [2.0, 1.0], "with the way back"
-    assert ("The turn was lost meanwhile" in ret.comment) is not held
+    assert ("The restart lock was lost meanwhile" in ret.comment) is not held
     known = scheduler.minion.core["node.generation.store.failures"](str(scheduler.home))
     assert known == ({scheduler.digest(changed): "no answer"} if held else {})
 
@@ -761,7 +761,7 @@ def test_what_failed_before_is_not_tried_again_but_the_good_generation_is_starte
     scheduler.run()
     good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
     name = scheduler.minion.core["node.generation.store.prepare"](changed)
-    scheduler.minion.core["node.generation.store.remember_failure"](str(scheduler.home), name, "it crashed")
+    scheduler.minion.core["node.generation.store.record_failure"](str(scheduler.home), name, "it crashed")
     ret = scheduler.try_(testmode, changed, again=False)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.endswith("The good generation keeps running.")
@@ -815,7 +815,7 @@ def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(schedul
     asked = scheduler.minion.fake("node.component.endpoint.foreign_serves", return_value=serves)
     take = scheduler.gets_turn()
     neighbours = scheduler.minion.fake(
-        "node.component.turn.neighbours_ready", side_effect=CommandExecutionError("controller-2 is not ready")
+        "node.component.restart_lock.neighbours_ready", side_effect=CommandExecutionError("controller-2 is not ready")
     )
     ret = scheduler.run(adopted)
     asked.assert_called_once_with(adopted, staged)
@@ -939,7 +939,7 @@ def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, test
     if why == "manual":
         row = {**row, "mode": "manual"}
     if why == "failed before":
-        apiserver.minion.core["node.generation.store.remember_failure"](str(apiserver.home), apiserver.digest(row), "it crashed")
+        apiserver.minion.core["node.generation.store.record_failure"](str(apiserver.home), apiserver.digest(row), "it crashed")
     if why == "not rehearsed":
         apiserver.systemd.rehearsal.side_effect = CommandExecutionError("it did not start")
     shutil.chown(log, "games", "games")
@@ -956,7 +956,9 @@ def test_they_are_mended_whatever_else_there_is_to_do_or_to_refuse(logging, test
 def test_what_cannot_be_mended_is_a_failure_and_nothing_is_promoted(logging):
     apiserver, log = logging
     links = apiserver.links()
-    apiserver.minion.fake("node.generation.owners.belong", side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
+    apiserver.minion.fake(
+        "node.generation.owners.fix_ownership", side_effect=CommandExecutionError(f"{log}: Operation not permitted")
+    )
     shutil.chown(log, "games", "games")
     ret = apiserver.run(apiserver.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes, ret.comment) == (False, {}, f"kube-apiserver: {log}: Operation not permitted")
@@ -998,7 +1000,9 @@ def test_they_go_back_with_a_failed_gate(logging):
 def test_what_cannot_be_given_back_keeps_nobody_from_starting_the_good_generation(logging):
     apiserver, log = logging
     good = apiserver.links()["good"]
-    apiserver.minion.fake("node.generation.owners.belong", side_effect=CommandExecutionError(f"{log}: Operation not permitted"))
+    apiserver.minion.fake(
+        "node.generation.owners.fix_ownership", side_effect=CommandExecutionError(f"{log}: Operation not permitted")
+    )
     ret = apiserver.run(apiserver.declare(BIN))
     assert f"Generation {good} could not be put back: {log}: Operation not permitted" in ret.comment
     assert apiserver.links() == {"live": good, "good": good}

@@ -27,7 +27,7 @@ class Stage:
         minion.fake("system.processes.complaint", return_value="its last words")
         minion.fake("node.component.process.tell", return_value=None)
 
-    def build(self, addresses, patience_s, directory):
+    def build(self, addresses, timeout_s, directory):
         self.up, self.addresses = True, addresses
         self.place.mkdir(exist_ok=True)
         return str(self.place)

@@ -443,7 +443,7 @@ def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sen
     row = rows()["kube-apiserver"]
     for part in ("node.preflight.check.etcd", "node.component.identity.refusals", "node.preflight.published.not_accepted"):
         node.fake(part, side_effect=CommandExecutionError(f"{part} cannot go on"))
-    node.fake("node.preflight.host.room", side_effect=OSError(5, "Input/output error", "/var/lib"))
+    node.fake("node.preflight.host.free_space", side_effect=OSError(5, "Input/output error", "/var/lib"))
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is False
     said = (
@@ -519,7 +519,7 @@ def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, app
     far = Neighbour("1.35.4", clock=time.time() - 3600, here=time.time(), serves=True)
     node.fake("node.component.neighbours.neighbours", return_value={"controller-2": far})
     node.fake("node.preflight.host.ports", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
-    node.fake("node.preflight.host.room", return_value=["no room"])
+    node.fake("node.preflight.host.free_space", return_value=["no room"])
     node.fake("node.preflight.published.not_accepted", return_value=["a key"])
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components)
     assert (ret.result, ret.changes) == (False, {})

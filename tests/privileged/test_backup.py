@@ -146,7 +146,7 @@ def test_a_recipient_that_is_no_public_key_is_refused(resolve):
 def test_health_knows_the_age_of_the_last_backup(age_h, scheduled_h, ok):
     now = time.time()
     found = {} if age_h is None else {"at": now - age_h * HOUR, "node": "controller-2", "file": "/b/etcd.db.gz"}
-    good, said = backups.judged(found, now - scheduled_h * HOUR, now, 26)
+    good, said = backups.assess(found, now - scheduled_h * HOUR, now, 26)
     assert good is ok
     assert said.startswith("none was taken yet" if age_h is None else f"{age_h}.0 h old: /b/etcd.db.gz on controller-2")
     assert ("max_age_h" in said) is not ok
@@ -156,11 +156,11 @@ def test_health_knows_the_age_of_the_last_backup(age_h, scheduled_h, ok):
 def test_a_backup_of_a_wrong_clock_is_none(scheduled_h):
     now = time.time()
     found = {"at": now + 72 * HOUR, "node": "controller-2", "file": "/b/etcd.db.gz"}
-    good, said = backups.judged(found, now - scheduled_h * HOUR, now, 26)
+    good, said = backups.assess(found, now - scheduled_h * HOUR, now, 26)
     assert good is (scheduled_h < 26)
     assert "Check the clock of controller-2" in said
-    assert backups.judged({**found, "at": now + 2}, now - scheduled_h * HOUR, now, 26)[0]
-    assert not backups.judged({}, now + 72 * HOUR, now, 26)[0]
+    assert backups.assess({**found, "at": now + 2}, now - scheduled_h * HOUR, now, 26)[0]
+    assert not backups.assess({}, now + 72 * HOUR, now, 26)[0]
 
 
 def test_every_word_of_a_command_reaches_the_shell(resolve):
@@ -471,7 +471,7 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
     kvs = [{"key": base64.b64encode(one.encode()).decode(), "value": base64.b64encode(values[one]).decode()} for one in values]
     for name, told in {
         "node.rehearsal.sandbox.inside": lambda function, *words: function(*words),
-        "node.rehearsal.steps._hold": hold,
+        "node.rehearsal.steps._rehearse": hold,
         "node.backup.objects.listed": lambda row, access: {"/registry/secrets/a/b": 1},
         "system.run.program": lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
         "master.backup.transfer.received": lambda path: path,

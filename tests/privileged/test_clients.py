@@ -480,7 +480,7 @@ def records(clients, node):
     node.fake("node.etcd.etcdctl.get", side_effect=lambda row, prefix, directory=None: etcd)
     node.fake("node.component.neighbours.neighbours", return_value=OTHERS)
     of_others = ("node.preflight.check.etcd", "node.preflight.published.not_accepted", "node.etcd.members.refusals")
-    for name in ("node.preflight.host.ports", "node.preflight.host.room", *of_others):
+    for name in ("node.preflight.host.ports", "node.preflight.host.free_space", *of_others):
         node.fake(name, return_value=[])
     node.fake("node.preflight.versions.clock_refusals", return_value=[])
     node.fake("node.preflight.versions.version_refusals", return_value=[])

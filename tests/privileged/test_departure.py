@@ -127,7 +127,7 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
     row = rows({"controllers": {"controller-3": None}})["etcd"]
     etcd, made = {"found": heard(3)}, []
     node.fake("node.etcd.survey.survey", side_effect=lambda *args, **kw: etcd["found"])
-    released = node.fake("node.component.turn.take").return_value.end
+    released = node.fake("node.component.restart_lock.acquire").return_value.end
 
     def make(row, change, found, directory=None):
         made.append(change.how)

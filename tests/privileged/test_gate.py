@@ -50,7 +50,7 @@ def world(node, monkeypatch):
         "probe": world.probe,
     }.items():
         monkeypatch.setitem(module, name, fake)
-    node.fake("node.component.endpoint.serves", side_effect=lambda row, patience_s=0: bool(world.answers(world.second)))
+    node.fake("node.component.endpoint.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
     node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
     node.fake("system.processes.complaint", return_value="panic: no such host")
     row = {"name": "kube-scheduler", "home": "/nowhere", "address": "127.0.0.1", "port": 1, "directories": {"/var/lib/x": "0700"}}
@@ -85,21 +85,21 @@ def test_one_that_never_answers_three_times_in_a_row_does_not_pass(world):
     world.answers = lambda second: second % 3
     found = world.wait()
     assert found.ok is False
-    assert "(journal: panic: no such host)" in found.said
+    assert "(journal: panic: no such host)" in found.message
     assert 60 < world.second < 65
 
 
 def test_one_that_answers_until_the_time_is_up_and_never_long_enough_is_called_not_steady(world):
     world.answers = lambda second: second % 6
     found = world.wait(window_s=10, timeout_s=20)
-    assert (found.ok, found.said) == (False, "not steady: served (journal: panic: no such host)")
+    assert (found.ok, found.message) == (False, "not steady: served (journal: panic: no such host)")
 
 
 def test_a_process_that_comes_and_goes_ends_the_gate_long_before_the_time_is_up(world):
     world.answers = lambda second: False
     world.units = lambda second: UNIT._replace(restarts=second // 2)
     found = world.wait()
-    assert (found.ok, "panic: no such host" in found.said) == (False, True)
+    assert (found.ok, "panic: no such host" in found.message) == (False, True)
     assert world.second < 15
 
 
@@ -117,7 +117,7 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
     node.fake("system.processes.listener", return_value=Listener(4711, "/usr/bin/nc"))
     found = world.wait()
     assert (found.ok, found.blameless) == (False, True)
-    assert "Port 10259 is held by process 4711 (/usr/bin/nc): stop it, then run this again" in found.said
+    assert "Port 10259 is held by process 4711 (/usr/bin/nc): stop it, then run this again" in found.message
     node.fake("system.processes.listener", return_value=Listener(UNIT.pid, "/opt/kube-scheduler"))
     assert world.wait().blameless is False
     node.fake("system.processes.complaint", return_value="Error: listen tcp 10.8.0.101:10259: bind: address already in use")
@@ -131,7 +131,7 @@ def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, 
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free_mib * 256, f_frsize=4096))
     found = world.wait()
     assert found.blameless is full
-    assert found.said.endswith(f". /var/lib/x has {free_mib} MiB free: make room there, then run this again") is full
+    assert found.message.endswith(f". /var/lib/x has {free_mib} MiB free: make room there, then run this again") is full
 
 
 def test_while_a_gate_fails_its_reason_is_told_now_and_then(world):
@@ -143,7 +143,7 @@ def test_while_a_gate_fails_its_reason_is_told_now_and_then(world):
 def test_a_late_start_passes_and_the_time_without_an_answer_is_told(world):
     world.answers = lambda second: second >= 20
     found = world.wait()
-    assert (found.ok, found.away_s, found.seconds) == (True, 19.0, 25.0)
+    assert (found.ok, found.downtime_s, found.seconds) == (True, 19.0, 25.0)
 
 
 # -- one answer ---------------------------------------------------------------------------------------------------------
@@ -171,7 +171,7 @@ def probe(node, rows, monkeypatch, new_authority):
 def test_an_answer_of_another_server_at_the_same_address_does_not_count(probe):
     assert probe().ok is True
     found = probe(certificate=b"another")
-    assert (found.ok, "it serves a certificate other than the live one" in found.said) == (False, True)
+    assert (found.ok, "it serves a certificate other than the live one" in found.message) == (False, True)
 
 
 def test_the_former_process_does_not_count(probe):
@@ -182,7 +182,7 @@ def test_the_former_process_does_not_count(probe):
 @pytest.mark.parametrize("status", [500, 503, 401, 301])
 def test_only_200_counts_and_the_check_that_failed_is_told(probe, status):
     found = probe(status)
-    assert (found.ok, "[-]leaderElection failed" in found.said) == (False, True)
+    assert (found.ok, "[-]leaderElection failed" in found.message) == (False, True)
 
 
 def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, rows):
@@ -201,7 +201,7 @@ def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_fro
 
 
 def test_another_program_in_the_components_place_does_not_count(probe):
-    assert "is not kube-scheduler" in probe(binary="/usr/bin/nc").said
+    assert "is not kube-scheduler" in probe(binary="/usr/bin/nc").message
 
 
 def test_a_process_in_which_systemd_only_prepares_the_start_is_not_called_another_program(probe):
@@ -211,7 +211,7 @@ def test_a_process_in_which_systemd_only_prepares_the_start_is_not_called_anothe
 
 def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichever_moment_it_is_asked(probe, node):
     node.fake("system.processes.complaint", return_value="failed to repair WAL")
-    said = probe(state="activating", binary="/usr/lib/systemd/systemd", restarts=39).said
+    said = probe(state="activating", binary="/usr/lib/systemd/systemd", restarts=39).message
     assert said.endswith(
         "has not started kube-scheduler yet, it is still /usr/lib/systemd/systemd. The one before it ended: failed to repair WAL"
     )

@@ -62,7 +62,7 @@ def test_a_member_that_listens_at_all_addresses_is_asked_at_the_nodes_own(node, 
     node.fake("system.processes.of_unit", return_value=Process("active", pid=1, started=1.0))
     node.fake("node.component.process.replaced", return_value=False)
     answer = node.core["node.component.gate.probe"](row)
-    assert answer.said.startswith(f"{asked[0]}: "), answer
+    assert answer.message.startswith(f"{asked[0]}: "), answer
 
 
 def test_an_api_server_that_cannot_be_told_from_others_is_sent_nothing(node, rows):

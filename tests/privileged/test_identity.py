@@ -19,7 +19,7 @@ LIVE = {"etcd-prefix": "/registry"}
 
 @pytest.fixture
 def judged(core):
-    return core["node.component.identity.judged"]
+    return core["node.component.identity.mismatches"]
 
 
 def data(uid="uid-1", cluster="c1", empty=False, clusters=None):

@@ -53,7 +53,7 @@ def test_a_declared_change_is_pending_and_failed_if_its_gate_said_so(node, rows,
     promoted(node, rows()[NAME])
     declared = rows({"scheduler": {"settings": {"v": 9}}})[NAME]
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 0, "cut_off": 0}
-    node.core["node.generation.store.remember_failure"](
+    node.core["node.generation.store.record_failure"](
         declared["home"], node.core["node.generation.store.prepare"](declared), "no answer"
     )
     assert of_component(told({NAME: declared})) == {"pending": 1, "failed": 1, "cut_off": 0}

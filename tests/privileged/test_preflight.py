@@ -239,7 +239,7 @@ def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(no
     node.fake("node.component.neighbours.neighbours", return_value={})
     for name in ("node.preflight.host.ports", "node.preflight.host.unfit", "node.preflight.units.refusals"):
         node.fake(name, return_value=[])
-    node.fake("node.preflight.host.room", return_value=["the disk is full"])
+    node.fake("node.preflight.host.free_space", return_value=["the disk is full"])
     node.fake("node.preflight.check.etcd", return_value=[])
     set_pillar(node, "own", text.format(ENCRYPTED, material["encryption-key1"]))
     components = rows({"apiserver": {"files": {"encryption.yaml": OWN}}})
@@ -715,9 +715,9 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
 
 
 def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
-    assert node.core["node.preflight.host.room"](rows()) == []
+    assert node.core["node.preflight.host.free_space"](rows()) == []
     wanting = rows({"rollout": {"preflight": {"min_free_mib": 10**9}}})
-    (found,) = node.core["node.preflight.host.room"](wanting)
+    (found,) = node.core["node.preflight.host.free_space"](wanting)
     for row in wanting.values():
         assert row["home"] in found
         assert os.path.dirname(row["binary"]) in found
@@ -767,7 +767,7 @@ def test_one_answer_of_etcd_says_how_large_the_data_are(node, rows, tmp_path):
 @pytest.mark.parametrize("directory", ["", "x", "not/there", "/not/there", "//not/there"])
 def test_the_room_of_any_path_is_found(node, rows, directory):
     row = rows()["kube-scheduler"] | {"directories": {directory: "0750"}}
-    assert node.core["node.preflight.host.room"]({"kube-scheduler": row}) == []
+    assert node.core["node.preflight.host.free_space"]({"kube-scheduler": row}) == []
 
 
 @pytest.fixture
@@ -829,7 +829,7 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
 @pytest.fixture
 def moving(node, rows):
     """A function: what the preflight has against a managed etcd with restored data, where an external one was good."""
-    for name in ("host.ports", "host.room", "host.memory", "host.unfit", "units.refusals"):
+    for name in ("host.ports", "host.free_space", "host.memory", "host.unfit", "units.refusals"):
         node.fake(f"preflight.{name}", return_value=[])
     node.fake("node.preflight.accepted.problems", side_effect=lambda *_: {"errors": [], "warnings": []})
     node.fake("node.etcd.etcdctl.closed", return_value="Connection refused")

@@ -131,7 +131,7 @@ def test_what_passed_with_one_that_failed_its_gate_is_rehearsed_again_with_the_g
     stamp(node, components, A, M)
     manager = node.core["node.generation.build.digest"](components[M])
     assert node.core["node.rehearsal.stamps.needed"](components[M], manager) is False
-    node.core["node.generation.store.remember_failure"](
+    node.core["node.generation.store.record_failure"](
         components[A]["home"], node.core["node.generation.build.digest"](components[A]), "it crashed"
     )
     assert node.core["node.rehearsal.stamps.needed"](components[M], manager)
@@ -207,7 +207,7 @@ def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status
     with pytest.raises(CommandExecutionError) as found:
         node.core["node.rehearsal.checks.kms"]({"name": A, "user": "kube"})
     assert type(found.value) is told
-    said = node.core["node.rehearsal.steps.way_out"](found.value)
+    said = node.core["node.rehearsal.steps.explain"](found.value)
     assert said.startswith(f"{A}: its KMS does not answer: dial unix /a: {why}")
     assert said.endswith(ends)
     assert ("The account kube may not write to this socket. Name the socket's group in" in said) is (why == "permission denied")

@@ -25,7 +25,7 @@ def place(node, tmp_path, monkeypatch):
     """A directory with programs in the place of systemd's, ip's and etcd's; ``told`` is what systemd-run was asked for."""
     monkeypatch.setenv("PATH", f"{tmp_path}:{os.environ['PATH']}")
     monkeypatch.setitem(node.core.names("node.rehearsal.sandbox"), "PLACE", str(tmp_path))
-    monkeypatch.setitem(node.core.names("node.rehearsal.room"), "WHERE", str(tmp_path))
+    monkeypatch.setitem(node.core.names("node.rehearsal.scratch"), "WHERE", str(tmp_path))
     program(tmp_path / "systemd-run", SCOPE.replace("{told}", str(tmp_path / "told")))
     program(tmp_path / "ip", NETNS)
     program(tmp_path / "systemctl", "exit 0\n")
@@ -117,7 +117,7 @@ def test_components_find_few_configmaps_and_secrets_also_where_that_takes_too_lo
 def test_a_component_may_take_as_long_to_start_as_its_rehearsal(node, rows):
     """Its own unit has 90 s, and with less of the processors than what serves it may need more."""
     api = rows({"rollout": {"rehearsal": {"timeout_s": 300}}}, binaries=False)["kube-apiserver"]
-    assert node.core["node.rehearsal.sandbox._lesser"](api)["TimeoutStartSec"] > 300
+    assert node.core["node.rehearsal.sandbox._low_priority"](api)["TimeoutStartSec"] > 300
 
 
 def test_what_a_program_says_there_is_the_reason_and_a_killed_one_had_no_memory(node, place):
@@ -263,19 +263,19 @@ def test_nobody_else_can_hold_the_lock_of_the_sandbox(node, tmp_path, monkeypatc
 
 
 def test_the_data_have_a_file_system_of_their_own_in_memory_or_on_a_disk(node, tmp_path, monkeypatch):
-    names = node.core.names("node.rehearsal.room")
+    names = node.core.names("node.rehearsal.scratch")
     monkeypatch.setitem(names, "WHERE", str(tmp_path / "data"))
     node.fake("system.processes.available_mib", return_value=4000)
-    assert "Options=mode=0711,size=2000M,nosuid,nodev\nType=tmpfs\nWhat=tmpfs\n" in node.core["node.rehearsal.room.unit"]("")
+    assert "Options=mode=0711,size=2000M,nosuid,nodev\nType=tmpfs\nWhat=tmpfs\n" in node.core["node.rehearsal.scratch.unit"]("")
     left = tmp_path / "disk/kubernetes-rehearsal/left"  # by a rehearsal during which the machine went down
     left.mkdir(parents=True)
-    text = node.core["node.rehearsal.room.unit"](str(tmp_path / "disk"))
+    text = node.core["node.rehearsal.scratch.unit"](str(tmp_path / "disk"))
     assert f"Options=bind\nType=none\nWhat={tmp_path}/disk/kubernetes-rehearsal\n" in text
     assert not left.exists()
     (tmp_path / names["UNIT"]).write_text(text)
-    assert node.core["node.rehearsal.room.clear"](str(tmp_path)) is True
+    assert node.core["node.rehearsal.scratch.clear"](str(tmp_path)) is True
     assert list((tmp_path / "disk").iterdir()) == []
-    assert node.core["node.rehearsal.room.clear"](str(tmp_path)) is False
+    assert node.core["node.rehearsal.scratch.clear"](str(tmp_path)) is False
 
 
 def test_two_gigabytes_need_room_once_and_a_disk_is_the_way_out(node, tmp_path, monkeypatch):

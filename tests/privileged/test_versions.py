@@ -146,7 +146,7 @@ def test_neighbours_are_asked_as_the_front_proxy_and_verified(node, rows, api_se
         directory = f"{row['home']}/generations/{generation}"
     answer = node.core["node.component.neighbours.neighbours"](row, directory)["controller-2"]
     assert asked == [("/version", "kubernetes-controller-formula", True)]
-    assert (answer.release, answer.serves, answer.said) == ("1.36.3", True, "")
+    assert (answer.release, answer.serves, answer.message) == ("1.36.3", True, "")
     assert answer.here - answer.clock == pytest.approx(60, abs=2)
 
 
@@ -165,4 +165,4 @@ def test_a_neighbour_that_does_not_tell_is_no_traceback(node, rows, api_server, 
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     answer = node.core["node.component.neighbours.neighbours"](row)["controller-2"]
     assert (answer.release, answer.serves) == (None, serves)
-    assert says in answer.said
+    assert says in answer.message

@@ -163,7 +163,7 @@ def small(node, rows, real_binaries):
     command = [real_binaries["etcd"], *(f"--{flag}={value}" for flag, value in {**row["settings"], **first}.items())]
     process = subprocess.Popen(command, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     deadline = time.monotonic() + 20
-    while not node.core["node.etcd.room.ask"](row) and time.monotonic() < deadline:
+    while not node.core["node.etcd.quota.ask"](row) and time.monotonic() < deadline:
         time.sleep(0.2)
     yield row
     process.kill()
@@ -173,22 +173,22 @@ def small(node, rows, real_binaries):
 def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_has_room(node, small):
     core = node.core
     access = core["node.etcd.etcdctl.environment"](small)
-    assert core["node.etcd.room.state"](small)[0] is True
+    assert core["node.etcd.quota.state"](small)[0] is True
     put, value = [small["etcdctl"], "put", "/a"], b"x" * 10**6
     while not (done := subprocess.run(put, env=access, input=value, capture_output=True, check=False)).returncode:
         pass
     assert b"database space exceeded" in done.stderr
-    ok, said = core["node.etcd.room.state"](small)
+    ok, said = core["node.etcd.quota.state"](small)
     assert not ok and "of 15.3 MiB" in said and "`salt-run k8s_rollout.defragment`" in said
     assert set(core["node.etcd.etcdctl.complaints"](small).values()) == {None}
     assert all(one["healthy"] for one in core["node.etcd.survey.survey"](small)["asked"].values())
     with pytest.raises(CommandExecutionError, match="A full etcd has no room for a lock"):
-        core["node.component.turn.take"](small)
-    assert core["node.etcd.room.outlook"](small)[0] == "full"
-    core["node.etcd.room.compact"](small)
-    core["node.etcd.room.compact"](small)
-    core["node.etcd.room.defragment"](small)
-    assert core["node.etcd.room.outlook"](small)[0] == "disarm"
-    core["node.etcd.room.disarm"](small)
-    assert core["node.etcd.room.state"](small)[0] is True
-    core["node.component.turn.take"](small).end()
+        core["node.component.restart_lock.acquire"](small)
+    assert core["node.etcd.quota.outlook"](small)[0] == "full"
+    core["node.etcd.quota.compact"](small)
+    core["node.etcd.quota.compact"](small)
+    core["node.etcd.quota.defragment"](small)
+    assert core["node.etcd.quota.outlook"](small)[0] == "disarm"
+    core["node.etcd.quota.disarm"](small)
+    assert core["node.etcd.quota.state"](small)[0] is True
+    core["node.component.restart_lock.acquire"](small).end()

@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.node.component import turn
+from k8s_core.node.component import restart_lock
 from k8s_core.node.etcd import etcdctl, snapshot
 from k8s_core.node.generation import store
-from k8s_core.node.rehearsal import room, sandbox
+from k8s_core.node.rehearsal import sandbox, scratch
 from k8s_core.system import run
 
 GRANTS = {"objects": ["/registry/"], "locks": ["/registry/", "/kubernetes_controller/"]}  # user: its prefixes
@@ -80,7 +80,7 @@ def loopback_sandbox(tmp_path, monkeypatch):
     """The sandbox's etcd as a plain process on the loopback, without systemd and a network namespace."""
     for name, scheme in {"ETCD_URL": "http", "PEER_URL": "http", "ADMIN_URL": "https"}.items():
         monkeypatch.setattr(sandbox, name, free_url(scheme), raising=False)
-    monkeypatch.setattr(room, "WHERE", str(tmp_path))
+    monkeypatch.setattr(scratch, "WHERE", str(tmp_path))
     monkeypatch.setattr(sandbox, "_etcdctl", lambda program, access: [*run.as_account(etcdctl.reader(access)), program])
     with contextlib.ExitStack() as stack:
 
@@ -109,13 +109,13 @@ def test_rehearsal_on_empty_data(api_server, loopback_sandbox):
 @pytest.mark.parametrize("user", ["objects", "unknown"])
 def test_denied_lock_names_user_and_prefix(node, api_server, user):
     with pytest.raises(CommandExecutionError, match=f"'{user}' needs readwrite on the prefix /kubernetes_controller/ ") as error:
-        node.modules.run(turn.take, api_server(user))
+        node.modules.run(restart_lock.acquire, api_server(user))
     assert "k8s_health.status" not in str(error.value)
 
 
 def test_prefix_is_enough_for_lock_and_health(node, api_server, server):
     row = api_server("locks")
-    node.modules.run(turn.take, row).end()
+    node.modules.run(restart_lock.acquire, row).end()
     assert etcdctl.complaints(row) == {server: None}
 
 

@@ -289,7 +289,7 @@ def test_a_key_that_a_kms_told_before_does_not_count(encryption, etcd, monkeypat
     assert encryption.left(held.row) == {"secrets": 2}
     assert asked == ["GET /readyz"] * 3
     held.metrics = told(("one", b"old"), at=now - 30)
-    monkeypatch.setattr(sys.modules["k8s_core.node.encryption.kms"], "PATIENCE_S", -1)
+    monkeypatch.setattr(sys.modules["k8s_core.node.encryption.kms"], "TIMEOUT_S", -1)
     with pytest.raises(CommandExecutionError, match=r"^the API server got no answer from KMS one for 3\d s, so nobody knows"):
         encryption.left(held.row)
 

@@ -144,5 +144,5 @@ def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, rows, state
         "system.pki.founding.mark", return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]}
     )
     asked = node.fake("node.etcd.survey.survey", return_value={"members": None})
-    assert node.core["node.etcd.members.to_come"](row, "/prepared") is None
+    assert node.core["node.etcd.members.pending_change"](row, "/prepared") is None
     assert asked.called is asks

@@ -116,7 +116,7 @@ def test_a_binding_to_a_role_that_can_do_all_or_give_itself_more_is_listed(core)
         for role in roles
     ]
     found = core["node.component.review.powerful"](roles, bindings)
-    assert [(one.name, one.said) for one in found] == [
+    assert [(one.name, one.message) for one in found] == [
         ("to-cluster-admin", "cluster-admin for ServiceAccount default/x, User y"),
         ("to-of-roles", "of-roles for ServiceAccount default/x, User y"),
     ]
@@ -171,4 +171,4 @@ def test_a_binding_counts_from_its_last_change_on_and_that_of_its_role(core):
     ],
 )
 def test_of_other_objects_those_are_listed_that_give_power(core, item, said):
-    assert [one.said for one in core["node.component.review.judged"](made("it", **item))] == ([] if said is None else [said])
+    assert [one.message for one in core["node.component.review.findings"](made("it", **item))] == ([] if said is None else [said])

@@ -67,7 +67,7 @@ def check(monkeypatch):
 def test_fault_is_named(check, names, advertised, fact):
     answer = check(names, advertised=advertised)
     assert not answer.ok
-    assert fact in answer.said
+    assert fact in answer.message
 
 
 def test_handover_is_no_fault(check):

@@ -31,22 +31,22 @@ def noted(row: Row, name: str) -> dict[str, Any]:
     Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and what else was recorded.
     ``row`` is etcd's.
     """
-    found = files.load(os.path.join(row["home"], NOTE))
-    return found if found.get("name") == name else {"name": name}
+    progress = files.load(os.path.join(row["home"], NOTE))
+    return progress if progress.get("name") == name else {"name": name}
 
 
 def note(row: Row, name: str, **facts: Any) -> dict[str, Any]:
     """Record the progress of a restore (see ``noted``), and return all that is recorded."""
-    found = {**noted(row, name), **facts}
+    progress = {**noted(row, name), **facts}
     owners.make(row["home"], f"{owners.PASSABLE:04o}")
-    files.write(os.path.join(row["home"], NOTE), json.dumps(found, sort_keys=True) + "\n")
-    return found
+    files.write(os.path.join(row["home"], NOTE), json.dumps(progress, sort_keys=True) + "\n")
+    return progress
 
 
 def former(row: Row, name: str) -> str | None:
     """Return the directory ``member`` that a restore moved aside, or None."""
-    found = os.path.join(kept(row, name), "member")
-    return found if os.path.exists(f"{found}/snap/db") else None
+    directory = os.path.join(kept(row, name), "member")
+    return directory if os.path.exists(f"{directory}/snap/db") else None
 
 
 def kept(row: Row, name: str) -> str:
@@ -109,8 +109,8 @@ def exchange(row: Row, name: str) -> bool:
 
 def _places(row: Row) -> dict[str, str]:
     """Return {flag: directory} of the directories that have the member's data."""
-    found = {flag: row["settings"].get(flag) for flag in ("data-dir", "wal-dir")}
-    return {flag: os.path.realpath(place) for flag, place in found.items() if place}
+    directories = {flag: row["settings"].get(flag) for flag in ("data-dir", "wal-dir")}
+    return {flag: os.path.realpath(place) for flag, place in directories.items() if place}
 
 
 def _move(source: str, target: str, place: str) -> None:
@@ -133,9 +133,9 @@ def _move(source: str, target: str, place: str) -> None:
 
 def _account(row: Row, place: str) -> run.Account:
     """Return the owner of a data directory. On a bare node this is etcd's account, or nobody if it does not exist yet."""
-    there = os.stat(place)
-    if there.st_uid:
-        return run.Account(there.st_uid, there.st_gid)
+    status = os.stat(place)
+    if status.st_uid:
+        return run.Account(status.st_uid, status.st_gid)
     with suppress(CommandExecutionError):
         return run.Account(*owners.ids(owners.Account(row["user"], row["group"])))
     return run.NOBODY

@@ -21,7 +21,7 @@ from k8s_core.model.config.schema import API, ORDER
 from k8s_core.node.backup import data, objects, transfer
 from k8s_core.node.component import endpoint, gate, identity, process
 from k8s_core.node.encryption import stored
-from k8s_core.node.etcd import etcdctl, room, snapshot
+from k8s_core.node.etcd import etcdctl, quota, snapshot
 from k8s_core.node.generation import disk
 from k8s_core.node.preflight import published
 from k8s_core.node.rehearsal import sandbox, stamps, steps
@@ -85,18 +85,18 @@ def save(components: Components, order: Order) -> dict[str, Any]:
     facts = snapshot.facts(next(iter(components.values())), path)
     if not facts.get("totalKey"):
         raise FormulaError("the snapshot has nothing in it")
-    binaries = {name: disk.binary(one["home"]) for name, one in components.items()}
+    binaries = {name: disk.binary(row["home"]) for name, row in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = stored.configured(components[API])
-    return {**facts, **transfer.offer(path), "binaries": {name: found._asdict() for name, found in binaries.items() if found}}
+    return {**facts, **transfer.offer(path), "binaries": {name: binary._asdict() for name, binary in binaries.items() if binary}}
 
 
 def check(components: Components, order: Order) -> dict[str, Any]:
     """Verify the snapshot that was received, and tell its ``revision``, ``totalKey`` and ``hash``."""
-    found = snapshot.facts(_etcd(components), transfer.received(_path(components, order)))
-    if not found.get("totalKey"):  # as a member leaves it that found no data at its start
+    facts = snapshot.facts(_etcd(components), transfer.received(_path(components, order)))
+    if not facts.get("totalKey"):  # as a member leaves it that found no data at its start
         raise FormulaError("there is nothing in these data")
-    return found
+    return facts
 
 
 def known(components: Components, order: Order) -> dict[str, Any]:
@@ -110,8 +110,8 @@ def known(components: Components, order: Order) -> dict[str, Any]:
     """
     row = _etcd(components)
     live = [name for name in ORDER if name in components and disk.links(components[name]["home"])["live"]]
-    listens, found = (_peer_urls(flags) for flags in (disk.flags(row["home"]), row["settings"]))
-    whole = len(live) == len(components) and bool(listens & found)
+    listens, declared = (_peer_urls(flags) for flags in (disk.flags(row["home"]), row["settings"]))
+    whole = len(live) == len(components) and bool(listens & declared)
     joins = whole and API in components and stored.joins(components[API])
     facts = {"revision": _revision(row), "keys": keys.in_use(components)}
     return {**data.noted(row, order["name"]), "live": live, "whole": whole, "joins": joins, **facts}
@@ -178,8 +178,8 @@ def replace(components: Components, order: Order) -> dict[str, Any]:
         _stop(components, kill=True)  # somebody may have started them again
         data.exchange(row, order["name"])
         _tell("replace", f"has the data of the snapshot; the previous data are in {data.kept(row, order['name'])}", result=RESULT)
-    for one in components.values():
-        identity.renumber(one)
+    for component in components.values():
+        identity.renumber(component)
     transfer.clear(_path(components, order))
     return data.noted(row, order["name"])
 
@@ -196,9 +196,9 @@ def start(components: Components, order: Order) -> dict[str, Any]:
         processes.systemctl("reset-failed", f"{name}.service", check=False)
         processes.systemctl("start", "--no-block", f"{name}.service")
         if name in ORDER[:2]:
-            answer = gate.wait(room.with_its_alarms(row) if name == "etcd" else components[name], consecutive=1)
+            answer = gate.wait(quota.with_its_alarms(row) if name == "etcd" else components[name], consecutive=1)
             if not answer.ok:
-                raise FormulaError(f"{name} does not serve on the restored data: {answer.said}")
+                raise FormulaError(f"{name} does not serve on the restored data: {answer.message}")
             if name == "etcd":
                 etcdctl.ask(row, ["alarm", "disarm"], etcdctl.environment(row), timeout_s=DISARM_S)
             identity.remember(components[name])
@@ -318,10 +318,10 @@ def _stop(components: Components, kill: bool) -> None:
         processes.systemctl("stop", "--no-block", f"{API}.service", check=False)  # so that systemd does not start it again
         processes.systemctl("kill", "--signal=SIGKILL", f"{API}.service", check=False)
     for names in (ORDER[:0:-1], ORDER[:1]):
-        there = [f"{name}.service" for name in names if name in components and files.text(f"{process.UNITS}/{name}.service")]
-        if there:
-            processes.systemctl("stop", *there)
+        units = [f"{name}.service" for name in names if name in components and files.text(f"{process.UNITS}/{name}.service")]
+        if units:
+            processes.systemctl("stop", *units)
 
 
-def _tell(step: str, said: str, **facts: Any) -> None:
-    process.tell("etcd", step, said, **facts)
+def _tell(step: str, message: str, **facts: Any) -> None:
+    process.tell("etcd", step, message, **facts)

@@ -30,8 +30,8 @@ def listed(row: Row, access: etcdctl.Access) -> Stored:
     command = [row["etcdctl"], "get", "", "--prefix", "--keys-only", "--consistency=s", "--write-out=json"]
     account = etcdctl.reader(access)
     answer = run.program(command, access, timeout_s=TIMEOUT_S, most_mib=MOST_MIB, within="system.slice", account=account)
-    said = json.loads(run.output(answer))
-    return {base64.b64decode(one["key"]).decode(errors="replace"): one["mod_revision"] for one in said.get("kvs") or []}
+    response = json.loads(run.output(answer))
+    return {base64.b64decode(entry["key"]).decode(errors="replace"): entry["mod_revision"] for entry in response.get("kvs") or []}
 
 
 def compared(present: Stored, stored: Stored, prefix: str) -> dict[str, Any]:
@@ -55,8 +55,8 @@ def compared(present: Stored, stored: Stored, prefix: str) -> dict[str, Any]:
             continue
         ways["lost" if key not in stored else "back" if key not in present else "former"][kind] += 1
         lost += [(kind, name)] if key not in stored else []
-    names = [f"{kind}/{name}" for kind, name in sorted(lost, key=lambda one: (ways["lost"][one[0]], one))[:NAMED]]
-    return {**{way: dict(sorted(found.items())) for way, found in ways.items()}, "names": names}
+    names = [f"{kind}/{name}" for kind, name in sorted(lost, key=lambda entry: (ways["lost"][entry[0]], entry))[:NAMED]]
+    return {**{way: dict(sorted(counts.items())) for way, counts in ways.items()}, "names": names}
 
 
 def _object(key: str, prefix: str) -> tuple[str | None, str]:

@@ -6,7 +6,7 @@ from collections.abc import Callable
 
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.component import endpoint
-from k8s_core.node.rehearsal import checks, room, sandbox
+from k8s_core.node.rehearsal import checks, sandbox, scratch
 from k8s_core.system import files
 
 TIMEOUT_S = 600  # for the lock, and for how long a unit runs: steps by hand take longer than those of a rollout
@@ -28,7 +28,7 @@ def sweep() -> bool:
 def restore(row: Row, snapshot: str | None, member: str, peer_url: str) -> str:
     # The sandbox consumes the snapshot while it reads it, even if the restore fails. The caller's may be a backup.
     if snapshot and not os.path.realpath(snapshot).startswith(f"{sandbox.PLACE}/"):
-        snapshot = shutil.copy(snapshot, f"{room.WHERE}/snapshot.db")
+        snapshot = shutil.copy(snapshot, f"{scratch.WHERE}/snapshot.db")
     return sandbox.restore(row, snapshot, member, peer_url)
 
 
@@ -64,7 +64,7 @@ def _revision(api: Row) -> int:
     """Return a revision at which the copy has all objects. If the API server does not answer, the check reports that."""
     if saved := files.text(REVISION):
         return int(saved)
-    namespaces = sandbox.inside(endpoint.told, api, "/api/v1/namespaces?limit=1")
+    namespaces = sandbox.inside(endpoint.get_json, api, "/api/v1/namespaces?limit=1")
     return int(namespaces["metadata"]["resourceVersion"]) if namespaces else 1
 
 

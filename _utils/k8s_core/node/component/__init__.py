@@ -1,1 +1,1 @@
-"""A component that runs: its process, whose data it serves, whether it is well, its binary, and the turn to restart it."""
+"""A component that runs: its process, whose data it serves, whether it is well, its binary, and the restart lock."""

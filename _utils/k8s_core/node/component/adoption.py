@@ -31,27 +31,27 @@ def foreign(row: Row) -> str | None:
     address = row["address"] if row["name"] == "etcd" else row["settings"].get("bind-address") or None
     unit, holder = processes.of_unit(row["name"]), processes.listener(row["port"], address)
     if unit.pid:
-        pid, found = unit.pid, f"unit {row['name']} runs with process {unit.pid} ({unit.binary}, from {unit.unit or 'no file'})"
+        pid, process = unit.pid, f"unit {row['name']} runs with process {unit.pid} ({unit.binary}, from {unit.unit or 'no file'})"
     elif holder:
-        pid, found = holder.pid, f"port {row['port']} is held by process {holder.pid} ({holder.binary})"
+        pid, process = holder.pid, f"port {row['port']} is held by process {holder.pid} ({holder.binary})"
     else:
         return None
     place = datadir.other_place(row, pid) if row["name"] == "etcd" else None
     if place:
         return (
-            f"etcd: {found}, but not from this formula; it was not touched. Its data directory is {place}, and "
+            f"etcd: {process}, but not from this formula; it was not touched. Its data directory is {place}, and "
             f"kubernetes_controller:etcd:data_dir is {row['settings'].get('data-dir', 'none')}, so another cluster would be "
             f"founded in its place. Declare kubernetes_controller:etcd:data_dir: {place} first, and run this again."
         )
     return (
-        f"{row['name']}: {found}, but not from this formula; it was not touched. To hand it over, stop it yourself, or, if it "
+        f"{row['name']}: {process}, but not from this formula; it was not touched. To hand it over, stop it yourself, or, if it "
         f"is the unit {row['name']}, let the formula replace it once with {messages.once({'adopt': True})}."
     )
 
 
 def _parsed(words: list[str]) -> Settings:
     """Return the flags in the words of a command line, as ``disk.flags`` does; --NAME VALUE is known, too."""
-    found: dict[str, list[str]] = {}
+    flags: dict[str, list[str]] = {}
     words = [word for word in words if word]
     for position, word in enumerate(words):
         if not word.startswith("-"):
@@ -60,5 +60,5 @@ def _parsed(words: list[str]) -> Settings:
         following = words[position + 1] if position + 1 < len(words) else "-"
         if not given:
             value = "true" if following.startswith("-") else following
-        found.setdefault(name, []).append(value)
-    return {name: values if len(values) > 1 else values[0] for name, values in found.items()}
+        flags.setdefault(name, []).append(value)
+    return {name: values if len(values) > 1 else values[0] for name, values in flags.items()}

@@ -24,7 +24,7 @@ def missing(row: Download, update_record: bool = True) -> dict[str, str]:
     reasons: dict[str, str] = {}
     learned: dict[str, Installed] = {}
     record = checksums.record(row["directory"])
-    with _told(row["directory"]):
+    with _os_errors(row["directory"]):
         for name in row["members"] or [row["name"]]:
             reason, known = _judge(row, os.path.join(row["directory"], name), record.get(name))
             if reason:
@@ -32,7 +32,7 @@ def missing(row: Download, update_record: bool = True) -> dict[str, str]:
             if known and known != record.get(name):
                 learned[name] = known
         if learned and update_record:
-            _remember(row["directory"], learned)
+            _update_record(row["directory"], learned)
     return reasons
 
 
@@ -41,18 +41,18 @@ def closed(row: Download) -> dict[str, str]:
     Return the directories and files of a row of ``downloads`` that some accounts cannot enter or execute: {path: mode}. A release
     is nobody's secret, and components that are not root start from it.
     """
-    found, places = {}, [row["directory"]]
+    modes, places = {}, [row["directory"]]
     while places[0] not in (row["release_dir"], "/"):
         places.insert(0, os.path.dirname(places[0]))
     for path in (*places, *(os.path.join(row["directory"], name) for name in row["members"] or [row["name"]])):
         if os.path.exists(path) and (mode := os.stat(path).st_mode & 0o7777) & MODE != MODE:
-            found[path] = f"{mode:04o}"
-    return found
+            modes[path] = f"{mode:04o}"
+    return modes
 
 
 def open_up(row: Download) -> None:
     """Let everybody enter and execute what ``closed`` names."""
-    with _told(row["directory"]):
+    with _os_errors(row["directory"]):
         for path, mode in closed(row).items():
             os.chmod(path, int(mode, 8) | MODE)
 
@@ -63,10 +63,10 @@ def links(row: Download) -> dict[str, str | None]:
     through them.
     """
     present = {path: _leads_to(path) for path in row["links"]}
-    return {path: found for path, found in present.items() if found != row["links"][path]}
+    return {path: target for path, target in present.items() if target != row["links"][path]}
 
 
-def in_the_way(row: Download) -> str | None:
+def link_conflict(row: Download) -> str | None:
     """
     Return a sentence if a file that is not a link is in the place of one of the row's ``links``, or None. Nothing is in the way
     of an adoption.
@@ -91,7 +91,7 @@ def link(row: Download) -> list[str]:
 
     A file that is not a link is an error, or if ``adopt`` is true it is kept as ``NAME.before-adoption``.
     """
-    moved, hindrance = links(row), in_the_way(row)
+    moved, hindrance = links(row), link_conflict(row)
     if hindrance:
         raise FormulaError(hindrance)
     for path, present in moved.items():
@@ -112,7 +112,7 @@ def stale(row: Releases) -> list[str]:
     declared, or what a generation runs from, always stays.
     """
     try:
-        found = [
+        installed = [
             entry for entry in os.scandir(row["directory"]) if os.path.exists(os.path.join(entry.path, "bin", checksums.RECORD))
         ]
     except FileNotFoundError as exc:
@@ -122,8 +122,8 @@ def stale(row: Releases) -> list[str]:
     for home in row["homes"]:
         for path in glob.glob(os.path.join(home, "generations", "*")):
             used.add(disk.release(home, link=f"generations/{os.path.basename(path)}"))
-    idle = sorted((entry for entry in found if entry.name not in used), key=lambda entry: entry.stat().st_mtime)
-    surplus = len(found) - row["keep"]
+    idle = sorted((entry for entry in installed if entry.name not in used), key=lambda entry: entry.stat().st_mtime)
+    surplus = len(installed) - row["keep"]
     return [entry.path for entry in idle][: max(surplus, 0)] + files.orphans(f"{glob.escape(row['directory'])}/*/bin/{FETCH}*")
 
 
@@ -138,14 +138,16 @@ def remove(paths: list[str]) -> None:
 
 def traces(rows: list[Download]) -> list[str]:
     """Return what the formula fetched on this node, whatever the release, and the links that lead to it (list of paths)."""
-    found = []
+    releases = []
     for directory in sorted({row["release_dir"] for row in rows}):
         installed = glob.glob(os.path.join(glob.escape(directory), "*", "bin", checksums.RECORD))
-        found += sorted(os.path.dirname(os.path.dirname(path)) for path in installed)
+        releases += sorted(os.path.dirname(os.path.dirname(path)) for path in installed)
     links = sorted(path for row in rows for path in row["links"])
     return [
-        path for path in links if os.path.islink(path) and os.readlink(path).startswith(tuple(f"{one}/" for one in found))
-    ] + found
+        path
+        for path in links
+        if os.path.islink(path) and os.readlink(path).startswith(tuple(f"{release}/" for release in releases))
+    ] + releases
 
 
 def uninstall(rows: list[Download]) -> None:
@@ -170,7 +172,7 @@ def install(row: Download) -> list[str]:
     Returns the names installed. Raises FormulaError that names the pillar key, or the path that cannot be written; nothing that
     was in place is changed then.
     """
-    with _told(row["directory"]):
+    with _os_errors(row["directory"]):
         owners.make(row["directory"])
         algorithm, wanted = mirror.pin(row) if row["checksum"] else mirror.published(row)
         with tempfile.TemporaryDirectory(prefix=f"{FETCH}{os.getpid()}-", dir=row["directory"]) as scratch:
@@ -188,7 +190,7 @@ def install(row: Download) -> list[str]:
 
 
 @contextlib.contextmanager
-def _told(directory: str) -> Iterator[None]:
+def _os_errors(directory: str) -> Iterator[None]:
     """Turn an OSError within this context into one sentence: path and reason."""
     try:
         yield
@@ -205,9 +207,9 @@ def _judge(row: Download, path: str, known: Installed | None) -> tuple[str | Non
         return "not installed by the formula", None
     stat = checksums.file_stat(path)
     if known["stat"] != stat:
-        found = checksums.digests(path)["sha256"]
-        if found != known["sha256"]:
-            return f"replaced: sha256 {found} instead of {known['sha256']}", known
+        actual = checksums.digests(path)["sha256"]
+        if actual != known["sha256"]:
+            return f"replaced: sha256 {actual} instead of {known['sha256']}", known
         known = {**known, "stat": stat}
     if row["checksum"]:
         algorithm, wanted = mirror.pin(row)
@@ -254,15 +256,15 @@ def _extract(row: Download, archive: str, scratch: str) -> dict[str, str]:
 
 def _place(row: Download, paths: dict[str, str], source: dict[str, str]) -> list[str]:
     entries: dict[str, Installed] = {}
-    found = {name: source if not row["members"] else checksums.digests(path) for name, path in paths.items()}
-    _refuse_to_replace(row, {os.path.join(row["directory"], name): sums["sha256"] for name, sums in found.items()})
+    digests = {name: source if not row["members"] else checksums.digests(path) for name, path in paths.items()}
+    _refuse_to_replace(row, {os.path.join(row["directory"], name): sums["sha256"] for name, sums in digests.items()})
     for name, path in paths.items():
-        sums = found[name]
+        sums = digests[name]
         os.chmod(path, MODE)
         target = os.path.join(row["directory"], name)
         files.move(path, target)
         entries[name] = {"sha256": sums["sha256"], "source": source, "stat": checksums.file_stat(target)}
-    _remember(row["directory"], entries)
+    _update_record(row["directory"], entries)
     return sorted(entries)
 
 
@@ -279,6 +281,6 @@ def _refuse_to_replace(row: Download, fetched: dict[str, str]) -> None:
                 )
 
 
-def _remember(directory: str, entries: dict[str, Installed]) -> None:
+def _update_record(directory: str, entries: dict[str, Installed]) -> None:
     text = json.dumps({**checksums.record(directory), **entries}, indent=1, sort_keys=True)
     files.write(os.path.join(directory, checksums.RECORD), text, mode="0644")

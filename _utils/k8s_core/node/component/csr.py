@@ -33,7 +33,7 @@ def answer(row: ApiRow, name: str, certificate: str, refusal: str) -> None:
     Raises FormulaError if the API server does not take it.
     """
     path = f"{REQUESTS}/{name}"
-    item = endpoint.told(row, path)
+    item = endpoint.get_json(row, path)
     if not item or not _waits(item):
         return  # it was deleted, or somebody else was faster
     status = item["status"]
@@ -42,14 +42,14 @@ def answer(row: ApiRow, name: str, certificate: str, refusal: str) -> None:
     else:
         failed = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": refusal}
         status["conditions"] = [*status["conditions"], failed]
-    said = endpoint.api(row, f"{path}/status", method="PUT", body=json.dumps(item))
-    if said["status"] != 200:
-        raise FormulaError(f"{name}: the API server said {said['status']}: {said['body'][:300]}")
+    response = endpoint.api(row, f"{path}/status", method="PUT", body=json.dumps(item))
+    if response["status"] != 200:
+        raise FormulaError(f"{name}: the API server said {response['status']}: {response['body'][:300]}")
 
 
 def _waits(item: dict[str, Any]) -> bool:
     status = item.get("status") or {}
-    conditions = {one["type"] for one in status.get("conditions") or []}
+    conditions = {condition["type"] for condition in status.get("conditions") or []}
     return item["spec"]["signerName"] in USAGE and not status.get("certificate") and conditions == {"Approved"}
 
 

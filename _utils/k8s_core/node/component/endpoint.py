@@ -31,9 +31,9 @@ class Answer(NamedTuple):
     """Whether somebody serves, and what was found."""
 
     ok: bool
-    said: str  # for the operator
+    message: str  # for the operator
     seconds: float = 0  # that it took to know
-    away_s: float = 0  # of them without an answer, as far as this was seen
+    downtime_s: float = 0  # of them without an answer, as far as this was seen
     blameless: bool = False  # what went wrong is not the fault of the generation
 
 
@@ -77,7 +77,7 @@ def api(
     )
 
 
-def told(row: ApiRow, path: str) -> dict[str, Any] | None:
+def get_json(row: ApiRow, path: str) -> dict[str, Any] | None:
     """Return what this node's API server says at a path, or None if it does not answer with 200; see ``api``."""
     with suppress(OSError, ValueError, CommandExecutionError):
         answer = api(row, path, probe=True)
@@ -99,7 +99,7 @@ def collection(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> st
         return f"/api/v1/{name}"
     for version in (ask(f"/apis/{group}") or {"versions": []})["versions"]:
         root = f"/apis/{version['groupVersion']}"
-        if name in [one["name"] for one in (ask(root) or {"resources": []})["resources"]]:
+        if name in [entry["name"] for entry in (ask(root) or {"resources": []})["resources"]]:
             return f"{root}/{name}"
     return None
 
@@ -193,17 +193,17 @@ def client(flags: Settings) -> tuple[str, str] | None:
     return (certificate, key) if certificate and key else None
 
 
-def serves(row: Row, patience_s: float = 0) -> bool:
+def serves(row: Row, timeout_s: float = 0) -> bool:
     """
     Tell whether a component answers its probe now, whatever generation it runs. With an expired certificate it serves nobody.
 
-    patience_s
+    timeout_s
         For how many seconds it is asked again while its process runs (default 0: once).
     """
     flags = live_flags(row)
     if not flags:
         return False
-    deadline = time.monotonic() + patience_s
+    deadline = time.monotonic() + timeout_s
     while True:
         with suppress(https.NoAnswer):
             answer = probe(row, flags, verify=False)

@@ -45,29 +45,29 @@ def probe(row: Row, since: float | None = None, thorough: bool = False) -> Answe
     flags = endpoint.live_flags(row)
     if not flags:
         return Answer(False, "not installed: no generation is live")
-    found = processes.of_unit(endpoint.unit_name(row))
-    if not found.pid:
+    unit = processes.of_unit(endpoint.unit_name(row))
+    if not unit.pid:
         complaint = processes.complaint(endpoint.unit_name(row))
-        return Answer(False, f"no process (unit is {found.state})" + (f": {complaint}" if complaint else ""))
-    if since is not None and (found.started or 0) < since:
+        return Answer(False, f"no process (unit is {unit.state})" + (f": {complaint}" if complaint else ""))
+    if since is not None and (unit.started or 0) < since:
         return Answer(False, "the former process still runs")
     released = disk.release(row["home"])
-    if found.binary and os.path.basename(found.binary).split(" ")[0] != row["name"]:
-        if found.state == "activating":  # on a busy node this takes seconds
-            ended = processes.complaint(endpoint.unit_name(row), since=since) if found.restarts else ""
-            said = f"process {found.pid} has not started {row['name']} yet, it is still {found.binary}"
-            return Answer(False, said + (f". The one before it ended: {ended}" if ended else ""))
-        return Answer(False, f"process {found.pid} is not {row['name']}, but {found.binary}")
-    if found.binary and f"/{released}/" not in found.binary and row["binary_managed"]:
-        return Answer(False, f"process {found.pid} runs {found.binary}, not release {released}")
-    if process.replaced(row, found.pid):
-        return Answer(False, f"process {found.pid} was not started from release {released}'s binary; the next run restarts it")
+    if unit.binary and os.path.basename(unit.binary).split(" ")[0] != row["name"]:
+        if unit.state == "activating":  # on a busy node this takes seconds
+            ended = processes.complaint(endpoint.unit_name(row), since=since) if unit.restarts else ""
+            message = f"process {unit.pid} has not started {row['name']} yet, it is still {unit.binary}"
+            return Answer(False, message + (f". The one before it ended: {ended}" if ended else ""))
+        return Answer(False, f"process {unit.pid} is not {row['name']}, but {unit.binary}")
+    if unit.binary and f"/{released}/" not in unit.binary and row["binary_managed"]:
+        return Answer(False, f"process {unit.pid} runs {unit.binary}, not release {released}")
+    if process.replaced(row, unit.pid):
+        return Answer(False, f"process {unit.pid} was not started from release {released}'s binary; the next run restarts it")
     where = net.url(*endpoint.place(row, flags))
     try:
-        said = CHECKS[row["name"]](row, flags, thorough)
+        message = CHECKS[row["name"]](row, flags, thorough)
     except (OSError, ValueError, KeyError, CommandExecutionError) as exc:
         return Answer(False, f"{where}: {exc or type(exc).__name__}")
-    return Answer(True, f"{where}  {released}  {said}".rstrip())
+    return Answer(True, f"{where}  {released}  {message}".rstrip())
 
 
 def wait(
@@ -88,15 +88,15 @@ def wait(
     tell
         Called with the last answer now and then while it is a bad one, so that nobody has to wait for the end to know why.
 
-    Returns ``ok``, ``said`` (the last answer; on failure with the telling line of the journal), ``seconds``, and
-    ``away_s``, the seconds in which it did not answer its probe, as far as this was seen.
+    Returns ``ok``, ``message`` (the last answer; on failure with the telling line of the journal), ``seconds``, and
+    ``downtime_s``, the seconds in which it did not answer its probe, as far as this was seen.
     """
     gate: Gate = row["gate"] if consecutive is None else {**row["gate"], "consecutive": consecutive, "window_s": 0}
     thorough = consecutive is None if thorough is None else thorough
     started = time.monotonic()
     deadline = started + (gate["timeout_s"] if timeout_s is None else timeout_s)
     answer, streak, units = Answer(False, ""), Streak(), []
-    away, seen, looked, told = 0.0, 0.0, 0.0, started
+    downtime, seen, looked, reported = 0.0, 0.0, 0.0, started
     while True:
         # A component that starts needs the processors itself: it is asked in full only now and then, or if it answers at all.
         due = time.monotonic() - looked > FULL_LOOK_S
@@ -107,19 +107,19 @@ def wait(
             if streak.is_enough(gate):
                 break
             answers = answers or answer.ok or endpoint.serves(row)
-        away += time.monotonic() - seen if seen and not answers else 0
+        downtime += time.monotonic() - seen if seen and not answers else 0
         seen = time.monotonic()
         if due:
             looked = time.monotonic()
             units.append(processes.of_unit(endpoint.unit_name(row)))
-        if tell and answer.said and not answer.ok and time.monotonic() - told > TELL_S:
-            tell(answer.said)
-            told = time.monotonic()
+        if tell and answer.message and not answer.ok and time.monotonic() - reported > TELL_S:
+            tell(answer.message)
+            reported = time.monotonic()
         if time.monotonic() > deadline or units[-1].restarts > units[0].restarts + 3 or units[-1].state == "failed":
             answer = _failed(row, answer, since)
             break
         time.sleep(gate["interval_s"])
-    return answer._replace(seconds=round(time.monotonic() - started, 1), away_s=round(away, 1))
+    return answer._replace(seconds=round(time.monotonic() - started, 1), downtime_s=round(downtime, 1))
 
 
 class Streak:
@@ -142,10 +142,10 @@ class Streak:
 def _failed(row: Row, answer: Answer, since: float | None) -> Answer:
     """Return the answer of a failed gate: the last answer of the component, with the line of the journal that says why."""
     complaint = processes.complaint(endpoint.unit_name(row), since=since)
-    said = answer.said + (f" (journal: {complaint})" if complaint and complaint not in answer.said else "")
+    message = answer.message + (f" (journal: {complaint})" if complaint and complaint not in answer.message else "")
     outside = _port_holder(row) or ("" if "stands_for" in row else space.full(row))
     blameless = bool(outside) or "address already in use" in complaint
-    return Answer(False, (f"not steady: {said}" if answer.ok else said) + outside, blameless=blameless)
+    return Answer(False, (f"not steady: {message}" if answer.ok else message) + outside, blameless=blameless)
 
 
 def _port_holder(row: Row) -> str:
@@ -154,10 +154,10 @@ def _port_holder(row: Row) -> str:
     if not flags or "stands_for" in row:
         return ""
     address, port = endpoint.place(row, flags)
-    found, own = processes.listener(port, address), processes.of_unit(endpoint.unit_name(row)).pid
-    if not found or found.pid == own:
+    holder, own = processes.listener(port, address), processes.of_unit(endpoint.unit_name(row)).pid
+    if not holder or holder.pid == own:
         return ""
-    return f". Port {port} is held by process {found.pid} ({found.binary}): stop it, then run this again"
+    return f". Port {port} is held by process {holder.pid} ({holder.binary}): stop it, then run this again"
 
 
 def _check_apiserver(row: Row, flags: Settings, thorough: bool) -> str:
@@ -246,11 +246,11 @@ def _leader(row: Row) -> str:
     if not row["api"] or not name:
         return ""
     path = f"/apis/coordination.k8s.io/v1/namespaces/{namespace}/leases/{name}"
-    found = json.loads(_formula_gets(row["api"], path))["spec"]
-    renewed = datetime.datetime.fromisoformat(found["renewTime"].replace("Z", "+00:00"))
+    spec = json.loads(_formula_gets(row["api"], path))["spec"]
+    renewed = datetime.datetime.fromisoformat(spec["renewTime"].replace("Z", "+00:00"))
     age = (datetime.datetime.now(datetime.timezone.utc) - renewed).total_seconds()
-    holder = found.get("holderIdentity", "")
-    if age > LEASE_DURATIONS * (found["leaseDurationSeconds"] if holder else RELEASED_S):
+    holder = spec.get("holderIdentity", "")
+    if age > LEASE_DURATIONS * (spec["leaseDurationSeconds"] if holder else RELEASED_S):
         raise ValueError(f"leader lease {name} was last renewed {age:.0f} s ago by {holder or 'nobody'}")
     return f"leader {holder.partition('_')[0]}" if holder else "no leader for the moment"
 

@@ -29,7 +29,7 @@ FILE = "identity.json"
 NAMESPACE = "/namespaces/kube-system"
 UID = re.compile(rb"[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 LOST = "Clients would find none of this cluster's objects, and kubelets would end every pod that is missing there."
-Identity = dict[str, Any]  # what is known of the data: see ``remembered`` and ``judged``
+Identity = dict[str, Any]  # what is known of the data: see ``remembered`` and ``mismatches``
 
 
 def remembered(row: Row) -> Identity:
@@ -37,8 +37,8 @@ def remembered(row: Row) -> Identity:
     Return whose data the good generation of a component serves: ``kube_system``, ``etcd_cluster``, of etcd also ``member`` and
     ``data_dir``; what is not known is missing. What the node does not remember itself is taken from the mark of the cluster.
     """
-    told = _known(founding.mark(row), "kube_system", "etcd_cluster")
-    return {**told, **files.load(os.path.join(row["home"], FILE))}
+    marked = _known(founding.mark(row), "kube_system", "etcd_cluster")
+    return {**marked, **files.load(os.path.join(row["home"], FILE))}
 
 
 def remember(row: Row) -> Identity:
@@ -46,16 +46,16 @@ def remember(row: Row) -> Identity:
     Remember whose data the live generation of a component serves. Returns it; {} if that is not known. Components without data of
     their own have nothing to remember.
     """
-    found = served(row)
+    identity = served(row)
     if row["name"] == "kube-apiserver":
-        found = {**_known(_ask_etcd(row), "etcd_cluster", "kube_system"), **found}
-    if not found.get("kube_system") and not found.get("etcd_cluster"):
+        identity = {**_known(_ask_etcd(row), "etcd_cluster", "kube_system"), **identity}
+    if not identity.get("kube_system") and not identity.get("etcd_cluster"):
         return {}
     path = os.path.join(row["home"], FILE)
-    if files.load(path) != found:
-        files.write(path, json.dumps(found, sort_keys=True) + "\n")
-    founding.keep(row, **_known(found, "kube_system", "etcd_cluster"))
-    return found
+    if files.load(path) != identity:
+        files.write(path, json.dumps(identity, sort_keys=True) + "\n")
+    founding.keep(row, **_known(identity, "kube_system", "etcd_cluster"))
+    return identity
 
 
 def learn(row: Row) -> bool:
@@ -90,8 +90,8 @@ def served(row: Row) -> Identity:
     if row["name"] != "etcd":
         return {}
     flags = disk.flags(row["home"])
-    found = {**_ask_etcd(row), "data_dir": flags.get("data-dir"), "wal_dir": flags.get("wal-dir")}
-    return _known(found, "kube_system", "etcd_cluster", "member", "data_dir", "wal_dir")
+    identity = {**_ask_etcd(row), "data_dir": flags.get("data-dir"), "wal_dir": flags.get("wal-dir")}
+    return _known(identity, "kube_system", "etcd_cluster", "member", "data_dir", "wal_dir")
 
 
 def refusals(changing: Components, drafts: dict[str, str]) -> list[str]:
@@ -108,17 +108,17 @@ def refusals(changing: Components, drafts: dict[str, str]) -> list[str]:
     adopted = {} if live else adoption.adopted(row)
     if adopted:
         asked = _ask(row, _access(adopted), schema.prefix(adopted))
-        said = judged({**asked, **remembered(row)}, declared, adopted, row["settings"])
-        said = said or unlike(asked, declared, adopted, row["settings"])
+        errors = mismatches({**asked, **remembered(row)}, declared, adopted, row["settings"])
+        errors = errors or unlike(asked, declared, adopted, row["settings"])
     else:
         known = remembered(row) or ({**_ask_etcd(row), **served(row)} if live else {})
-        said = judged(known, declared, live, row["settings"])
-        asked = _ask_etcd(row) if declared and not said and live and endpoint.serves(row) else {}
-    said = said or copied(asked, declared)
-    return [f"{one} {messages.override('identity')}" for one in said]
+        errors = mismatches(known, declared, live, row["settings"])
+        asked = _ask_etcd(row) if declared and not errors and live and endpoint.serves(row) else {}
+    errors = errors or copied(asked, declared)
+    return [f"{error} {messages.override('identity')}" for error in errors]
 
 
-def judged(known: Identity, declared: Identity, live: Settings, settings: Settings) -> list[str]:
+def mismatches(known: Identity, declared: Identity, live: Settings, settings: Settings) -> list[str]:
     """
     Compare the data of the cluster with those that a declared API server would serve (list of sentences).
 
@@ -130,32 +130,32 @@ def judged(known: Identity, declared: Identity, live: Settings, settings: Settin
     live, settings
         Flags of the live generation ({} for none) and of the declared one.
     """
-    found = []
+    errors = []
     old, new = (schema.prefix(flags) for flags in (live, settings))
     key = "kubernetes_controller:apiserver:settings:etcd-prefix" if live and old != new else "kubernetes_controller:etcd:servers"
     what = f"{new} (live: {old})" if live and old != new else "the declared servers"
     if len(declared.get("clusters", [])) > 1:
-        found.append(
+        errors.append(
             f"kubernetes_controller:etcd:servers: the declared servers are of {len(declared['clusters'])} etcd clusters (ids "
             f"{', '.join(declared['clusters'])}), so each request would be answered by one or the other. {LOST}"
         )
     elif declared.get("empty") and (known.get("kube_system") or known.get("empty") is False):
-        found.append(
+        errors.append(
             f"{key}: {what}: there is no namespace kube-system, so this is not the data of the cluster, whose kube-system has "
             f"the UID {known.get('kube_system') or 'that is encrypted'}. {LOST} Let the API server use the data of this cluster."
         )
     elif not same_data(known, declared):
-        found.append(
-            f"{key}: {what}: these are not this cluster's data (found: {_said(declared)}; expected: {_said(known)}). "
+        errors.append(
+            f"{key}: {what}: these are not this cluster's data (found: {_describe(declared)}; expected: {_describe(known)}). "
             f"{LOST} Point the API server to the data of this cluster."
         )
     flag = "etcd-servers-overrides"
     if live and live.get(flag) != settings.get(flag):
-        found.append(
+        errors.append(
             f"kubernetes_controller:apiserver:settings:{flag}: {settings.get(flag, 'none')} (live: {live.get(flag, 'none')}): "
             "the stored objects of these resources do not move, so clients would not find them any more. Copy them first."
         )
-    return found
+    return errors
 
 
 def unlike(known: Identity, declared: Identity, process: Settings, settings: Settings) -> list[str]:
@@ -165,16 +165,16 @@ def unlike(known: Identity, declared: Identity, process: Settings, settings: Set
     """
     if known and declared:
         return []
-    found, keys = [], {"etcd-prefix": "apiserver:settings:etcd-prefix", "etcd-servers": "etcd:servers"}
+    errors, keys = [], {"etcd-prefix": "apiserver:settings:etcd-prefix", "etcd-servers": "etcd:servers"}
     for flag, key in keys.items():
         old, new = (_places(flags, flag) for flags in (process, settings))
         if old != new:
-            found.append(
+            errors.append(
                 f"kubernetes_controller:{key}: {', '.join(sorted(new)) or 'none'} (the process to be adopted has "
                 f"{', '.join(sorted(old)) or 'none'}), and etcd could not be asked whether these are the same data. {LOST} "
                 "Declare what it has."
             )
-    return found
+    return errors
 
 
 def copied(serving: Identity, declared: Identity) -> list[str]:
@@ -204,19 +204,19 @@ def differs(row: Row) -> str | None:
     if "identity" in row["ignore"] or row["name"] not in ("etcd", "kube-apiserver"):
         return None
     known = remembered(row)
-    found = served(row) if known else {}
-    if found and same_data(known, found):
-        found = {} if not known.get("kube_system") or not _is_empty(row) else {"empty": True}
-    if not found:
+    actual = served(row) if known else {}
+    if actual and same_data(known, actual):
+        actual = {} if not known.get("kube_system") or not _is_empty(row) else {"empty": True}
+    if not actual:
         return None
-    return f"it does not serve this cluster's data (found: {_said(found)}; expected: {_said(known)})"
+    return f"it does not serve this cluster's data (found: {_describe(actual)}; expected: {_describe(known)})"
 
 
-def _said(found: Identity) -> str:
-    if found.get("empty"):
+def _describe(identity: Identity) -> str:
+    if identity.get("empty"):
         return "no namespace kube-system"
-    parts = [f"kube-system has the UID {found['kube_system']}"] if found.get("kube_system") else []
-    parts += [f"etcd cluster {found['etcd_cluster']}"] if found.get("etcd_cluster") else []
+    parts = [f"kube-system has the UID {identity['kube_system']}"] if identity.get("kube_system") else []
+    parts += [f"etcd cluster {identity['etcd_cluster']}"] if identity.get("etcd_cluster") else []
     return ", ".join(parts) or "not known"
 
 
@@ -247,7 +247,7 @@ def _places(flags: Settings, flag: str) -> set[str]:
     """Return the servers that flags name, or the prefix."""
     if flag == "etcd-prefix":
         return {schema.prefix(flags)}
-    return {one.strip().rstrip("/") for text in schema.listed(flags.get(flag, "")) for one in text.split(",") if one.strip()}
+    return {url.strip().rstrip("/") for text in schema.listed(flags.get(flag, "")) for url in text.split(",") if url.strip()}
 
 
 def _access(flags: Settings) -> etcdctl.Access:
@@ -268,33 +268,33 @@ def _ask_etcd(row: Row, directory: str | None = None) -> Identity:
 
 def _ask(row: Row, access: etcdctl.Access, prefix: str, consistency: str = "s") -> Identity:
     """Ask etcd for its cluster ids, and for the namespace kube-system as it is stored; {} without an answer."""
-    arguments, told = ["get", f"{prefix}{NAMESPACE}", f"--consistency={consistency}", "--write-out=json"], []
+    arguments, responses = ["get", f"{prefix}{NAMESPACE}", f"--consistency={consistency}", "--write-out=json"], []
     for server in etcdctl.servers(access):
         try:
             if not etcdctl.closed(server):
-                told.append(json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, server))))
+                responses.append(json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, server))))
         except (CommandExecutionError, ValueError) as exc:
             log_ignored(exc)
             continue  # other checks report what etcd lacks
-    if not told:
+    if not responses:
         return {}
-    stored = next((one["kvs"][0] for one in told if one.get("kvs")), None)
+    stored = next((response["kvs"][0] for response in responses if response.get("kvs")), None)
     uid = UID.search(base64.b64decode(stored.get("value", ""))) if stored else None
-    clusters = list(dict.fromkeys(format(one["header"]["cluster_id"], "x") for one in told))
+    clusters = list(dict.fromkeys(format(response["header"]["cluster_id"], "x") for response in responses))
     return {
         "clusters": clusters,
         "etcd_cluster": clusters[0],
-        "member": format(told[0]["header"]["member_id"], "x"),
+        "member": format(responses[0]["header"]["member_id"], "x"),
         "kube_system": uid[0].decode() if uid else None,  # if namespaces are encrypted it cannot be read
         "empty": stored is None,
     }
 
 
-def _known(found: Identity, *names: str) -> Identity:
-    return {name: found[name] for name in names if found.get(name)}
+def _known(identity: Identity, *names: str) -> Identity:
+    return {name: identity[name] for name in names if identity.get(name)}
 
 
 def _uid_by_api(row: Row) -> str | None:
     """Return the UID of kube-system as this node's API server tells it, or None."""
-    uid: str | None = (endpoint.told(row, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")
+    uid: str | None = (endpoint.get_json(row, f"/api/v1{NAMESPACE}") or {}).get("metadata", {}).get("uid")
     return uid

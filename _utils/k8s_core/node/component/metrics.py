@@ -45,10 +45,10 @@ def text() -> str:
 def formatted(metrics: Iterable[Metric]) -> str:
     """Return metrics in the text format, those of a name together."""
     metrics, lines = list(metrics), []
-    for name, said in HELP.items():
-        found = [metric for metric in metrics if metric.name == name]
-        lines += [f"# HELP {PREFIX}_{name} {said}", f"# TYPE {PREFIX}_{name} gauge"] if found else []
-        for metric in found:
+    for name, description in HELP.items():
+        samples = [metric for metric in metrics if metric.name == name]
+        lines += [f"# HELP {PREFIX}_{name} {description}", f"# TYPE {PREFIX}_{name} gauge"] if samples else []
+        for metric in samples:
             labels = ",".join(f'{label}="{_escaped(value)}"' for label, value in metric.labels.items())
             lines.append(f"{PREFIX}_{name}{{{labels}}} {metric.value:.16g}" if labels else f"{PREFIX}_{name} {metric.value:.16g}")
     return "\n".join([*lines, ""])

@@ -20,7 +20,7 @@ class Neighbour(NamedTuple):
     clock: float | None = None  # its ``Date``, in seconds since the epoch
     here: float = 0  # this node's clock then
     serves: bool = False  # anything answered
-    said: str = ""  # why not
+    message: str = ""  # why not
 
     @property
     def behind_s(self) -> float:
@@ -79,7 +79,7 @@ def _ask(address: str, port: int, authority: str, pair: tuple[str, str]) -> Neig
         if got["status"] == 200:
             answer = answer._replace(release=json.loads(got["body"])["gitVersion"].removeprefix("v"))
         else:
-            answer = answer._replace(said=f"/version said {got['status']}")
+            answer = answer._replace(message=f"/version said {got['status']}")
     except (OSError, ValueError, KeyError) as exc:
-        answer = answer._replace(said=str(exc) or type(exc).__name__)
+        answer = answer._replace(message=str(exc) or type(exc).__name__)
     return answer

@@ -72,13 +72,13 @@ def _parsed(answer: https.Answer, document: dict[str, Any]) -> dict[str, Any]:
     """Return the object that the API server answered with."""
     text = _checked(answer, document)
     try:
-        found = json.loads(text)
+        body = json.loads(text)
     except ValueError as exc:
         log_ignored(exc)
-        found = None
-    if not isinstance(found, dict):
+        body = None
+    if not isinstance(body, dict):
         raise FormulaError(f"{_said(document)}: the API server answered with something else: {text[:300]}")
-    return found
+    return body
 
 
 def _said(document: dict[str, Any]) -> str:

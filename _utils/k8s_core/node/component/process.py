@@ -61,7 +61,7 @@ def install_unit(row: ApiRow) -> None:
 def retry(name: str) -> list[str]:
     """Let the next run try a generation again that failed its gate; see ``k8s_component.retry``."""
     cfg = pillar.valid(fresh=True)
-    homes = {one: row["home"] for one, row in cfg["components"].items()}
+    homes = {component: row["home"] for component, row in cfg["components"].items()}
     if cfg["endpoint"]["managed"]:
         homes["endpoint"] = shared.home(cfg["components"]["kube-apiserver"])
     if name not in homes:
@@ -93,9 +93,9 @@ def _job() -> str:
     Salt hands it to no state, but keeps a file of this name for each job, with its process. A state with ``parallel`` runs in a
     child of that.
     """
-    place, found = os.path.join(__opts__["cachedir"], "proc"), []
+    place, jobs = os.path.join(__opts__["cachedir"], "proc"), []
     for name in os.listdir(place) if os.path.isdir(place) else ():
         with suppress(Exception), open(os.path.join(place, name), "rb") as handle:  # jobs end and begin meanwhile
             noted = handle.read()
-            found += [name] if noted and salt.payload.loads(noted)["pid"] in (os.getpid(), os.getppid()) else []
-    return found[0] if len(found) == 1 else ""
+            jobs += [name] if noted and salt.payload.loads(noted)["pid"] in (os.getpid(), os.getppid()) else []
+    return jobs[0] if len(jobs) == 1 else ""

@@ -32,12 +32,12 @@ PLACES = {
 }
 
 
-class Found(NamedTuple):
+class Finding(NamedTuple):
     """An object to look at."""
 
     made: str  # or changed: when, in UTC
     name: str  # with its namespace
-    said: str
+    message: str
 
 
 def listed(row: ApiRow, since: str = "") -> dict[str, list[str]]:
@@ -52,43 +52,47 @@ def listed(row: ApiRow, since: str = "") -> dict[str, list[str]]:
     """
     roles = [*objects.listed(row, f"{RBAC}/clusterroles"), *objects.listed(row, f"{RBAC}/roles")]
     bindings = [*objects.listed(row, f"{RBAC}/clusterrolebindings"), *objects.listed(row, f"{RBAC}/rolebindings")]
-    found = {RULES: powerful(roles, bindings)}
+    by_kind = {RULES: powerful(roles, bindings)}
     for what, paths in PLACES.items():
-        found[what] = [one for path in paths for item in objects.listed(row, path) for one in judged(item)]
+        by_kind[what] = [finding for path in paths for item in objects.listed(row, path) for finding in findings(item)]
     return {
-        what: [f"{one.made}  {one.name}  {one.said}".rstrip() for one in sorted(all_of_it, reverse=True) if one.made >= since]
-        for what, all_of_it in found.items()
+        what: [
+            f"{finding.made}  {finding.name}  {finding.message}".rstrip()
+            for finding in sorted(all_of_it, reverse=True)
+            if finding.made >= since
+        ]
+        for what, all_of_it in by_kind.items()
     }
 
 
-def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Found]:
+def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Finding]:
     """Return the bindings to roles that may do everything somewhere, or give themselves more."""
     strong = {_name(role): _changed(role) for role in roles if any(map(_counts, role.get("rules") or []))}
-    found = []
-    for one in bindings:
-        reference, place = one["roleRef"], one["metadata"].get("namespace", "")
+    results = []
+    for binding in bindings:
+        reference, place = binding["roleRef"], binding["metadata"].get("namespace", "")
         name = reference["name"] if reference["kind"] == "ClusterRole" else f"{place}/{reference['name']}"
         subjects = [
-            f"{who['kind']} {who.get('namespace', '')}/{who['name']}".replace(" /", " ") for who in one.get("subjects") or []
+            f"{who['kind']} {who.get('namespace', '')}/{who['name']}".replace(" /", " ") for who in binding.get("subjects") or []
         ]
         if name in strong:
-            line = _found(one, f"{name} for {', '.join(subjects) or 'nobody'}")
-            found.append(line._replace(made=max(line.made, strong[name])))
-    return found
+            line = _finding(binding, f"{name} for {', '.join(subjects) or 'nobody'}")
+            results.append(line._replace(made=max(line.made, strong[name])))
+    return results
 
 
-def judged(item: Object) -> list[Found]:
+def findings(item: Object) -> list[Finding]:
     """Return an object as something to look at, or [] for one that needs no look."""
     spec, status = item.get("spec") or {}, item.get("status") or {}
     if "signerName" in spec:
-        approved = any(one["type"] == "Approved" for one in status.get("conditions") or [])
+        approved = any(condition["type"] == "Approved" for condition in status.get("conditions") or [])
         signed = "" if status.get("certificate") else ", not signed yet"
-        return [_found(item, f"{spec['signerName']} for {spec.get('username', 'nobody')}{signed}")] if approved else []
+        return [_finding(item, f"{spec['signerName']} for {spec.get('username', 'nobody')}{signed}")] if approved else []
     if "groupPriorityMinimum" in spec:
         service = spec.get("service")
-        return [_found(item, f"by {service['namespace']}/{service['name']}")] if service else []
+        return [_finding(item, f"by {service['namespace']}/{service['name']}")] if service else []
     account = (item["metadata"].get("annotations") or {}).get("kubernetes.io/service-account.name", "")
-    return [_found(item, f"of {account}" if account else "")]
+    return [_finding(item, f"of {account}" if account else "")]
 
 
 def _counts(rule: Object) -> bool:
@@ -103,12 +107,12 @@ def _counts(rule: Object) -> bool:
 def _changed(item: Object) -> str:
     """Return when somebody made an object, or changed more than its status."""
     data = item["metadata"]
-    changes = (one.get("time", "") for one in data.get("managedFields") or [] if one.get("subresource") != "status")
+    changes = (entry.get("time", "") for entry in data.get("managedFields") or [] if entry.get("subresource") != "status")
     return str(max([data.get("creationTimestamp") or "", *changes]))
 
 
-def _found(item: Object, said: str) -> Found:
-    return Found(_changed(item), _name(item), said)
+def _finding(item: Object, message: str) -> Finding:
+    return Finding(_changed(item), _name(item), message)
 
 
 def _name(item: Object) -> str:

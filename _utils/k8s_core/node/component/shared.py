@@ -52,11 +52,11 @@ def probe(shared: Address, api: Row, others: bool = True) -> Answer:
 
     While the port moves (``rollout:ignore: [api-port]``), another node that has the address may still listen at the former one.
     """
-    found = {name: processes.of_unit(name) for name in UNITS}
-    if not any(one.pid for one in found.values()) and is_unknown(api):
+    units = {name: processes.of_unit(name) for name in UNITS}
+    if not any(unit.pid for unit in units.values()) and is_unknown(api):
         return WAITING
-    if idle := [name for name, one in found.items() if not one.pid]:
-        states = "; ".join(f"{name} does not run (unit is {found[name].state})" for name in idle)
+    if idle := [name for name, unit in units.items() if not unit.pid]:
+        states = "; ".join(f"{name} does not run (unit is {units[name].state})" for name in idle)
         return Answer(False, f"{states}: see journalctl -u {idle[0]}")
     authority = os.path.join(api["home"], "live", "ca.crt")
     here = is_here(shared["address"])
@@ -96,7 +96,7 @@ def check(shared: Address, api: Row, timeout_s: float = 0) -> Answer:
             except OSError as exc:
                 error = f"Cannot count the holders of {shared['address']}: {exc}."
             if error:
-                answer = Answer(False, error if answer.ok else f"{answer.said}. {error}")
+                answer = Answer(False, error if answer.ok else f"{answer.message}. {error}")
         if answer.ok:
             return answer
         now = time.monotonic()

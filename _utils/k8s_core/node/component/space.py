@@ -17,7 +17,7 @@ def short(directories: Iterable[str], least_mib: int) -> list[str]:
     Return a sentence for each file system of some directories that has too little free space. With ``least_mib`` 0 nothing is
     checked.
     """
-    found: list[str] = []
+    errors: list[str] = []
     places: dict[int, tuple[str, dict[str, None]]] = {}
     for directory in directories:
         present = existing(directory)
@@ -25,16 +25,16 @@ def short(directories: Iterable[str], least_mib: int) -> list[str]:
     for present, names in places.values():
         stat, named = os.statvfs(present), ", ".join(names)
         if stat.f_files and stat.f_favail < LEAST_FILES and least_mib:
-            found.append(
+            errors.append(
                 f"{named}: {stat.f_favail} more files can be created there (inodes, `df -i {present}`), expected at least "
                 f"{LEAST_FILES}. Remove files that nobody needs."
             )
         if _free_mib(stat) < least_mib:
-            found.append(
+            errors.append(
                 f"{named}: {_free_mib(stat)} MiB free, expected at least {least_mib} "
                 '(kubernetes_controller:rollout:preflight:min_free_mib). Make room there: docs/runbook.md, "A disk is full".'
             )
-    return found
+    return errors
 
 
 def wanting(components: Components) -> list[str]:
@@ -56,11 +56,11 @@ def full(row: Row) -> str:
 
 def free_mib(row: Row) -> dict[str, int]:
     """Return how many MiB are free in each directory that a component writes to, without those that cannot be asked."""
-    found = {}
+    free = {}
     for directory in row["directories"]:
         with suppress(OSError):
-            found[directory] = _free_mib(os.statvfs(existing(directory)))
-    return found
+            free[directory] = _free_mib(os.statvfs(existing(directory)))
+    return free
 
 
 def _free_mib(stat: os.statvfs_result) -> int:

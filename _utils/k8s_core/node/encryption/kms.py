@@ -11,8 +11,8 @@ from k8s_core.system import protobuf
 
 # What the API server tells of the key id that the plugin named last, each minute: k8s.io/apiserver 0.37.2,
 # pkg/storage/value/encrypt/envelope/metrics. Its label has the hash of ``fingerprint``.
-TOLD = re.compile(r"^apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds\{(.*)\} (\S+)$", re.M)
-PATIENCE_S, PAUSE_S = 120, 2  # it asks the plugin each minute, and for /readyz if its last answer is 20 s old
+KEY_METRIC = re.compile(r"^apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds\{(.*)\} (\S+)$", re.M)
+TIMEOUT_S, PAUSE_S = 120, 2  # it asks the plugin each minute, and for /readyz if its last answer is 20 s old
 KEY_ID = 2  # field of EncryptedObject in pkg/storage/value/encrypt/envelope/kmsv2/v2/api.proto
 
 
@@ -28,9 +28,9 @@ def in_use(row: Row, name: str, since: float) -> str:
 
     Raises FormulaError if the API server does not tell.
     """
-    deadline = time.monotonic() + PATIENCE_S
+    deadline = time.monotonic() + TIMEOUT_S
     while True:
-        when, key = _last_told(row, name)
+        when, key = _last_reported(row, name)
         if when > since:
             return key
         if time.monotonic() > deadline:
@@ -43,23 +43,23 @@ def in_use(row: Row, name: str, since: float) -> str:
         time.sleep(PAUSE_S)
 
 
-def _last_told(row: Row, name: str) -> tuple[float, str]:
+def _last_reported(row: Row, name: str) -> tuple[float, str]:
     """Return when the plugin last told this node's API server its key, and the fingerprint of that."""
-    told = []
+    samples = []
     try:
         answer = endpoint.api(row, "/metrics")
     except OSError as exc:
         raise FormulaError(f"the API server does not tell the key of KMS {name}: {exc}") from exc
-    for labels, when in TOLD.findall(answer["body"]):
+    for labels, when in KEY_METRIC.findall(answer["body"]):
         known = dict(re.findall(r'(\w+)="([^"]*)"', labels))
         if known.get("provider_name") == name and known.get("key_id_hash"):
-            told.append((float(when), known["key_id_hash"]))
-    if not told:
+            samples.append((float(when), known["key_id_hash"]))
+    if not samples:
         raise FormulaError(
             f"the API server does not tell the key of KMS {name} in /metrics ({answer['status']}), so it is not known what is "
             "under a former one. It does a minute after its start, if the plugin answers."
         )
-    return max(told)
+    return max(samples)
 
 
 def of_value(stored: bytes) -> str:

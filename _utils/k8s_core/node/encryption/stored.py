@@ -73,19 +73,19 @@ def unread(row: Row, access: etcdctl.Access, declared: bool) -> list[str]:
     declared
         Whether the API server has the declared configuration, not the live one.
     """
-    pairs, found = _declared(row) if declared else configuration.flat(configured(row)), set()
-    for resource in [one for one in {"secrets", *pairs} if "*" not in one]:
+    pairs, missing = _declared(row) if declared else configuration.flat(configured(row)), set()
+    for resource in [name for name in {"secrets", *pairs} if "*" not in name]:
         written = {_writer(value) for prefix in _prefixes(row, resource) for _, value in _stored(row, prefix, access)}
-        found |= {*configuration.unread(written, configuration.read_with(pairs, resource))}
-    return sorted(found)
+        missing |= {*configuration.unread(written, configuration.read_with(pairs, resource))}
+    return sorted(missing)
 
 
 def left(row: Row | None = None) -> dict[str, int]:
     """Return how many stored objects are not under the present key; see ``k8s_encryption.left``."""
     row, begin = row or _api(pillar.valid(fresh=True)["components"]), time.time()
     live_pairs = configuration.flat(configured(row))
-    found = {resource: len(_strangers(row, resource, pairs, begin)) for resource, pairs in live_pairs.items()}
-    return {resource: number for resource, number in found.items() if number}
+    counts = {resource: len(_strangers(row, resource, pairs, begin)) for resource, pairs in live_pairs.items()}
+    return {resource: number for resource, number in counts.items() if number}
 
 
 def rewrite(row: Row | None = None) -> dict[str, int]:
@@ -169,7 +169,7 @@ def _strangers(row: Row, resource: str, pairs: list[configuration.Pair], since: 
         )
     if configuration.is_among(_elsewhere(row), resource):
         raise FormulaError(configuration.not_asked([resource]))
-    begin, found, present = _written_as(pairs[0]), [], ""
+    begin, outdated, present = _written_as(pairs[0]), [], ""
     kind, name, version = configuration.provider_identity(pairs[0])
     prefixes, exchanges = _prefixes(row, resource), (kind, version) == ("kms", "v2")
     if begin and exchanges and any(value.startswith(begin) for prefix in prefixes for _, value in _stored(row, prefix)):
@@ -181,14 +181,14 @@ def _strangers(row: Row, resource: str, pairs: list[configuration.Pair], since: 
                 present = present or kms.in_use(row, name, since)
                 right = kms.of_value(value[len(begin) :]) == present
             if not right:
-                found.append(key[len(prefix) :].decode())
-    return found
+                outdated.append(key[len(prefix) :].decode())
+    return outdated
 
 
 def _elsewhere(row: Row) -> list[str]:
     """Return the resources that the API server keeps in other etcds; the flag lists them as group/resource#servers."""
     listed = disk.flags(row["home"]).get("etcd-servers-overrides", "")
-    named = [one.partition("#")[0].partition("/") for one in listed.split(",") if one]
+    named = [entry.partition("#")[0].partition("/") for entry in listed.split(",") if entry]
     return [f"{name}.{group}" if group or name == "*" else name for group, _, name in named]
 
 
@@ -233,10 +233,10 @@ def _stored(row: Row, prefix: bytes, access: etcdctl.Access | None = None) -> It
 
 def _collection(row: Row, resource: str, session: https.Session) -> str:
     """Return the API path of all objects of a resource."""
-    found = endpoint.collection(resource, lambda path: _asked(row, resource, path, session))
-    if not found:
+    collection = endpoint.collection(resource, lambda path: _asked(row, resource, path, session))
+    if not collection:
         raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
-    return found
+    return collection
 
 
 def _asked(row: Row, resource: str, path: str, session: https.Session) -> dict[str, Any]:

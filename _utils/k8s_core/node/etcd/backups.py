@@ -24,11 +24,11 @@ def last(cfg: NodeConfig) -> dict[str, Any]:
     row = cfg["components"].get("kube-apiserver") or next(iter(cfg["components"].values()))
     place = schedule.key(row["turn"]["key"])
     try:
-        found = json.loads(etcdctl.get(row, place).get(place, "{}"))
+        backup = json.loads(etcdctl.get(row, place).get(place, "{}"))
     except ValueError as exc:
         log_ignored(exc)
         return {}
-    return found if isinstance(found, dict) and isinstance(found.get("at"), (int, float)) else {}
+    return backup if isinstance(backup, dict) and isinstance(backup.get("at"), (int, float)) else {}
 
 
 def state(cfg: NodeConfig) -> tuple[bool, str] | None:
@@ -36,7 +36,7 @@ def state(cfg: NodeConfig) -> tuple[bool, str] | None:
     if not cfg["backups"]["schedule"] or not cfg["components"]:
         return None
     try:
-        found = last(cfg)
+        backup = last(cfg)
     except CommandExecutionError as exc:
         return False, f"not known when the last one was taken: {exc}"
     try:
@@ -44,10 +44,10 @@ def state(cfg: NodeConfig) -> tuple[bool, str] | None:
     except OSError as exc:
         log_ignored(exc)
         return False, "none is scheduled on this node yet. Apply kubernetes_controller here"
-    return judged(found, since, time.time(), cfg["backups"]["max_age_h"])
+    return assess(backup, since, time.time(), cfg["backups"]["max_age_h"])
 
 
-def judged(found: dict[str, Any], since: float, now: float, max_age_h: float) -> tuple[bool, str]:
+def assess(backup: dict[str, Any], since: float, now: float, max_age_h: float) -> tuple[bool, str]:
     """
     Return whether the last backup is new enough, and a sentence on it.
 
@@ -56,13 +56,15 @@ def judged(found: dict[str, Any], since: float, now: float, max_age_h: float) ->
     now
         Seconds since the epoch.
     """
-    newest = found.get("at", 0)
-    told = f"{(now - newest) / HOUR_S:.1f} h old: {found.get('file')} on {found.get('node')}" if newest else "none was taken yet"
+    newest = backup.get("at", 0)
+    message = (
+        f"{(now - newest) / HOUR_S:.1f} h old: {backup.get('file')} on {backup.get('node')}" if newest else "none was taken yet"
+    )
     if newest > now + AHEAD_S:
-        told = f"the last one ({found.get('file')}) is dated in the future. Check the clock of {found.get('node')}"
+        message = f"the last one ({backup.get('file')}) is dated in the future. Check the clock of {backup.get('node')}"
     past = [moment for moment in (newest, since) if moment <= now + AHEAD_S]
     ok = now - max(past, default=0) <= max_age_h * HOUR_S
     more = (
         f" (kubernetes_controller:backups:max_age_h: {max_age_h}). `journalctl -u kubernetes-backup` on the controllers says why"
     )
-    return ok, told + ("" if ok else more)
+    return ok, message + ("" if ok else more)

@@ -36,9 +36,9 @@ def unclaimed(row: Row) -> str | None:
     """
     if disk.links(row["home"])["live"] or founding.mark(row).get("state") == founding.FOUNDED:
         return None
-    there, (place, runs) = has_data(row), _foreign(row)
-    found = {"foreign": place, "runs": runs, "there": there, "beside": [] if there else beside(row)}
-    return membership.unclaimed(row["settings"].get("data-dir", ""), found, row["adopt"])
+    present, (place, runs) = has_data(row), _foreign(row)
+    data = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(row)}
+    return membership.unclaimed(row["settings"].get("data-dir", ""), data, row["adopt"])
 
 
 def other_place(row: Row, pid: int, unit: str = "") -> str | None:
@@ -50,8 +50,8 @@ def other_place(row: Row, pid: int, unit: str = "") -> str | None:
     unit
         Path of its unit file; "" for none.
     """
-    found, declared = _place(pid, unit), row["settings"].get("data-dir", "")
-    return found if found and os.path.realpath(found) != os.path.realpath(declared) else None
+    actual, declared = _place(pid, unit), row["settings"].get("data-dir", "")
+    return actual if actual and os.path.realpath(actual) != os.path.realpath(declared) else None
 
 
 def beside(row: Row) -> list[str]:
@@ -61,11 +61,11 @@ def beside(row: Row) -> list[str]:
     """
     declared = row["settings"].get("data-dir", "")
     own, parent = os.path.realpath(declared), os.path.dirname(os.path.realpath(declared))
-    found = [directory for directory, _, files in os.walk(own) if any(name.endswith(".wal") for name in files)]
+    logs = [directory for directory, _, files in os.walk(own) if any(name.endswith(".wal") for name in files)]
     for above in ("", "*", "*/*"):  # docs/runbook.md moves data away to where this does not look
-        found += glob.glob(os.path.join(glob.escape(parent), above, *WAL))
-    found = [directory for directory in found if _has_log(directory)]
-    return sorted({directory.removesuffix("/wal").removesuffix("/member") for directory in found})
+        logs += glob.glob(os.path.join(glob.escape(parent), above, *WAL))
+    logs = [directory for directory in logs if _has_log(directory)]
+    return sorted({directory.removesuffix("/wal").removesuffix("/member") for directory in logs})
 
 
 def member(row: Row) -> str | None:
@@ -78,11 +78,11 @@ def member(row: Row) -> str | None:
     try:
         with open(logs[-1], "rb") as handle:
             head = handle.read(4096)  # a checksum and the metadata begin each file
-        found = _metadata(head)
+        member_id = _metadata(head)
     except (OSError, IndexError, ValueError) as exc:
         log_ignored(exc)
         return None
-    return format(found, "x") if found else None
+    return format(member_id, "x") if member_id else None
 
 
 def has_data(row: Row) -> bool:
@@ -120,13 +120,13 @@ def _place(pid: int, unit: str) -> str | None:
     else:
         text = "\n".join(map(files.text, [unit, *sorted(glob.glob(f"{unit}.d/*.conf"))])) if unit else ""
         text = COMMENT.sub("", "\n".join([text, *map(files.text, VARIABLES.findall(COMMENT.sub("", text)))]))
-    found = FLAG.search(text) or VARIABLE.search(text)
-    if not found and (file := FILE.search(text)):
-        found = KEY.search(files.text(file[1]))
-    if not found or not pid:
-        return found[1] if found and found[1].startswith("/") else None
+    setting = FLAG.search(text) or VARIABLE.search(text)
+    if not setting and (file := FILE.search(text)):
+        setting = KEY.search(files.text(file[1]))
+    if not setting or not pid:
+        return setting[1] if setting and setting[1].startswith("/") else None
     with suppress(OSError):
-        return os.path.normpath(os.path.join(os.readlink(f"/proc/{pid}/cwd"), found[1]))
+        return os.path.normpath(os.path.join(os.readlink(f"/proc/{pid}/cwd"), setting[1]))
     return None
 
 

@@ -31,7 +31,7 @@ MEMBER = ("listen-client-urls", "trusted-ca-file", "peer-cert-file", "peer-key-f
 CLIENT = ("etcd-servers", "etcd-cafile", "etcd-certfile", "etcd-keyfile")
 VARIABLES = ("ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 Access = dict[str, str]  # the environment in which etcdctl reaches somebody
-# What etcdctl says of a full etcd: all members answer well, and take no writes. ``etcd/room`` looks after that.
+# What etcdctl says of a full etcd: all members answer well, and take no writes. ``etcd/quota`` looks after that.
 NO_SPACE = re.compile(r"alarm:NOSPACE|Active Alarm\(s\): (NOSPACE ?)+$")
 DENIED = re.compile(r"etcdserver: (permission denied|user name not found|user name is empty)")
 
@@ -84,12 +84,12 @@ def at(access: Access, *urls: str) -> Access:
 
 def own_urls(row: ApiRow, flags: Settings) -> list[str]:
     """Return the URLs at which this node's member can be asked: for one of all addresses, the node's own. ``row`` is etcd's."""
-    found = []
+    urls = []
     for url in filter(None, flags.get("listen-client-urls", "").split(",")):
         where = urllib.parse.urlsplit(url)
         everywhere = (where.hostname or "") in net.WILDCARDS
-        found.append(net.url(row["address"], where.port or row["port"], where.scheme) if everywhere else url)
-    return list(dict.fromkeys(found))
+        urls.append(net.url(row["address"], where.port or row["port"], where.scheme) if everywhere else url)
+    return list(dict.fromkeys(urls))
 
 
 def whole(row: Row, directory: str | None = None) -> Access:
@@ -98,8 +98,8 @@ def whole(row: Row, directory: str | None = None) -> Access:
 
     row, directory
         See ``environment``, which for etcd's own row has this node's member alone: that one may be about to restart, and
-        what has to outlive it (the turn) asks the members of the neighbours, too. One whose generation is only prepared is
-        no member yet, or has no vote, so the others are asked alone.
+        what has to outlive it (the restart lock) asks the members of the neighbours, too. One whose generation is only prepared
+        is no member yet, or has no vote, so the others are asked alone.
     """
     access = environment(row, directory)
     if row["name"] != "etcd":
@@ -138,11 +138,11 @@ def reader(access: Access) -> run.Account:
     Only a component that runs as root has a key of root's alone.
     """
     try:
-        there = os.stat(access["ETCDCTL_KEY"])
+        key = os.stat(access["ETCDCTL_KEY"])
     except (KeyError, OSError) as exc:  # etcdctl says what it lacks
         log_ignored(exc)
         return run.NOBODY
-    return run.Account(run.NOBODY.user if there.st_gid and not there.st_uid else there.st_uid, there.st_gid)
+    return run.Account(run.NOBODY.user if key.st_gid and not key.st_uid else key.st_uid, key.st_gid)
 
 
 def ask(row: Row, arguments: Sequence[str], access: Access, partly: bool = False, timeout_s: float = TIMEOUT_S) -> str:
@@ -227,8 +227,8 @@ def reach(server: str, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
 
 def closed(server: str) -> str | None:
     """Return why nothing can be asked at a URL, or None. etcdctl would wait out its time."""
-    found = reach(server)
-    return None if found["state"] == State.ANSWERS else found["said"]
+    answer = reach(server)
+    return None if answer["state"] == State.ANSWERS else answer["said"]
 
 
 def greeting(server: str, access: Access, timeout_s: float = 1) -> tuple[https.Greeting, str]:
@@ -272,7 +272,7 @@ def hand_over(row: Row) -> str | None:
     it by then passes on to the former leader is lost, and the API answers that write with 500 after 7 s. A leader that
     stays passes it on. None, too, if no other member takes over: the restart does what it can.
     """
-    found = []
+    candidates = []
     try:
         own, access = _own_status(row, environment(row))
         if not _leads(own):
@@ -282,9 +282,11 @@ def hand_over(row: Row) -> str | None:
         return None
     for server in neighbours(row):
         with suppress(KeyError, ValueError, CommandExecutionError):
-            said = status(row, at(access, server))
-            found.append((said["raftIndex"], format(said["header"]["member_id"], "x")))
-    for _, member in sorted(found, reverse=True):  # one that lags would have to catch up first, and no write is taken meanwhile
+            other = status(row, at(access, server))
+            candidates.append((other["raftIndex"], format(other["header"]["member_id"], "x")))
+    for _, member in sorted(
+        candidates, reverse=True
+    ):  # one that lags would have to catch up first, and no write is taken meanwhile
         with suppress(CommandExecutionError):
             ask(row, ["move-leader", member], access)
             return member
@@ -304,14 +306,14 @@ def _own_status(row: Row, access: Access) -> tuple[dict[str, Any], Access]:
     The live flags may name one where it listens only after its restart. Raises if it answers at none.
     """
     *others, last = [at(access, url) for url in servers(access)]
-    for one in others:
+    for candidate in others:
         with suppress(KeyError, ValueError, CommandExecutionError):
-            return status(row, one), one
+            return status(row, candidate), candidate
     return status(row, last), last
 
 
-def _leads(said: dict[str, Any]) -> bool:
-    return bool(said["leader"] == said["header"]["member_id"])
+def _leads(member: dict[str, Any]) -> bool:
+    return bool(member["leader"] == member["header"]["member_id"])
 
 
 def _trouble(row: Row, server: str, access: Access) -> str | None:
@@ -333,15 +335,15 @@ def _plain(text: str) -> str:
     return base64.b64decode(text).decode(errors="replace")  # anybody with access to etcd can write anything
 
 
-def _reason(said: str) -> str:
+def _reason(output: str) -> str:
     """Return the innermost reason in what etcdctl says of a failure."""
-    lines = [line for line in said.splitlines() if line.strip() and "unhealthy cluster" not in line]
-    found = []
+    lines = [line for line in output.splitlines() if line.strip() and "unhealthy cluster" not in line]
+    reasons = []
     for line in lines:
         try:
-            found.append(json.loads(line)["error"] if line.startswith("{") else line)
+            reasons.append(json.loads(line)["error"] if line.startswith("{") else line)
         except (ValueError, KeyError, TypeError) as exc:
             log_ignored(exc)
-            found.append(line)
-    telling = [line for line in found if "desc = " in line] or found or ["no reason given"]
+            reasons.append(line)
+    telling = [line for line in reasons if "desc = " in line] or reasons or ["no reason given"]
     return re.sub(r"^Error: ", "", telling[0].rpartition("desc = ")[2].replace('\\"', '"').strip().strip('"'))

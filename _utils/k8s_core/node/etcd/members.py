@@ -19,7 +19,7 @@ from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
 from k8s_core.model.etcd.types import FirstStart, Me, State, Survey
 from k8s_core.model.status import MemberStatus
-from k8s_core.node.etcd import datadir, etcdctl, membership, room, survey
+from k8s_core.node.etcd import datadir, etcdctl, membership, quota, survey
 from k8s_core.node.generation import disk
 from k8s_core.system import files, pillar
 from k8s_core.system.loader import __opts__
@@ -28,7 +28,7 @@ from k8s_core.system.pki import expiry, founding
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
 MOVE = 'docs/controllers.md, "Move a controller to another address"'
-PATIENCE_S = 60  # etcd takes no change of its members before all of them have been connected for 5 s
+TIMEOUT_S = 60  # etcd takes no change of its members before all of them have been connected for 5 s
 # What etcd says of a change that an earlier try made, whose answer was lost.
 MADE = ("member not found", "can only promote a learner member", "Peer URLs already exists")
 
@@ -40,17 +40,17 @@ class Faults(NamedTuple):
     transient: list[str]  # may pass by itself: members that do not answer
 
 
-def problems(row: Row, patience_s: float = 0) -> Faults:
-    """Return the faults of the members. One may be silent for ``patience_s``, as another controller may be restarting its own."""
+def problems(row: Row, timeout_s: float = 0) -> Faults:
+    """Return the faults of the members. One may be silent for ``timeout_s``, as another controller may be restarting its own."""
     if not disk.links(row["home"])["live"]:
         return Faults([], [])
-    deadline = time.monotonic() + patience_s
+    deadline = time.monotonic() + timeout_s
     while True:
         try:
-            found = survey.survey(row, hashes=True)
+            cluster = survey.survey(row, hashes=True)
         except CommandExecutionError as exc:
             return Faults([], [f"etcd: the members could not be asked: {exc}."])
-        faults = _faults(row, found)
+        faults = _faults(row, cluster)
         if faults.persistent or not faults.transient or time.monotonic() >= deadline:
             return faults
         time.sleep(1)
@@ -64,9 +64,9 @@ def external_problems(row: Row) -> list[str]:
         log_ignored(exc)
         return []  # no API server is live, which other checks report
     urls = etcdctl.servers(access)
-    there = [url for url in urls if len(urls) > 1 and etcdctl.reach(url)["state"] == State.ANSWERS]
-    told = survey.statuses(row, access, there) if len(there) > 1 else {}
-    asked = {url: {"cluster": format(one["header"]["cluster_id"], "x")} for url, one in told.items()}
+    reachable = [url for url in urls if len(urls) > 1 and etcdctl.reach(url)["state"] == State.ANSWERS]
+    statuses = survey.statuses(row, access, reachable) if len(reachable) > 1 else {}
+    asked = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
     return membership.data_faults({"members": None, "asked": asked})
 
 
@@ -76,9 +76,9 @@ def status(name: str = "etcd") -> dict[str, Any]:
     if name not in cfg["components"]:
         raise FormulaError("kubernetes_controller:etcd:managed is false, so the members of etcd are not the formula's.")
     row = cfg["components"][name]
-    found = survey.survey(row, hashes=True)
-    faults = _faults(row, found)
-    return {"members": found["members"], "faults": faults.persistent + faults.transient}
+    cluster = survey.survey(row, hashes=True)
+    faults = _faults(row, cluster)
+    return {"members": cluster["members"], "faults": faults.persistent + faults.transient}
 
 
 def refusals(row: Row, directory: str | None = None) -> list[str]:
@@ -86,25 +86,25 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
     Return why etcd must not be changed on this node now (list of sentences): this member would lose its data, or the members
     are not those that the pillar declares.
 
-    A member that does not answer is no reason (the turn counts those), nor is a change of ``controllers``, which a rollout makes.
-    If no member can be asked there is nothing to compare.
+    A member that does not answer is no reason (the restart lock counts those), nor is a change of ``controllers``, which a
+    rollout makes. If no member can be asked there is nothing to compare.
     """
-    found, there, once = None, datadir.has_data(row), messages.override
+    cluster, has_data, once = None, datadir.has_data(row), messages.override
     good = disk.flags(row["home"], link="good")
     unclaimed = datadir.unclaimed(row)
-    said = membership.moved_data(row, good, there, once("identity")) + ([unclaimed] if unclaimed else [])
+    errors = membership.moved_data(row, good, has_data, once("identity")) + ([unclaimed] if unclaimed else [])
     with suppress(CommandExecutionError):
-        found = survey.survey(row, directory, hashes=bool(good))
-    refusal = None if there or said else _first_start(row, found).refusal
-    said += [refusal] if refusal else []
-    said += _of_another(row, found) or _parted(row, there)
-    if found is None:
-        return said
-    said += membership.data_faults(found)
-    if found["members"] is not None and "members" not in row["ignore"]:
+        cluster = survey.survey(row, directory, hashes=bool(good))
+    refusal = None if has_data or errors else _first_start(row, cluster).refusal
+    errors += [refusal] if refusal else []
+    errors += _of_another(row, cluster) or _parted(row, has_data)
+    if cluster is None:
+        return errors
+    errors += membership.data_faults(cluster)
+    if cluster["members"] is not None and "members" not in row["ignore"]:
         known = founding.traces(founding.mark(row))
-        said += [f"{one} {once('members')}" for one in membership.strangers(_controllers(row), found["members"], known)]
-    return said
+        errors += [f"{error} {once('members')}" for error in membership.strangers(_controllers(row), cluster["members"], known)]
+    return errors
 
 
 def standing(known: transition.Known, lost: Collection[str]) -> MemberStatus:
@@ -116,19 +116,19 @@ def standing(known: transition.Known, lost: Collection[str]) -> MemberStatus:
     known, lost
         See ``transition.changes``. The pillar that a minion keeps may have an older mark than the master.
     """
-    row, found = pillar.components().get("etcd"), []
+    row, changes = pillar.components().get("etcd"), []
     ending = expiry.ends(os.path.join(row["home"], "live"), within_days=0) if row else {}
     ended = any(expiry.days_left(facts) is not None for facts in ending.values())
     if not row or ended:  # nobody would answer
         return {"leads": False, "full": False, "ended": ended, "changes": []}
     with suppress(CommandExecutionError):
-        found = transition.changes(_controllers(row), survey.survey(row), known, lost)
+        changes = transition.changes(_controllers(row), survey.survey(row), known, lost)
     return {
         "leads": (leads := etcdctl.leads(row)),
         "isolated": not leads and etcdctl.is_isolated(row),
-        "full": any(one.full for one in room.ask(row)),
+        "full": any(usage.full for usage in quota.ask(row)),
         "ended": False,
-        "changes": [{"how": change.how, "minion": change.minion, "said": str(change)} for change in found],
+        "changes": [{"how": change.how, "minion": change.minion, "said": str(change)} for change in changes],
     }
 
 
@@ -137,16 +137,18 @@ def ids(row: Row) -> dict[str, str]:
     addresses, listed = transition.addresses, []
     with suppress(CommandExecutionError):
         listed = survey.survey(row)["members"] or []
-    found = {minion: [one["id"] for one in listed if where in addresses(one)] for minion, where in _controllers(row).items()}
-    return {minion: members[0] for minion, members in found.items() if members}
+    by_minion = {
+        minion: [member["id"] for member in listed if where in addresses(member)] for minion, where in _controllers(row).items()
+    }
+    return {minion: members[0] for minion, members in by_minion.items() if members}
 
 
 def own_peers(row: Row) -> list[str]:
     """Return the peer URLs by which the other members know this node's; [] if that cannot be asked."""
     with suppress(CommandExecutionError):
-        for one in survey.survey(row)["members"] or []:
-            if row["address"] in transition.addresses(one):
-                return one["peer_urls"]
+        for member in survey.survey(row)["members"] or []:
+            if row["address"] in transition.addresses(member):
+                return member["peer_urls"]
     return []
 
 
@@ -155,12 +157,12 @@ def quorum_refusals(row: Row, directory: str | None = None) -> list[str]:
     Return why this node's member must not be interrupted now (list of sentences): etcd would lose its quorum, by the members
     that it really has.
     """
-    found = survey.survey(row, directory)
-    if found["members"] is None:
+    cluster = survey.survey(row, directory)
+    if cluster["members"] is None:
         return []  # the neighbours say why
     controllers, known = _controllers(row), founding.traces(founding.mark(row))
-    mine = [one["id"] for one in found["members"] if transition.whose(one, controllers, known) == row["minion"]]
-    return membership.quorum_faults(found, mine)
+    mine = [member["id"] for member in cluster["members"] if transition.whose(member, controllers, known) == row["minion"]]
+    return membership.quorum_faults(cluster, mine)
 
 
 def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str) -> Literal["found", "join", "data"]:
@@ -184,30 +186,30 @@ def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str
         raise FormulaError(unclaimed)
     plan, deadline = None, time.monotonic() + row["turn"]["neighbours_timeout_s"]
     while plan is None or plan.before or plan.passing:
-        found = None
+        cluster = None
         with suppress(CommandExecutionError):  # without an identity nobody can be asked, and then nothing is founded
-            found = survey.survey(row, directory)
+            cluster = survey.survey(row, directory)
         if datadir.has_data(row):
-            for said in _of_another(row, found):
-                raise FormulaError(said)
+            for error in _of_another(row, cluster):
+                raise FormulaError(error)
             return "data"
-        plan = _first_start(row, found)
+        plan = _first_start(row, cluster)
         if plan.passing and time.monotonic() < deadline:
             time.sleep(1)
             continue
         if plan.refusal:
             forbid_first_start()
             raise FormulaError(plan.refusal)
-        if found and plan.before:
+        if cluster and plan.before:
             tell(str(plan.before[0]))
-            make(row, plan.before[0], found, directory)
+            make(row, plan.before[0], cluster, directory)
     flags = {**row["first_start"], "initial-cluster": plan.initial_cluster, "initial-cluster-state": plan.state}
     lines = [f"ETCD_{flag.upper().replace('-', '_')}={value}\n" for flag, value in sorted(flags.items())]
     files.write(FIRST_START, "".join(lines))
     return "found" if plan.state == "new" else "join"
 
 
-def to_come(row: Row, directory: str) -> How | None:
+def pending_change(row: Row, directory: str) -> How | None:
     """
     Return what is to come for this node's member in a cluster that answers: ``add`` (it joins), ``vote``, ``move``, or None.
 
@@ -218,19 +220,19 @@ def to_come(row: Row, directory: str) -> How | None:
     if not datadir.has_data(row) and not membership.founding_forbidden(_me(row), founding.mark(row), time.time()):
         return None  # a founder that started first has no answer before this one starts, and each question to it takes 6 s
     try:
-        found = survey.survey(row, directory)
+        cluster = survey.survey(row, directory)
     except CommandExecutionError as exc:
         log_ignored(exc)
         return None
-    if found["members"] is None:
+    if cluster["members"] is None:
         return None
     if datadir.has_data(row):
-        return next((change.how for change in _own(row, found)), None)
-    plan = _first_start(row, found)
+        return next((change.how for change in _own(row, cluster)), None)
+    plan = _first_start(row, cluster)
     if plan.refusal and not plan.passing:
         raise FormulaError(plan.refusal)
-    # One that was added with a vote counts already: without it there may be no quorum, and so no turn.
-    waits = any(one["learner"] and not one["started"] for one in found["members"])
+    # One that was added with a vote counts already: without it there may be no quorum, and so no lock.
+    waits = any(member["learner"] and not member["started"] for member in cluster["members"])
     return "add" if waits or plan.refusal or plan.before else None
 
 
@@ -242,20 +244,20 @@ def complete(row: Row, tell: Callable[[str], Any]) -> list[Change]:
     Raises FormulaError if etcd does not take one of them in time.
     """
     done: list[Change] = []
-    while (changes := _own(row, found := survey.survey(row))) and changes[0] not in done:
+    while (changes := _own(row, cluster := survey.survey(row))) and changes[0] not in done:
         tell(str(changes[0]))
-        make(row, changes[0], found)
+        make(row, changes[0], cluster)
         done.append(changes[0])
     return done
 
 
-def make(row: Row, change: Change, found: Survey, directory: str | None = None) -> None:
+def make(row: Row, change: Change, cluster: Survey, directory: str | None = None) -> None:
     """
     Make one change of membership; raise FormulaError if etcd does not take it. Without a ``directory`` the live identity is used.
     """
     access = etcdctl.whole(row, directory)
     if change.how == "release":
-        _hand_over(row, change, found, access)
+        _hand_over(row, change, cluster, access)
     peers = f"--peer-urls={','.join(_me(row)['peers'])}"
     commands: dict[How, list[str]] = {
         "add": ["add", _me(row)["name"], "--learner", peers],
@@ -264,22 +266,22 @@ def make(row: Row, change: Change, found: Survey, directory: str | None = None) 
         "remove": ["remove", change.member],
         "release": ["remove", change.member],
     }
-    patience_s = row["gate"]["timeout_s"] if change.how == "vote" else PATIENCE_S
-    deadline, stood = time.monotonic() + patience_s, None
+    timeout_s = row["gate"]["timeout_s"] if change.how == "vote" else TIMEOUT_S
+    deadline, stood = time.monotonic() + timeout_s, None
     while True:
         try:
             etcdctl.ask(row, ["member", *commands[change.how]], access)
             return
         except CommandExecutionError as exc:
             log_ignored(exc)
-            said = str(exc)
-        if said.endswith(MADE):
+            error = str(exc)
+        if error.endswith(MADE):
             return
         stands = _position(row) if change.how == "vote" else None
         if stands != stood:  # a learner with much to copy
-            deadline, stood = time.monotonic() + patience_s, stands
+            deadline, stood = time.monotonic() + timeout_s, stands
         if time.monotonic() > deadline:
-            raise FormulaError(f"etcd: {change}, and etcd does not take that: {said}. The next run tries it again")
+            raise FormulaError(f"etcd: {change}, and etcd does not take that: {error}. The next run tries it again")
         time.sleep(1)
 
 
@@ -289,20 +291,22 @@ def forbid_first_start() -> None:
         os.unlink(FIRST_START)
 
 
-def planned(row: Row, found: Survey) -> list[Change]:
+def planned(row: Row, cluster: Survey) -> list[Change]:
     """Return the changes of membership that lead to the declared controllers; see ``transition.changes``."""
-    return transition.changes(_controllers(row), found, founding.traces(founding.mark(row)), row["replace"])
+    return transition.changes(_controllers(row), cluster, founding.traces(founding.mark(row)), row["replace"])
 
 
-def _own(row: Row, found: Survey) -> list[Change]:
+def _own(row: Row, cluster: Survey) -> list[Change]:
     """Return the changes that are left for this node's member, which is there."""
-    return [change for change in planned(row, found) if change.how in ("move", "vote") and change.minion == row["minion"]]
+    return [change for change in planned(row, cluster) if change.how in ("move", "vote") and change.minion == row["minion"]]
 
 
-def _hand_over(row: Row, change: Change, found: Survey, access: etcdctl.Access) -> None:
+def _hand_over(row: Row, change: Change, cluster: Survey, access: etcdctl.Access) -> None:
     """If the member that is to leave is the leader, let another one lead. It may be on another node."""
-    leader = next((url for url, one in found["asked"].items() if one.get("member") == change.member and one.get("leads")), None)
-    stay = [one["id"] for one in found["members"] or [] if not one["learner"] and one["id"] != change.member]
+    leader = next(
+        (url for url, answer in cluster["asked"].items() if answer.get("member") == change.member and answer.get("leads")), None
+    )
+    stay = [voter["id"] for voter in cluster["members"] or [] if not voter["learner"] and voter["id"] != change.member]
     for member in stay if leader else ():
         with suppress(CommandExecutionError):
             etcdctl.ask(row, ["move-leader", member], etcdctl.at(access, str(leader)))
@@ -312,8 +316,8 @@ def _hand_over(row: Row, change: Change, found: Survey, access: etcdctl.Access) 
 def _position(row: Row) -> tuple[int, int]:
     """Return the progress of this node's member: in the log, and in bytes."""
     access = etcdctl.environment(row)
-    told = survey.statuses(row, access)
-    return max(((one.get("raftIndex", 0), one.get("dbSize", 0)) for one in told.values()), default=(0, 0))
+    statuses = survey.statuses(row, access)
+    return max(((status.get("raftIndex", 0), status.get("dbSize", 0)) for status in statuses.values()), default=(0, 0))
 
 
 def _me(row: Row) -> Me:
@@ -334,18 +338,18 @@ def _me(row: Row) -> Me:
     }
 
 
-def _of_another(row: Row, found: Survey | None) -> list[str]:
+def _of_another(row: Row, cluster: Survey | None) -> list[str]:
     """Return a sentence, as a list, if the data here were written by another member than the one that etcd lists here."""
-    if not found or not found["members"] or not datadir.has_data(row):
+    if not cluster or not cluster["members"] or not datadir.has_data(row):
         return []
-    said = membership.of_another(_me(row), datadir.member(row), found["members"])
-    return [said] if said else []
+    error = membership.of_another(_me(row), datadir.member(row), cluster["members"])
+    return [error] if error else []
 
 
-def _parted(row: Row, there: bool) -> list[str]:
+def _parted(row: Row, has_data: bool) -> list[str]:
     """Return a sentence, as a list, if the members cannot find each other any more, as all have new addresses at once."""
     known = (founding.mark(row).get("members") or {}).get(row["minion"])
-    if not there or not founding.all_moved(row) or datadir.member(row) != known:  # restored data know the new addresses
+    if not has_data or not founding.all_moved(row) or datadir.member(row) != known:  # restored data know the new addresses
         return []
     with suppress(CommandExecutionError):  # machines may have the former addresses, too, and then move one by one
         if any(answer.get("healthy") for answer in survey.survey(row)["asked"].values()):
@@ -357,22 +361,22 @@ def _parted(row: Row, there: bool) -> list[str]:
     ]
 
 
-def _first_start(row: Row, found: Survey | None) -> FirstStart:
+def _first_start(row: Row, cluster: Survey | None) -> FirstStart:
     mark = founding.mark(row)
     remote = __opts__.get("file_client") == "remote"
-    return membership.first_start(_me(row), mark, found, time.time(), has_master=remote, told=row["found"])
+    return membership.first_start(_me(row), mark, cluster, time.time(), has_master=remote, told=row["found"])
 
 
-def _faults(row: Row, found: Survey) -> Faults:
+def _faults(row: Row, cluster: Survey) -> Faults:
     controllers = _controllers(row)
-    persistent, transient = membership.data_faults(found), membership.unwell(controllers, found)
+    persistent, transient = membership.data_faults(cluster), membership.unwell(controllers, cluster)
     known = founding.traces(founding.mark(row))
-    if found["members"] is not None:
-        persistent += membership.strangers(controllers, found["members"], known)
-    for change in transition.changes(controllers, found, known):
+    if cluster["members"] is not None:
+        persistent += membership.strangers(controllers, cluster["members"], known)
+    for change in transition.changes(controllers, cluster, known):
         if not (change.how == "add" and change.member):  # which ``unwell`` reports
-            said = f"etcd: {change}. `salt-run k8s_rollout.deploy` does that."
-            (transient if change.how in ("add", "vote") else persistent).append(said)
+            message = f"etcd: {change}. `salt-run k8s_rollout.deploy` does that."
+            (transient if change.how in ("add", "vote") else persistent).append(message)
     return Faults(persistent, transient)
 
 

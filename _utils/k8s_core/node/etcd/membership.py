@@ -33,36 +33,36 @@ NOT_TOLD = (
 )
 
 
-def unwell(controllers: dict[str, str], found: Survey) -> list[str]:
+def unwell(controllers: dict[str, str], cluster: Survey) -> list[str]:
     """
     Return a sentence for each member that is not healthy now. This may pass by itself: a member may be restarting.
 
     controllers
         {minion: address} of all that the pillar declares.
     """
-    if found["members"] is None:
-        reasons = "; ".join(f"{url}: {answer['said']}" for url, answer in found["asked"].items() if answer["said"])
+    if cluster["members"] is None:
+        reasons = "; ".join(f"{url}: {answer['said']}" for url, answer in cluster["asked"].items() if answer["said"])
         return [f"etcd: no member returns the list of members ({reasons or 'no answer'})."]
-    said = []
-    for one in found["members"]:
-        who, answer = _who(one, controllers), transition.heard_of(one, found["asked"])
-        if one["started"] and answer is not None and not answer.get("healthy"):
-            said.append(f"etcd: member {one['id']} of {who} is not healthy: {answer['said'] or answer['state']}.")
-        elif not one["started"] and _controller(one, controllers):
-            said.append(
-                f"etcd: member {one['id']} of {who} was added and has not started yet. Apply kubernetes_controller there."
+    errors = []
+    for member in cluster["members"]:
+        who, answer = _who(member, controllers), transition.heard_of(member, cluster["asked"])
+        if member["started"] and answer is not None and not answer.get("healthy"):
+            errors.append(f"etcd: member {member['id']} of {who} is not healthy: {answer['said'] or answer['state']}.")
+        elif not member["started"] and _controller(member, controllers):
+            errors.append(
+                f"etcd: member {member['id']} of {who} was added and has not started yet. Apply kubernetes_controller there."
             )
-    return said + _not_compared(found["asked"])
+    return errors + _not_compared(cluster["asked"])
 
 
 def strangers(controllers: dict[str, str], members: list[Member], known: transition.Known) -> list[str]:
     """Return a sentence for each member that neither the pillar declares nor the cluster had as a controller."""
     return [
-        f"etcd: member {one['id']} ({one['name'] or 'no name'}, {', '.join(one['peer_urls'])}) is not in "
+        f"etcd: member {member['id']} ({member['name'] or 'no name'}, {', '.join(member['peer_urls'])}) is not in "
         "kubernetes_controller:controllers and never was, but it counts for the quorum. If nobody needs it, run on a controller: "
-        f"`etcdctl member remove {one['id']}` ({PAGE}). Otherwise declare it."
-        for one in members
-        if not transition.whose(one, controllers, known)
+        f"`etcdctl member remove {member['id']}` ({PAGE}). Otherwise declare it."
+        for member in members
+        if not transition.whose(member, controllers, known)
     ]
 
 
@@ -76,9 +76,11 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
     members
         What etcd lists (the key ``members`` of ``survey``); None if nobody could be asked.
     """
-    mine = [one for one in members or [] if set(one["peer_urls"]) & set(me["peers"]) or me["address"] in addresses(one)]
-    mine += [one for one in members or [] if transition.whose(one, me["controllers"], me["known"]) == me["id"]]
-    if not data or not members or data in [one["id"] for one in mine]:
+    mine = [
+        member for member in members or [] if set(member["peer_urls"]) & set(me["peers"]) or me["address"] in addresses(member)
+    ]
+    mine += [member for member in members or [] if transition.whose(member, me["controllers"], me["known"]) == me["id"]]
+    if not data or not members or data in [member["id"] for member in mine]:
         return None
     what = f"etcd: the data in {me['data_dir']} belong to member {data}, "
     if not mine and transition.are_others(members, me["controllers"], me["known"]):
@@ -94,15 +96,15 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
     return f"{what}not to this node's ({listed['id']}, which etcd lists at {', '.join(listed['peer_urls'])}): {way}."
 
 
-def data_faults(found: Survey) -> list[str]:
+def data_faults(survey: Survey) -> list[str]:
     """
     Return a list with a sentence if the members that answer are several clusters or hold different data, or if one answers at
     the address of another.
     """
     clusters: dict[str, list[str]] = {}
     hashes: dict[str, list[str]] = {}
-    looks = found.get("looks", [])
-    for url, answer in found["asked"].items():
+    looks = survey.get("looks", [])
+    for url, answer in survey["asked"].items():
         if answer.get("cluster"):
             clusters.setdefault(answer["cluster"], []).append(url)
         if answer.get("hash"):
@@ -117,7 +119,7 @@ def data_faults(found: Survey) -> list[str]:
         places = dict.fromkeys(url for pair in sorted(pairs) for url in pair)
         listed = "; ".join(f"{url}: revision {looks[-1][url]['revision']}" for url in places)
         return [f"etcd: the members applied the same log and hold different data ({listed}). {DIFFER}"]
-    return _strangers(found)
+    return _strangers(survey)
 
 
 def is_open(asked: Answers, looks: list[Look]) -> bool:
@@ -131,7 +133,7 @@ def is_open(asked: Answers, looks: list[Look]) -> bool:
     return bool(parted or _not_compared(asked))
 
 
-def quorum_faults(found: Survey, mine: Collection[str]) -> list[str]:
+def quorum_faults(cluster: Survey, mine: Collection[str]) -> list[str]:
     """
     Return why this node's member must not be interrupted (list of sentences): etcd would lose its quorum.
 
@@ -141,10 +143,12 @@ def quorum_faults(found: Survey, mine: Collection[str]) -> list[str]:
     If all voters are healthy, one of them may restart; with one or two voters this interrupts etcd in any case. Otherwise a
     quorum must be left without this member.
     """
-    voters = [one for one in found["members"] or [] if not one["learner"]]
-    others = [(one, transition.heard_of(one, found["asked"]) or {}) for one in voters if one["id"] not in mine]
+    voters = [member for member in cluster["members"] or [] if not member["learner"]]
+    others = [(member, transition.heard_of(member, cluster["asked"]) or {}) for member in voters if member["id"] not in mine]
     unwell = [
-        f"{one['name'] or one['id']} ({answer.get('said') or 'no answer'})" for one, answer in others if not answer.get("healthy")
+        f"{member['name'] or member['id']} ({answer.get('said') or 'no answer'})"
+        for member, answer in others
+        if not answer.get("healthy")
     ]
     left, quorum = len(voters) - len(unwell) - 1, len(voters) // 2 + 1
     if not unwell or left >= quorum or len(others) == len(voters):
@@ -155,20 +159,20 @@ def quorum_faults(found: Survey, mine: Collection[str]) -> list[str]:
     ]
 
 
-def unclaimed(declared: str, found: dict[str, Any], adopt: bool) -> str | None:
+def unclaimed(declared: str, data: dict[str, Any], adopt: bool) -> str | None:
     """
     Return why no cluster is founded here (a sentence), or None. There may be data of a member that this formula did not create.
 
-    found
+    data
         {"there": whether it has data, "foreign": another directory with data, which an etcd has that the formula did not start
         (None for none), "runs": whether that etcd runs, "beside": directories with data that nothing names}.
     """
-    if found["foreign"] and (found["runs"] or not found["there"]):
-        places = [found["foreign"]]
-    elif found["there"]:
+    if data["foreign"] and (data["runs"] or not data["there"]):
+        places = [data["foreign"]]
+    elif data["there"]:
         places = [] if adopt else [declared]
     else:
-        places = found["beside"]
+        places = data["beside"]
     if not places:
         return None
     return (
@@ -179,7 +183,7 @@ def unclaimed(declared: str, found: dict[str, Any], adopt: bool) -> str | None:
 
 
 def first_start(
-    me: Me, mark: dict[str, Any], found: Survey | None, now: float, has_master: bool = True, told: bool = False
+    me: Me, mark: dict[str, Any], cluster: Survey | None, now: float, has_master: bool = True, told: bool = False
 ) -> FirstStart:
     """
     Decide how a member without data may start.
@@ -190,7 +194,7 @@ def first_start(
         here, "replace": minions of which the operator said that their data are lost, "ignore": the pillar's ``rollout:ignore``}.
     mark
         What is known of the cluster (``founding.mark``); {} for nothing.
-    found
+    cluster
         What ``survey`` returned, or None if nobody could be asked.
     now
         Seconds since the epoch.
@@ -203,13 +207,13 @@ def first_start(
     changes of membership that must be made first. Make the first one, and ask again. ``passing`` is True if the refusal may pass
     by itself.
     """
-    if found is not None and found["members"] is not None:
-        return _join(me, found)
+    if cluster is not None and cluster["members"] is not None:
+        return _join(me, cluster)
     if has_master:
         forbidden, founders = founding_forbidden(me, mark, now), mark.get("controllers", [])
     else:
         forbidden, founders = None if told else NOT_TOLD, list(me["controllers"])
-    why = _exists(me, mark, found) or forbidden or _may_exist(me, founders, found)
+    why = _exists(me, mark, cluster) or forbidden or _may_exist(me, founders, cluster)
     if why:
         return FirstStart(f"{me['id']} has no data in {me['data_dir']}, {why}")
     return FirstStart(state="new", initial_cluster=me["initial_cluster"])
@@ -222,21 +226,21 @@ def moved_data(row: Row, before: Settings, has_data: bool, once: str) -> list[st
     before
         Flags of the good generation, which had data; {} for none.
     """
-    found = []
+    errors = []
     for flag in ("data-dir", "wal-dir") if before else ():
         old, new = before.get(flag, "none"), row["settings"].get(flag, "none")
         key = "kubernetes_controller:etcd:data_dir" if flag == "data-dir" else f"kubernetes_controller:etcd:settings:{flag}"
         if old != new and not has_data:
-            found.append(
+            errors.append(
                 f"{key}: {new} (live: {old}): there is no data of a member at the new place, so this member would lose its data. "
                 "Move them there first, node by node, while etcd is stopped on that node."
             )
         elif old != new and "identity" not in row["ignore"]:
-            found.append(
+            errors.append(
                 f"{key}: {new} (live: {old}): only a running etcd can tell whose data are at the new place. Go on only if you "
                 f"moved this member's data there while etcd was stopped. {once}"
             )
-    return found
+    return errors
 
 
 def _are_several(asked: Answers) -> bool:
@@ -247,10 +251,10 @@ def _are_several(asked: Answers) -> bool:
 def _parted(look: Look) -> set[tuple[str, str]]:
     """Return the pairs of URLs whose members have applied the same log, the first of them with more data."""
     pairs = set()
-    for url, one in look.items():
+    for url, first in look.items():
         for other_url, other in look.items():
-            same = one["applied"] and one["applied"] == other["applied"] and one["member"] != other["member"]
-            if same and one["revision"] > other["revision"]:
+            same = first["applied"] and first["applied"] == other["applied"] and first["member"] != other["member"]
+            if same and first["revision"] > other["revision"]:
                 pairs.add((url, other_url))
     return pairs
 
@@ -270,31 +274,31 @@ def _not_compared(asked: Answers) -> list[str]:
     ]
 
 
-def _strangers(found: Survey) -> list[str]:
+def _strangers(cluster: Survey) -> list[str]:
     """Return a sentence for each host where the member that answers is not the one that etcd lists."""
     listed: dict[str | None, list[str]] = {}
-    said = []
-    for one in found.get("members") or []:
-        for host in addresses(one):
-            listed.setdefault(host, []).append(one["id"])
-    for url, answer in found["asked"].items():
+    errors = []
+    for member in cluster.get("members") or []:
+        for host in addresses(member):
+            listed.setdefault(host, []).append(member["id"])
+    for url, answer in cluster["asked"].items():
         here = listed.get(net.host(url), [])
         if answer.get("member") and here and answer["member"] not in here:
-            said.append(
+            errors.append(
                 f"etcd: member {answer['member']} answers at {url}, but etcd lists member {', '.join(here)} there: that machine "
                 f"has data of another member. Stop etcd there, move its data away, and replace the member ({PAGE})."
             )
-    return said
+    return errors
 
 
-def _exists(me: Me, mark: dict[str, Any], found: Survey | None) -> str | None:
+def _exists(me: Me, mark: dict[str, Any], cluster: Survey | None) -> str | None:
     """Return why nothing is founded in the place of a cluster that is known to exist, in words that go on after a comma."""
     if mark.get("state") != founding.FOUNDED:
         return None
     return (
         f"but this cluster exists (since {mark.get('since', '?')}), and no member that has its data "
-        f"answers{_silence(_others(me), found)}. If the directory is a mount that is missing, mount it. Otherwise start etcd on "
-        f"the other controllers first. If their data are lost for good, restore a snapshot ({RESTORE}). An empty cluster "
+        f"answers{_silence(_others(me), cluster)}. If the directory is a mount that is missing, mount it. Otherwise start etcd "
+        f"on the other controllers first. If their data are lost for good, restore a snapshot ({RESTORE}). An empty cluster "
         "never replaces one that exists."
     )
 
@@ -321,26 +325,26 @@ def founding_forbidden(me: Me, mark: dict[str, Any], now: float) -> str | None:
     return None
 
 
-def _may_exist(me: Me, founders: Collection[str], found: Survey | None) -> str | None:
+def _may_exist(me: Me, founders: Collection[str], cluster: Survey | None) -> str | None:
     """Return what speaks for a cluster that exists and cannot be asked, in words that go on after a comma."""
     strange = {
         minion: address
         for minion, address in me["controllers"].items()
-        if (state := _state(address, found)) in STRANGE or state == State.WAITS and minion not in founders
+        if (state := _state(address, cluster)) in STRANGE or state == State.WAITS and minion not in founders
     }
     if strange:
         return (
             f"and something on {', '.join(strange)} listens on etcd's port but does not answer this "
-            f"node{_silence(strange, found)}. It may be a cluster that exists, so no other one is founded. If it is this one, "
+            f"node{_silence(strange, cluster)}. It may be a cluster that exists, so no other one is founded. If it is this one, "
             "declare the CAs that it trusts (kubernetes_controller:pki), and adopt it (docs/adopt.md). "
             "Otherwise stop it, and move its data away."
         )
     others = _others(me)
-    silent = [minion for minion, address in others.items() if _state(address, found) not in (State.REFUSES, State.WAITS)]
+    silent = [minion for minion, address in others.items() if _state(address, cluster) not in (State.REFUSES, State.WAITS)]
     if silent:
         return (
-            f"and {', '.join(silent)} cannot be reached{_silence(others, found)}, so nobody knows whether this cluster exists. A "
-            "cluster is founded only while all its controllers answer. Start them, or remove those that were never part of it "
+            f"and {', '.join(silent)} cannot be reached{_silence(others, cluster)}, so nobody knows whether this cluster exists. "
+            "A cluster is founded only while all its controllers answer. Start them, or remove those that were never part of it "
             "from kubernetes_controller:controllers."
         )
     return None
@@ -350,18 +354,18 @@ def _others(me: Me) -> dict[str, str]:
     return {minion: address for minion, address in me["controllers"].items() if minion != me["id"]}
 
 
-def _join(me: Me, found: Survey) -> FirstStart:
+def _join(me: Me, cluster: Survey) -> FirstStart:
     """Decide what has to change before this node's member can join a cluster that answers, and as which member it starts."""
-    members, nothing = found["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
+    members, nothing = cluster["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
     if "members" not in me["ignore"] and transition.are_others(members, me["controllers"], me["known"]):
-        said = f"{nothing}, and the members that answer ({_list(members)}) belong to no declared controller: {transition.COPY}"
-        return FirstStart(f"{said} {messages.override('members')}")
+        error = f"{nothing}, and the members that answer ({_list(members)}) belong to no declared controller: {transition.COPY}"
+        return FirstStart(f"{error} {messages.override('members')}")
     lost = [*me["replace"], me["id"]] if me["blank"] else me["replace"]
-    steps = transition.changes(me["controllers"], found, me["known"], lost)
+    steps = transition.changes(me["controllers"], cluster, me["known"], lost)
     mine = next((step for step in steps if step.how == "add" and step.minion == me["id"]), None)
     if mine is None:
-        listed = next(one for one in members if transition.whose(one, me["controllers"], me["known"]) == me["id"])
-        if not transition.is_gone(listed, found["asked"]):
+        listed = next(member for member in members if transition.whose(member, me["controllers"], me["known"]) == me["id"])
+        if not transition.is_gone(listed, cluster["asked"]):
             return FirstStart(f"{nothing}, but etcd lists it as member {listed['id']}, which answers: it runs somewhere else.")
         once = messages.override({"replace": [me["id"]]})
         return FirstStart(
@@ -370,13 +374,17 @@ def _join(me: Me, found: Survey) -> FirstStart:
         )
     if mine.member:
         name = {mine.member: me["name"]}
-        pairs = [f"{name.get(one['id']) or one['name'] or one['id']}={url}" for one in members for url in one["peer_urls"]]
+        pairs = [
+            f"{name.get(member['id']) or member['name'] or member['id']}={url}"
+            for member in members
+            for url in member["peer_urls"]
+        ]
         return FirstStart(state="existing", initial_cluster=",".join(pairs))
     before = [*filter(None, map(_cleared, steps)), mine]  # etcd takes one learner at a time
-    why = transition.hindrance(before[0], found)
+    why = transition.hindrance(before[0], cluster)
     if why:
-        said = f"{nothing}, but this cluster exists, and another change of its members must wait ({before[0]}): {why}. {HEAL}"
-        return FirstStart(said, passing=True)
+        error = f"{nothing}, but this cluster exists, and another change of its members must wait ({before[0]}): {why}. {HEAL}"
+        return FirstStart(error, passing=True)
     return FirstStart(state="existing", before=before)
 
 
@@ -387,20 +395,20 @@ def _cleared(step: Change) -> Change | None:
     return step if step.how in ("remove", "vote") else None
 
 
-def _silence(others: dict[str, str], found: Survey | None) -> str:
+def _silence(others: dict[str, str], cluster: Survey | None) -> str:
     """Return the answers of those that were asked, in brackets, or ""."""
-    asked = (found or {"asked": {}})["asked"]
-    said = [
+    asked = (cluster or {"asked": {}})["asked"]
+    reasons = [
         f"{minion}: {answer['said'] or answer['state']}"
         for minion, address in others.items()
         for url, answer in asked.items()
         if net.host(url) == address
     ]
-    return f" ({'; '.join(said)})" if said else ""
+    return f" ({'; '.join(reasons)})" if reasons else ""
 
 
-def _state(address: str, found: Survey | None) -> State | None:
-    asked = (found or {"asked": {}})["asked"]
+def _state(address: str, cluster: Survey | None) -> State | None:
+    asked = (cluster or {"asked": {}})["asked"]
     return next((answer["state"] for url, answer in asked.items() if net.host(url) == address), None)
 
 
@@ -414,4 +422,6 @@ def _who(member: Member, controllers: dict[str, str]) -> str:
 
 
 def _list(members: list[Member]) -> str:
-    return ", ".join(f"{one['name'] or 'no name yet'} ({one['id']}, {', '.join(one['peer_urls'])})" for one in members)
+    return ", ".join(
+        f"{member['name'] or 'no name yet'} ({member['id']}, {', '.join(member['peer_urls'])})" for member in members
+    )

@@ -105,9 +105,9 @@ def keep(row: Row, label: str) -> str | None:
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
     except OSError as exc:
-        said = f"{directory}: {exc.strerror} (kubernetes_controller:rollout:snapshots:directory). {once}"
-        raise FormulaError(said) from exc
-    for left in glob.glob(f"{directory}/{PLACE}etcd-*"):  # of a run that was killed: the turn has one holder
+        error = f"{directory}: {exc.strerror} (kubernetes_controller:rollout:snapshots:directory). {once}"
+        raise FormulaError(error) from exc
+    for left in glob.glob(f"{directory}/{PLACE}etcd-*"):  # of a run that was killed: the restart lock has one holder
         shutil.rmtree(left, ignore_errors=True)
     target = f"{directory}/etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}-before-{label}.db"
     try:
@@ -150,9 +150,9 @@ def facts(row: Row, path: str) -> dict[str, Any]:
     ``totalSize`` and ``hash``. Raises system.run.Failed if the file is damaged.
     """
     directory, name = os.path.split(path)
-    there = os.stat(directory)
-    if there.st_uid:  # a member's own, which it can read itself
-        return _status(row, name, directory, run.Account(there.st_uid, there.st_gid))
+    owner = os.stat(directory)
+    if owner.st_uid:  # a member's own, which it can read itself
+        return _status(row, name, directory, run.Account(owner.st_uid, owner.st_gid))
     with _lent(path, run.NOBODY) as place:
         return _status(row, DRAFT, place, run.NOBODY)
 
@@ -183,8 +183,8 @@ def _refuse_too_large(size: float, directory: str, max_mib: int | None) -> None:
             "rehearse without a copy: kubernetes_controller:rollout:rehearsal:data: empty."
         )
     if free < (ROOM * size + 64 if max_mib is None else ROOM_MOVED * size + LOG_MIB):
-        said = f"{directory} has {free:.0f} MiB free, too little for a copy of etcd's {size:.0f} MiB."
-        raise FormulaError(said if max_mib is None else f"{said} {ELSEWHERE}")
+        error = f"{directory} has {free:.0f} MiB free, too little for a copy of etcd's {size:.0f} MiB."
+        raise FormulaError(error if max_mib is None else f"{error} {ELSEWHERE}")
 
 
 def _size_mib(row: Row, access: etcdctl.Access) -> float:
@@ -219,13 +219,13 @@ def _take_over(place: str, target: str) -> None:
     """Give the saved file to root, and put it in its place; a link, or a file with a second name, is refused."""
     handle = os.open(f"{place}/{DRAFT}", os.O_RDONLY | os.O_NOFOLLOW | os.O_NONBLOCK | os.O_CLOEXEC)
     try:
-        there = os.fstat(handle)
-        if not stat.S_ISREG(there.st_mode) or there.st_nlink != 1:
+        saved = os.fstat(handle)
+        if not stat.S_ISREG(saved.st_mode) or saved.st_nlink != 1:
             raise FormulaError(f"{target}: what etcdctl left there is not a file of its own")
         os.fchown(handle, os.geteuid(), os.getegid())
         os.fchmod(handle, 0o600)
         os.replace(f"{place}/{DRAFT}", target)
-        if os.lstat(target).st_ino != there.st_ino:
+        if os.lstat(target).st_ino != saved.st_ino:
             os.unlink(target)
             raise FormulaError(f"{target}: what etcdctl left there was exchanged")
     finally:
@@ -234,16 +234,16 @@ def _take_over(place: str, target: str) -> None:
 
 def _verify(row: Row, path: str, place: str, account: run.Account) -> None:
     """Raise Unanswered unless the snapshot for ``path`` is whole and has something in it."""
-    said = "there is nothing in it"
+    reason = "there is nothing in it"
     try:
         if _status(row, DRAFT, place, account).get("totalKey"):
             return
     except run.CutOff as exc:
         raise Unanswered(f"{path} could not be verified: {exc.reason}. Run this again.") from exc
     except run.Failed as exc:
-        said = exc.reason
+        reason = exc.reason
     raise Unanswered(
-        f"{path} is not a good snapshot: {said.strip().rstrip('.')}. The data of this cluster may be damaged: compare its "
+        f"{path} is not a good snapshot: {reason.strip().rstrip('.')}. The data of this cluster may be damaged: compare its "
         "members (`salt 'controller-*' k8s_etcd.members`) before anything else."
     )
 

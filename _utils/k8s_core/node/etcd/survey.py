@@ -43,7 +43,9 @@ def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Surv
     members = _members(row, access, asked)
     if members is not None:
         known = {net.place(url) for url in asked}
-        others = [urls[0] for urls in (one["client_urls"] for one in members) if urls and not known & set(map(net.place, urls))]
+        others = [
+            urls[0] for urls in (member["client_urls"] for member in members) if urls and not known & set(map(net.place, urls))
+        ]
         asked |= _ask(row, access, others)
     looks = _compare(row, access, asked) if hashes else []
     return {"members": members, "asked": asked, "looks": looks}
@@ -52,7 +54,7 @@ def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Surv
 def statuses(row: Row, access: Access, urls: list[str] | None = None) -> dict[str, dict[str, Any]]:
     """Return {URL: what etcd says of itself} of those at ``urls`` that answer (default: of all that ``access`` names)."""
     urls = etcdctl.servers(access) if urls is None else urls
-    return {one["Endpoint"]: one["Status"] for one in _tell(row, access, urls, "endpoint", "status")} if urls else {}
+    return {entry["Endpoint"]: entry["Status"] for entry in _query(row, access, urls, "endpoint", "status")} if urls else {}
 
 
 def _ask(row: Row, access: Access, urls: list[str]) -> Answers:
@@ -62,23 +64,23 @@ def _ask(row: Row, access: Access, urls: list[str]) -> Answers:
         return {}
     with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
         asked = dict(zip(urls, pool.map(etcdctl.reach, urls), strict=True))
-    there = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS]
-    _hear(row, access, asked, there)
+    reachable = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS]
+    _update_status(row, access, asked, reachable)
     return asked
 
 
-def _hear(row: Row, access: Access, asked: Answers, urls: list[str]) -> None:
+def _update_status(row: Row, access: Access, asked: Answers, urls: list[str]) -> None:
     """Write into the answers what the members at ``urls`` say of themselves now."""
-    told = statuses(row, access, urls)
+    responses = statuses(row, access, urls)
     for url in urls:
-        if url not in told:
-            asked[url] |= _unheard(url, access)
+        if url not in responses:
+            asked[url] |= _diagnose(url, access)
         if asked[url]["state"] == State.MUTE:  # it may have become ready just now
-            told |= statuses(row, access, [url])
-        if url not in told:
+            responses |= statuses(row, access, [url])
+        if url not in responses:
             continue
-        status = told[url]
-        errors = [one for one in status.get("errors") or [] if not etcdctl.NO_SPACE.search(one)]
+        status = responses[url]
+        errors = [error for error in status.get("errors") or [] if not etcdctl.NO_SPACE.search(error)]
         asked[url] |= {
             "state": State.ANSWERS,
             "cluster": format(status["header"]["cluster_id"], "x"),
@@ -92,7 +94,7 @@ def _hear(row: Row, access: Access, asked: Answers, urls: list[str]) -> None:
         }
 
 
-def _unheard(url: str, access: Access) -> dict[str, Any]:
+def _diagnose(url: str, access: Access) -> dict[str, Any]:
     """Return the state of one that listens and gave no answer, and why."""
     how, reason = etcdctl.greeting(url, access, etcdctl.TIMEOUT_S)
     if how == "refused":
@@ -103,16 +105,18 @@ def _unheard(url: str, access: Access) -> dict[str, Any]:
 
 def _members(row: Row, access: Access, asked: Answers) -> list[Member] | None:
     """Return what etcd lists, as the first member that can say so has it; one without a quorum tells what it knows."""
-    urls = sorted((url for url, one in asked.items() if one["state"] == State.ANSWERS), key=lambda url: asked[url]["learner"])
+    urls = sorted(
+        (url for url, answer in asked.items() if answer["state"] == State.ANSWERS), key=lambda url: asked[url]["learner"]
+    )
     for consistency in ("l", "s"):
         for url in urls:
             arguments = ("member", "list", f"--consistency={consistency}", "--write-out=json")
             try:
-                said = json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, url)))
+                response = json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, url)))
             except (CommandExecutionError, ValueError) as exc:
                 log_ignored(exc)
                 continue
-            return [_member(one) for one in said["members"]]
+            return [_member(member) for member in response["members"]]
     return None
 
 
@@ -132,29 +136,31 @@ def _compare(row: Row, access: Access, asked: Answers) -> list[Look]:
     """Compare the data of the voting members, and look again while that decides nothing. Returns the looks (``survey``)."""
     looks = []
     while True:
-        there = [url for url, one in asked.items() if one["state"] == State.ANSWERS and not one["learner"]]
-        looks.append({url: {key: asked[url][key] for key in ("member", "revision", "applied")} for url in there})
-        _hash(row, access, asked, there)
+        voters = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS and not answer["learner"]]
+        looks.append({url: {key: asked[url][key] for key in ("member", "revision", "applied")} for url in voters})
+        _hash(row, access, asked, voters)
         if len(looks) == LOOKS or not membership.is_open(asked, looks):
             return looks
         time.sleep(1)
-        _hear(row, access, asked, there)
+        _update_status(row, access, asked, voters)
 
 
-def _hash(row: Row, access: Access, asked: Answers, there: list[str]) -> None:
+def _hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> None:
     """Add ``hash`` to the answers: of all data up to one revision that all have; None, and ``compacted``, if not all do."""
     for answer in asked.values():  # those of the look before were of another revision
         answer.pop("hash", None)
         answer.pop("compacted", None)
-    revision = min((asked[url]["revision"] for url in there), default=0)
-    if len(there) < 2 or not revision:
+    revision = min((asked[url]["revision"] for url in voters), default=0)
+    if len(voters) < 2 or not revision:
         return
-    told = {one["Endpoint"]: one["HashKV"] for one in _tell(row, access, there, "endpoint", "hashkv", f"--rev={revision}")}
-    compacted = {one.get("compact_revision", 0) for one in told.values()}
-    for url in there:  # a member that has compacted further than another hashes less, or nothing
-        asked[url]["hash"] = str(told[url]["hash"]) if url in told and len(compacted) == 1 else None
-        further = url in told and told[url].get("compact_revision", 0) > min(compacted)
-        asked[url]["compacted"] = further or url not in told and _has_compacted(row, access, url, revision)
+    hashes = {
+        entry["Endpoint"]: entry["HashKV"] for entry in _query(row, access, voters, "endpoint", "hashkv", f"--rev={revision}")
+    }
+    compacted = {entry.get("compact_revision", 0) for entry in hashes.values()}
+    for url in voters:  # a member that has compacted further than another hashes less, or nothing
+        asked[url]["hash"] = str(hashes[url]["hash"]) if url in hashes and len(compacted) == 1 else None
+        further = url in hashes and hashes[url].get("compact_revision", 0) > min(compacted)
+        asked[url]["compacted"] = further or url not in hashes and _has_compacted(row, access, url, revision)
 
 
 def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
@@ -168,9 +174,9 @@ def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
     return False  # it had no time for so many keys
 
 
-def _tell(row: Row, access: Access, urls: list[str], *arguments: str) -> list[dict[str, Any]]:
+def _query(row: Row, access: Access, urls: list[str], *arguments: str) -> list[dict[str, Any]]:
     """Return what etcdctl tells of several endpoints, those left out that do not answer."""
     with suppress(CommandExecutionError, ValueError):
-        said = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True)
-        return json.loads(said) or []
+        output = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True)
+        return json.loads(output) or []
     return []

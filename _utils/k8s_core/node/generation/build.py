@@ -56,8 +56,8 @@ def draft(row: Row) -> str:
         directory = tempfile.mkdtemp(prefix=f"{DRAFT}-{os.getpid()}-")
         os.chown(directory, 0, group)
         os.chmod(directory, DIRECTORY_MODE)
-        for name, one in files.items():
-            text = one.text.replace(f"{row['home']}/live/", f"{directory}/")
+        for name, entry in files.items():
+            text = entry.text.replace(f"{row['home']}/live/", f"{directory}/")
             handle = os.open(os.path.join(directory, name), os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
             os.fchown(handle, 0, group)
             os.fchmod(handle, 0o640)
@@ -110,7 +110,7 @@ def as_prepared(row: Row, name: str | None) -> Files:
         return present
     groups = {*re.findall(r"^Group=(.*)$", disk.text_of(present, "unit"), re.M), row["group"]}
     for group in groups:
-        meant = {file: one._replace(user="root", group=group, mode=_mode(row, file)) for file, one in present.items()}
+        meant = {file: entry._replace(user="root", group=group, mode=_mode(row, file)) for file, entry in present.items()}
         if disk.digest_of(meant) == disk.digest_in(name):
             return meant
     return present
@@ -137,12 +137,12 @@ def _file(row: Row, name: str, file: sections.File) -> Files:
     mode = file.get("mode", "0640")
     references = _made_of(file)
     if replaced := coming.texts(row, name, references):
-        return {one: _entry(row, text, mode) for one, text in replaced.items()}
+        return {part: _entry(row, text, mode) for part, text in replaced.items()}
     if "pki" in file:
         text = "".join(_material(row, reference) for reference in file["pki"])
         if "fits" in file:
             text = pem.fitting(text, _material(row, file["fits"]))
-        return {name: _entry(row, coming.judged(row, references, text), mode)}
+        return {name: _entry(row, coming.marked_if_pending(row, references, text), mode)}
     if "kubeconfig" in file:
         return _kubeconfig(row, name, file["kubeconfig"], mode)
     if "encryption" in file:

@@ -43,7 +43,7 @@ def secret(row: Row, name: str) -> str | None:
     the preflight can judge another key.
     """
     file = row["pki"]["files"].get(name, name)
-    return base64.b64encode(hashlib.sha256(file.encode()).digest()).decode() if file in _told() else None
+    return base64.b64encode(hashlib.sha256(file.encode()).digest()).decode() if file in _forecast() else None
 
 
 def texts(row: Row, name: str, references: Iterable[str]) -> dict[str, str]:
@@ -55,15 +55,15 @@ def texts(row: Row, name: str, references: Iterable[str]) -> dict[str, str]:
     """
     due = _due(row, references)
     present = disk.read(os.path.join(row["home"], "live")) if due else {}
-    live = {one: present[one].text for one in (name, *(f"{name}.{part}" for part in OF_KUBECONFIG)) if one in present}
-    if name not in live or all(_is_live(one, live) for one in due):
+    live = {entry: present[entry].text for entry in (name, *(f"{name}.{part}" for part in OF_KUBECONFIG)) if entry in present}
+    if name not in live or all(_is_live(entry, live) for entry in due):
         return live if name in live else {}
     sans = _names(due)
     sans = [] if {*sans} == {*pem.valid_for(live[name])} else sans
-    return {one: pem.stand_in(text, sans) for one, text in live.items()}
+    return {entry: pem.stand_in(text, sans) for entry, text in live.items()}
 
 
-def judged(row: Row, references: Iterable[str], text: str) -> str:
+def marked_if_pending(row: Row, references: Iterable[str], text: str) -> str:
     """Return the text of a file that has no live one to stand for it, so that only the names count if another one comes."""
     due = _due(row, references)
     return pem.stand_in(text, _names(due)) if due else text
@@ -71,15 +71,15 @@ def judged(row: Row, references: Iterable[str], text: str) -> str:
 
 def _due(row: Row, references: Iterable[str]) -> list[dict[str, Any]]:
     """Return what the master tells of the material that is yet to come."""
-    told, known = _told(), (row["pki"]["files"].get(reference, reference) for reference in references)
-    return [told[file] for file in known if file in told]
+    forecast, known = _forecast(), (row["pki"]["files"].get(reference, reference) for reference in references)
+    return [forecast[file] for file in known if file in forecast]
 
 
 def _names(due: list[dict[str, Any]]) -> list[str]:
-    return next((one["sans"] for one in due if one["sans"]), [])
+    return next((entry["sans"] for entry in due if entry["sans"]), [])
 
 
-def _told() -> dict[str, Any]:
+def _forecast() -> dict[str, Any]:
     """Return what the master tells a test run of this node's files; {} for a real run."""
     return __pillar__.get(COMING, {}).get(__opts__["id"], {}) if __opts__.get("test") else {}
 

@@ -68,10 +68,10 @@ def only_renews(row: Row) -> bool:
 
     They are for the same names and uses. A certificate with another name is another change, and so is another CA.
     """
-    return _lasting(build.contents(row)) == _lasting(build.as_prepared(row, disk.target(row["home"], "live")))
+    return _without_renewable(build.contents(row)) == _without_renewable(build.as_prepared(row, disk.target(row["home"], "live")))
 
 
-def _lasting(files: Files) -> dict[str, File]:
+def _without_renewable(files: Files) -> dict[str, File]:
     """Return the files of a generation, each with what a renewal of certificates leaves as it is in the place of its text."""
     texts = {name: pem.without_stand_in(file.text) for name, file in files.items()}
     purposes = {name: pem.purpose(file.text) if pem.is_file(file.text) else "" for name, file in files.items()}
@@ -119,12 +119,12 @@ def _file_change(old: File | None, new: File | None) -> str | dict[str, str]:
 def _to_be_made(old: str, new: str) -> str:
     """Describe a certificate that is yet to be made by the names that it gets and loses."""
     before, after = pem.valid_for(old), pem.valid_for(new)
-    gone = [one.partition(":")[2] for one in before if one not in after]
-    fresh = [one.partition(":")[2] for one in after if one not in before]
-    said = [f"with {', '.join(fresh)}"] * bool(fresh) + [f"without {', '.join(gone)}"] * bool(gone)
-    if not said:
+    gone = [san.partition(":")[2] for san in before if san not in after]
+    fresh = [san.partition(":")[2] for san in after if san not in before]
+    parts = [f"with {', '.join(fresh)}"] * bool(fresh) + [f"without {', '.join(gone)}"] * bool(gone)
+    if not parts:
         return "a new one, for the same names" if before else "a new one"
-    return f"a new one, {' and '.join(said)}"
+    return f"a new one, {' and '.join(parts)}"
 
 
 def _is_public(text: str) -> bool:

@@ -72,7 +72,7 @@ def staged_flags(row: Staged, directory: str) -> Settings:
     """
     old, new = f"{row['home']}/live/", f"{directory}/"
     return {
-        flag: [one.replace(old, new) for one in value] if isinstance(value, list) else value.replace(old, new)
+        flag: [part.replace(old, new) for part in value] if isinstance(value, list) else value.replace(old, new)
         for flag, value in row["settings"].items()
     }
 
@@ -130,7 +130,7 @@ def read(directory: str) -> Files:
     """Return the files of a generation from disk; {} when there is none."""
     if not os.path.isdir(directory):
         return {}
-    found: Files = {}
+    contents: Files = {}
     for name in os.listdir(directory):
         path = os.path.join(directory, name)
         stat, text = os.lstat(path), "(not a file)"
@@ -138,8 +138,8 @@ def read(directory: str) -> Files:
             text = _content(path)
         user, group = files.owner(stat)
         secret = any(mark in text for mark in SECRET_MARKS)
-        found[name] = File(text, f"{stat.st_mode & 0o7777:04o}", user, group, secret)
-    return found | {name: found[name]._replace(secret=True) for name in _never_shown(found)}
+        contents[name] = File(text, f"{stat.st_mode & 0o7777:04o}", user, group, secret)
+    return contents | {name: contents[name]._replace(secret=True) for name in _never_shown(contents)}
 
 
 def digest_of(files: Files) -> str:
@@ -161,12 +161,12 @@ def text_of(files: Files, name: str) -> str:
 
 
 def flags_in(start: str) -> Settings:
-    found: dict[str, list[str]] = {}
+    parsed: dict[str, list[str]] = {}
     for line in start.partition("\nexec ")[2].split(" \\\n")[1:]:
         word = shlex.split(line)[0] if "'" in line else line.strip()  # shlex is slow, and hardly ever needed
         name, _, value = word.removeprefix("--").partition("=")
-        found.setdefault(name, []).append(value)
-    return {name: values if len(values) > 1 else values[0] for name, values in found.items()}
+        parsed.setdefault(name, []).append(value)
+    return {name: values if len(values) > 1 else values[0] for name, values in parsed.items()}
 
 
 def _start(home: str, link: str) -> str:
@@ -184,5 +184,5 @@ def _content(path: str) -> str:
 
 def _never_shown(files: Files) -> list[str]:
     """Return the names that a generation's ``start`` lists as secret, as far as they are there."""
-    found = re.search(r"^# never shown: (.*)$", text_of(files, "start"), re.M)
-    return [name for name in (found[1].split() if found else []) if name in files]
+    match = re.search(r"^# never shown: (.*)$", text_of(files, "start"), re.M)
+    return [name for name in (match[1].split() if match else []) if name in files]

@@ -39,13 +39,13 @@ class Account(NamedTuple):
     group: str
 
 
-class Astray(NamedTuple):
+class Drift(NamedTuple):
     """A path with a wrong owner or mode."""
 
     path: str
     old: str | None  # in words; None for what is missing
     new: str
-    mend: Callable[[], None]
+    fix: Callable[[], None]
 
 
 ROOT = Account("root", "root")
@@ -84,11 +84,11 @@ def provide(row: Row) -> None:
 
 def restore(row: Row, name: str) -> None:
     """Restore the owners and modes of a generation and its files, if their content has not changed."""
-    for one in _generation(row, name):
-        one.mend()
+    for drift in _generation(row, name):
+        drift.fix()
 
 
-def wrong(row: Row) -> dict[str, Any]:
+def drift_of(row: Row) -> dict[str, Any]:
     """
     Return the paths of a component's live generation that have a wrong owner or mode: {path: {"old": …, "new": …}}.
 
@@ -97,24 +97,26 @@ def wrong(row: Row) -> dict[str, Any]:
     """
     if not _knowable(row):
         return {}
-    found: dict[str, Any] = {one.path: {"old": one.old, "new": one.new} for one in itertools.islice(_astray(row, MOST), MOST)}
-    if len(found) > SHOWN:
-        rest = len(found) - SHOWN
-        found = {**dict(itertools.islice(found.items(), SHOWN)), "more": rest}
-    return found
+    changes: dict[str, Any] = {
+        drift.path: {"old": drift.old, "new": drift.new} for drift in itertools.islice(_drifts(row, MOST), MOST)
+    }
+    if len(changes) > SHOWN:
+        rest = len(changes) - SHOWN
+        changes = {**dict(itertools.islice(changes.items(), SHOWN)), "more": rest}
+    return changes
 
 
-def belong(row: Row) -> list[str]:
+def fix_ownership(row: Row) -> list[str]:
     """
-    Correct owners and modes: of all that ``wrong`` looks for, however much it is. Returns the paths.
+    Correct owners and modes: of all that ``drift_of`` looks for, however much it is. Returns the paths.
 
     What can be corrected is, before CommandExecutionError names the rest.
     """
-    mended, faults = [], []
-    for path, old, new, mend in _astray(row):
+    fixed, faults = [], []
+    for path, old, new, fix in _drifts(row):
         try:
-            mend()
-            mended.append(path)
+            fix()
+            fixed.append(path)
         except OSError as exc:
             if isinstance(exc, FileNotFoundError) and old:  # a component's own file that is gone meanwhile
                 continue
@@ -123,7 +125,7 @@ def belong(row: Row) -> list[str]:
             faults.append(str(exc))
     if faults:
         raise FormulaError(faults[0] + (f" (and {len(faults) - 1} more like it)" if faults[1:] else ""))
-    return mended
+    return fixed
 
 
 def _knowable(row: Row) -> bool:
@@ -134,8 +136,8 @@ def _knowable(row: Row) -> bool:
     return user in (row["unit"]["Service"].get("User"), row["user"]) or _id(pwd.getpwnam, user) is not None
 
 
-def _astray(row: Row, most: int | None = None) -> Iterator[Astray]:
-    """Yield path, what it is, what it has to be, and the function that mends it."""
+def _drifts(row: Row, most: int | None = None) -> Iterator[Drift]:
+    """Yield path, what it is, what it has to be, and the function that fixes it."""
     home, owner = row["home"], _account(row)
     live = disk.links(home)["live"]
     if not live:
@@ -152,7 +154,7 @@ def _astray(row: Row, most: int | None = None) -> Iterator[Astray]:
         yield from _below(directory, owner, needed, most)
 
 
-def _generation(row: Row, name: str) -> Iterator[Astray]:
+def _generation(row: Row, name: str) -> Iterator[Drift]:
     """
     Yield the directory and the files of a generation whose owner or mode is not as they were prepared. That is not known if their
     content has changed.
@@ -162,35 +164,37 @@ def _generation(row: Row, name: str) -> Iterator[Astray]:
         return
     for part, file in {"": prepared["start"]._replace(mode=f"{build.DIRECTORY_MODE:04o}"), **prepared}.items():
         path, owner, mode = f"{directory}/{part}".rstrip("/"), Account(file.user, file.group), int(file.mode, 8)
-        there = os.lstat(path)
-        if (there.st_uid, there.st_gid) != _known_ids(owner) or modes.S_IMODE(there.st_mode) != mode:
-            yield Astray(path, _told(there), _meant(owner, mode), functools.partial(_set, path, owner, mode, os.O_NOFOLLOW))
+        status = os.lstat(path)
+        if (status.st_uid, status.st_gid) != _known_ids(owner) or modes.S_IMODE(status.st_mode) != mode:
+            yield Drift(
+                path, _describe(status), _describe_wanted(owner, mode), functools.partial(_set, path, owner, mode, os.O_NOFOLLOW)
+            )
 
 
-def _beside(home: str, directories: Iterable[str]) -> Iterator[Astray]:
+def _beside(home: str, directories: Iterable[str]) -> Iterator[Drift]:
     """Yield what else lies in a home that is about to be passable for all, and is not closed to others by itself."""
     for entry in sorted(os.scandir(home), key=lambda entry: entry.name):
         if entry.is_symlink() or entry.name == "generations" or any(holds(entry.path, path) for path in directories):
             continue
-        there = entry.stat(follow_symlinks=False)
-        mode = modes.S_IMODE(there.st_mode)
+        status = entry.stat(follow_symlinks=False)
+        mode = modes.S_IMODE(status.st_mode)
         if mode & 0o007:
             closed = mode & ~0o007
-            mend = functools.partial(os.chmod, entry.path, closed)
-            yield Astray(entry.path, _told(there), f"{':'.join(files.owner(there))} {closed:04o}", mend)
+            fix = functools.partial(os.chmod, entry.path, closed)
+            yield Drift(entry.path, _describe(status), f"{':'.join(files.owner(status))} {closed:04o}", fix)
 
 
-def _judge(path: str, owner: Account, mode: int) -> Iterator[Astray]:
+def _judge(path: str, owner: Account, mode: int) -> Iterator[Drift]:
     """Yield a directory if its owner or mode is wrong; a link of root's to it is followed."""
-    new = _meant(owner, mode)
+    new = _describe_wanted(owner, mode)
     if not os.path.isdir(path):
-        yield Astray(path, None, new, functools.partial(_found, path, owner, mode))
+        yield Drift(path, None, new, functools.partial(_create, path, owner, mode))
         return
-    there = os.stat(path)
-    if _is_laid(path):
-        yield Astray(path, "a link that is not root's", new, functools.partial(_refuse, path))
-    elif (there.st_uid, there.st_gid) != _known_ids(owner) or modes.S_IMODE(there.st_mode) != mode:
-        yield Astray(path, _told(there), new, functools.partial(_set, path, owner, mode))
+    status = os.stat(path)
+    if _is_foreign_link(path):
+        yield Drift(path, "a link that is not root's", new, functools.partial(_refuse, path))
+    elif (status.st_uid, status.st_gid) != _known_ids(owner) or modes.S_IMODE(status.st_mode) != mode:
+        yield Drift(path, _describe(status), new, functools.partial(_set, path, owner, mode))
 
 
 def _named_by_flags(home: str) -> list[str]:
@@ -199,7 +203,7 @@ def _named_by_flags(home: str) -> list[str]:
     return [path for value in values for path in schema.listed(value) if str(path).startswith("/")]
 
 
-def _below(directory: str, owner: Account, needed: list[str], most: int | None) -> Iterator[Astray]:
+def _below(directory: str, owner: Account, needed: list[str], most: int | None) -> Iterator[Drift]:
     """
     Yield what lies in a component's directory and is not its own to read and write.
 
@@ -209,23 +213,23 @@ def _below(directory: str, owner: Account, needed: list[str], most: int | None) 
     wanted = _known_ids(owner)
     for path, name, handle in itertools.islice(_entries(directory), most):
         try:
-            there = os.stat(name, dir_fd=handle, follow_symlinks=False)
+            status = os.stat(name, dir_fd=handle, follow_symlinks=False)
         except FileNotFoundError as exc:  # it is in use, and things come and go
             log_ignored(exc)
             continue
-        if not modes.S_ISDIR(there.st_mode) and not (modes.S_ISREG(there.st_mode) and there.st_nlink == 1):
+        if not modes.S_ISDIR(status.st_mode) and not (modes.S_ISREG(status.st_mode) and status.st_nlink == 1):
             continue
-        if there.st_uid == 0 != wanted[0] and not any(holds(one, path) for one in needed):
+        if status.st_uid == 0 != wanted[0] and not any(holds(place, path) for place in needed):
             continue
-        mode, least = modes.S_IMODE(there.st_mode), 0o700 if modes.S_ISDIR(there.st_mode) else 0o600
-        if (there.st_uid, there.st_gid) != wanted or mode & least != least:
-            mend = functools.partial(_set, name, owner, mode | least, os.O_NOFOLLOW, within=handle)
-            yield Astray(path, _told(there), _meant(owner, mode | least), mend)
+        mode, least = modes.S_IMODE(status.st_mode), 0o700 if modes.S_ISDIR(status.st_mode) else 0o600
+        if (status.st_uid, status.st_gid) != wanted or mode & least != least:
+            fix = functools.partial(_set, name, owner, mode | least, os.O_NOFOLLOW, within=handle)
+            yield Drift(path, _describe(status), _describe_wanted(owner, mode | least), fix)
 
 
 def _entries(directory: str) -> Iterator[tuple[str, str, int]]:
     """Yield what lies below a directory: its path, its name, and a descriptor of the directory that has this name."""
-    if _is_laid(directory) or not os.path.isdir(directory):
+    if _is_foreign_link(directory) or not os.path.isdir(directory):
         return
     for top, directories, names, handle in os.fwalk(os.path.realpath(directory)):
         with suppress(ValueError):
@@ -234,7 +238,7 @@ def _entries(directory: str) -> Iterator[tuple[str, str, int]]:
             yield os.path.join(top, name), name, handle
 
 
-def _is_laid(path: str) -> bool:
+def _is_foreign_link(path: str) -> bool:
     """Tell whether this is a link that root did not make: a component may have, and it may lead anywhere."""
     return os.path.islink(path) and os.lstat(path).st_uid != 0
 
@@ -267,15 +271,15 @@ def ids(owner: Account) -> tuple[int, int]:
     return user, group
 
 
-def _told(there: os.stat_result) -> str:
-    return f"{':'.join(files.owner(there))} {modes.S_IMODE(there.st_mode):04o}"
+def _describe(status: os.stat_result) -> str:
+    return f"{':'.join(files.owner(status))} {modes.S_IMODE(status.st_mode):04o}"
 
 
-def _meant(owner: Account, mode: int) -> str:
+def _describe_wanted(owner: Account, mode: int) -> str:
     return f"{owner.user}:{owner.group} {mode:04o}"
 
 
-def _found(path: str, owner: Account, mode: int) -> None:
+def _create(path: str, owner: Account, mode: int) -> None:
     make(path, "0700")
     _set(path, owner, mode)
 

@@ -12,7 +12,7 @@ SECRET_SOURCES = ("encryption", "kubeconfig", "pillar")
 
 def arguments(flags: Settings) -> list[str]:
     """Return the command line that ``flags`` mean, in their order; one with a list is there once per element."""
-    return [f"--{flag}={one}" for flag, value in flags.items() for one in schema.listed(value)]
+    return [f"--{flag}={part}" for flag, value in flags.items() for part in schema.listed(value)]
 
 
 def start_script(row: Row, checksum: str) -> str:

@@ -103,7 +103,7 @@ def failures(home: str) -> dict[str, str]:
     return files.load(os.path.join(home, FAILED))
 
 
-def remember_failure(home: str, name: str, reason: str) -> None:
+def record_failure(home: str, name: str, reason: str) -> None:
     """Remember that generation ``name`` failed its gate, so that a scheduled run does not try it again."""
     text = json.dumps({**failures(home), disk.digest_in(name): reason}, indent=1)
     files.write(os.path.join(home, FAILED), text)

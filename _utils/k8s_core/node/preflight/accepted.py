@@ -80,11 +80,11 @@ def problems(row: Row, directory: str) -> Problems:
         if strange:
             return {"errors": [strange], "warnings": []}
         errors, settings = _by_help(row, known)
-        found, warnings = dry_run.problems(row, directory, settings, known)
+        rejected, warnings = dry_run.problems(row, directory, settings, known)
     except CommandExecutionError as exc:
         way_out = _way_out(row) if isinstance(exc, confined.Damaged) else ""
         return {"errors": [f"{dry_run.who(row)}: {exc}{way_out}"], "warnings": []}
-    return {"errors": [*errors, *found], "warnings": [*_deprecated(row, known), *warnings]}
+    return {"errors": [*errors, *rejected], "warnings": [*_deprecated(row, known), *warnings]}
 
 
 def _way_out(row: Row) -> str:
@@ -112,17 +112,17 @@ def _starts_from(row: Row, link: str) -> bool:
 
 def _other_release(row: Row) -> str | None:
     """Return a sentence when the binary says that it is of another release than its path and the pillar say."""
-    said = confined.run([row["binary"], "--version"])["said"]
-    found = re.search(r"(?:Kubernetes v|etcd Version: )(\d+\.\d+\.\d+\S*)", said)
-    if found is None or found[1] == row["release"]:
+    output = confined.run([row["binary"], "--version"])["said"]
+    match = re.search(r"(?:Kubernetes v|etcd Version: )(\d+\.\d+\.\d+\S*)", output)
+    if match is None or match[1] == row["release"]:
         return None
-    return f"{row['binary']} says that it is release {found[1]}, not {row['release']}.{_way_out(row)}"
+    return f"{row['binary']} says that it is release {match[1]}, not {row['release']}.{_way_out(row)}"
 
 
 def is_hidden(binary: str, flag: str) -> bool:
     """Tell whether a flag that --help does not list is accepted all the same (deprecated ones are hidden)."""
-    said = confined.run([binary, f"--{flag}=1", "--help"])["said"]
-    return not re.search(r"unknown flag|not defined", said)
+    output = confined.run([binary, f"--{flag}=1", "--help"])["said"]
+    return not re.search(r"unknown flag|not defined", output)
 
 
 def _by_help(row: Row, known: Known) -> tuple[list[str], Settings]:

@@ -17,7 +17,7 @@ from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
 from k8s_core.node.component import adoption, endpoint, identity, neighbours
 from k8s_core.node.component.neighbours import Neighbour
-from k8s_core.node.etcd import etcdctl, members, room
+from k8s_core.node.etcd import etcdctl, members, quota
 from k8s_core.node.generation import build, coming, disk
 from k8s_core.node.preflight import accepted, clients, host, peers, published, trust, units, versions
 from k8s_core.node.preflight.trust import Key
@@ -69,19 +69,21 @@ def check(changing: Components, components: Components, test: bool = False) -> F
     changing
         The components whose declared generation is not the good one. Nothing else is checked.
     """
-    found: Findings = {"errors": _told(host.unfit, changing), "warnings": [], "notes": []}
-    if found["errors"]:
-        return found
-    found["errors"] += _told(units.refusals, changing)
+    findings: Findings = {"errors": _errors_of(host.unfit, changing), "warnings": [], "notes": []}
+    if findings["errors"]:
+        return findings
+    findings["errors"] += _errors_of(units.refusals, changing)
     for row in changing.values():
-        found["errors"] += _told(host.ports, row)
-    found["errors"] += _told(host.room, changing) + _told(lambda: host.memory(components, stamps.due(components)))
+        findings["errors"] += _errors_of(host.ports, row)
+    findings["errors"] += _errors_of(host.free_space, changing) + _errors_of(
+        lambda: host.memory(components, stamps.due(components))
+    )
     try:
         with published.drafted(changing) as drafts:
-            _judge(changing, components, drafts, found, test)
+            _judge(changing, components, drafts, findings, test)
     except (CommandExecutionError, OSError) as exc:
-        found["errors"].append(str(exc))
-    return found
+        findings["errors"].append(str(exc))
+    return findings
 
 
 def release_refusals(components: Components, others: dict[str, Neighbour]) -> list[str]:
@@ -109,15 +111,15 @@ def etcd(components: Components, directory: str | None = None) -> list[str]:
     if "etcd" in row["ignore"] or not directory and not disk.flags(row["home"]):
         return []
     answers = _without_newcomers(row, etcdctl.complaints(row, directory))
-    silent = {server: said for server, said in answers.items() if said is not None}
+    silent = {server: reason for server, reason in answers.items() if reason is not None}
     if len(answers) > 2 * len(silent):
         return []
     if not endpoint.serves(row):
-        silent = {server: said for server, said in silent.items() if CERTIFICATE_TROUBLE.search(said)}
+        silent = {server: reason for server, reason in silent.items() if CERTIFICATE_TROUBLE.search(reason)}
         if "etcd" in components or not silent:
             return []
-    listed = "; ".join(f"{server}: {said}" for server, said in silent.items())
-    refused = any(CERTIFICATE_TROUBLE.search(said) for said in silent.values())
+    listed = "; ".join(f"{server}: {reason}" for server, reason in silent.items())
+    refused = any(CERTIFICATE_TROUBLE.search(reason) for reason in silent.values())
     return [
         f"kubernetes_controller:etcd:servers: {len(answers) - len(silent)} of {len(answers)} accept the declared client "
         f"certificate of kube-apiserver, expected a majority. {listed}. " + (NO_ACCESS if refused else etcdctl.must_answer())
@@ -145,33 +147,33 @@ def _unlike_others(components: Components, others: dict[str, Neighbour], drafts:
     return clients.others(components, drafts, {minion: records.get(minion, {}) for minion in serving})
 
 
-def _judge(changing: Components, components: Components, drafts: dict[str, str], found: Findings, test: bool) -> None:
-    """Add to ``found`` what is wrong with generations that are drafted."""
-    errors = found["errors"]
+def _judge(changing: Components, components: Components, drafts: dict[str, str], findings: Findings, test: bool) -> None:
+    """Add to ``findings`` what is wrong with generations that are drafted."""
+    errors = findings["errors"]
     for name, directory in drafts.items():
         answer = problems(changing[name], directory)
         errors += answer["errors"]
-        found["warnings"] += answer["warnings"]
+        findings["warnings"] += answer["warnings"]
     asked = components.get("kube-apiserver") or next(iter(components.values()))
     others = neighbours.neighbours(asked, drafts.get("kube-apiserver"))
-    errors += _told(release_refusals, components, others)
+    errors += _errors_of(release_refusals, components, others)
     if "kube-apiserver" in components:
-        errors += _told(etcd, components, drafts.get("kube-apiserver"))
-    how, said = room.outlook(components.get("etcd") or asked)
+        errors += _errors_of(etcd, components, drafts.get("kube-apiserver"))
+    how, message = quota.outlook(components.get("etcd") or asked)
     if how == "full" and "etcd" not in asked["ignore"] and endpoint.serves(asked):
-        errors.append(f"{said} {messages.override('etcd')}")
+        errors.append(f"{message} {messages.override('etcd')}")
     elif how != "none":
-        found["notes"].append(said)
+        findings["notes"].append(message)
     if "etcd" in drafts:
-        errors += _told(room.too_small, components["etcd"]) + _told(peers.refusals, components["etcd"], drafts["etcd"])
+        errors += _errors_of(quota.too_small, components["etcd"]) + _errors_of(peers.refusals, components["etcd"], drafts["etcd"])
     if "etcd" in drafts or "etcd" in components and disk.links(components["etcd"]["home"])["live"]:
-        errors += _told(members.refusals, components["etcd"], drafts.get("etcd"))
-    errors += _told(identity.refusals, changing, drafts)
-    errors += _told(published.not_accepted, changing, others, drafts, test)
-    errors += _told(_unlike_others, changing, others, drafts) + _told(clients.estranged, components, drafts)
+        errors += _errors_of(members.refusals, components["etcd"], drafts.get("etcd"))
+    errors += _errors_of(identity.refusals, changing, drafts)
+    errors += _errors_of(published.not_accepted, changing, others, drafts, test)
+    errors += _errors_of(_unlike_others, changing, others, drafts) + _errors_of(clients.untrusted_by_pods, components, drafts)
     errors += versions.clock_refusals(others, asked["preflight"]["max_clock_skew_s"], here=asked["minion"])
     if disk.links(asked["home"])["live"]:  # a first install has nobody to ask
-        found["notes"] += [f"{minion} was not asked: {answer.said}" for minion, answer in others.items() if answer.said]
+        findings["notes"] += [f"{minion} was not asked: {answer.message}" for minion, answer in others.items() if answer.message]
 
 
 def problems(row: Row, directory: str) -> accepted.Problems:
@@ -182,29 +184,29 @@ def problems(row: Row, directory: str) -> accepted.Problems:
     Certificates are checked against keys, CAs, usage, names and dates (the row's ``pairs``); flags, feature gates and
     plugins against what the installed binary itself accepts.
     """
-    errors = _unfit_pairs(row, directory) + _told(_lost_keys, row, directory) + _moved_ports(row)
-    errors += _told(clients.cut_off, row, directory) + _told(units.misread, row, directory) + units.unwritable(row)
+    errors = _unfit_pairs(row, directory) + _errors_of(_lost_keys, row, directory) + _moved_ports(row)
+    errors += _errors_of(clients.cut_off, row, directory) + _errors_of(units.misread, row, directory) + units.unwritable(row)
     errors += outside.unreached(row, directory)
     answer = accepted.problems(row, directory)
-    warnings = _unrooted(row, directory) + _passes_as_apiserver(row, directory) + clients.unheard(row, directory)
+    warnings = _unrooted(row, directory) + _passes_as_apiserver(row, directory) + clients.bind_address_warnings(row, directory)
     return {"errors": errors + answer["errors"], "warnings": warnings + answer["warnings"]}
 
 
 def _unrooted(row: Row, directory: str) -> list[str]:
     """Return a sentence, as a list, if pods get an intermediate as their CA, and many of their clients want its root."""
     path = disk.staged_flags(row, directory).get("root-ca-file", "")
-    found, name = pem.unrooted(files.text(path)) if path else [], os.path.basename(path)
-    if not found or name not in row["files"]:
+    cas, name = pem.unrooted(files.text(path)) if path else [], os.path.basename(path)
+    if not cas or name not in row["files"]:
         return []
     return [
-        f"{_origin(row, name)} ({row['name']}, {name}): {', '.join(found)} is an intermediate. Kubernetes accepts it as a CA, "
+        f"{_origin(row, name)} ({row['name']}, {name}): {', '.join(cas)} is an intermediate. Kubernetes accepts it as a CA, "
         "but curl in pods, and Python before 3.13, need its root, too. Give the root to pods only, or clients with a certificate "
         f"from it would be trusted: put it into {row['pki']['directory']}/brought/root-ca.pem, and add root-ca.pem to the end of "
         f"kubernetes_controller:{row['key']}:files:{name}:pki."
     ]
 
 
-def _told(part: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs) -> list[str]:
+def _errors_of(part: Callable[P, list[str]], *args: P.args, **kwargs: P.kwargs) -> list[str]:
     """
     Return the sentences of a check; if it raises, the reason, so that the other checks are made, too.
 
@@ -223,28 +225,28 @@ def _moved_ports(row: Row) -> list[str]:
         return []
     if founding.former_address(row, row["minion"]) not in (None, row["address"]):
         return []  # it moves: its clients have the other members meanwhile, and those learn its address
-    found, once = [], messages.override("etcd-ports")
+    errors, once = [], messages.override("etcd-ports")
     old, new = (_urls(flags, "listen-client-urls") for flags in (present, declared))
     asked = _urls(disk.flags(row["api"]["home"]), "etcd-servers") if row["api"] else []
     used = [url for url in asked if _is_among(url, old)] or old
     if not any(_is_among(url, new) for url in used):
-        found.append(
+        errors.append(
             f"kubernetes_controller:etcd:client_port: clients ask etcd at {', '.join(used)}, where it would not listen any more "
             f"(declared: {', '.join(new)}). Move it in three rollouts: list both URLs, each as "
             "https://{address}:PORT, in kubernetes_controller:etcd:settings:listen-client-urls; with both listed, change "
             "kubernetes_controller:etcd:client_port (and kubernetes_controller:etcd:servers where it is set); then take "
             f"listen-client-urls out again. {once}"
         )
-    heard, hears = (_urls(flags, "listen-peer-urls") for flags in (present, declared))
-    old, new = members.own_peers(row) or heard, _urls(row["first_start"], "initial-advertise-peer-urls")
+    listened, hears = (_urls(flags, "listen-peer-urls") for flags in (present, declared))
+    old, new = members.own_peers(row) or listened, _urls(row["first_start"], "initial-advertise-peer-urls")
     if row["neighbours"] and (set(old) != set(new) or not any(_is_among(url, hears) for url in old)):
-        found.append(
+        errors.append(
             f"kubernetes_controller:etcd:peer_port: the other members know this one at {', '.join(old)} and keep that, whatever "
             f"is declared ({', '.join(new)}, listening at {', '.join(hears)}), so etcd would lose its quorum. First list both "
             "URLs, each as https://{address}:PORT, in kubernetes_controller:etcd:settings:listen-peer-urls, roll out, and run "
             f"`etcdctl member update ID --peer-urls=URL` for each member. Then override this check. {once}"
         )
-    return found
+    return errors
 
 
 def _urls(flags: Settings, name: str) -> list[str]:
@@ -254,35 +256,35 @@ def _urls(flags: Settings, name: str) -> list[str]:
 def _is_among(url: str, urls: list[str]) -> bool:
     """Tell whether one who asks at ``url`` is heard by one who listens at ``urls``."""
     return any(
-        one[:2] == asked[:2] and (one[2] == asked[2] or {one[2], asked[2]} & {*net.WILDCARDS})
+        place[:2] == asked[:2] and (place[2] == asked[2] or {place[2], asked[2]} & {*net.WILDCARDS})
         for asked in _places([url])
-        for one in _places(urls)
+        for place in _places(urls)
     )
 
 
 def _places(urls: list[str]) -> list[tuple[str, int | None, str | None]]:
     """Return (scheme, port, host) of each URL that is one."""
-    found = []
+    places = []
     for url in urls:
         with suppress(ValueError):
             where = urllib.parse.urlsplit(url)
-            found.append((where.scheme, where.port, where.hostname))
-    return found
+            places.append((where.scheme, where.port, where.hostname))
+    return places
 
 
 def _unfit_pairs(row: Row, directory: str) -> list[str]:
-    found = []
+    errors = []
     for name, pair in row["pairs"].items():
         text = files.text(f"{directory}/{name}")
         names = [] if row["name"] == schema.API else [san for san in pair.get("sans") or [] if san]  # clients.cut_off has those
         if pem.is_stand_in(text):  # the master makes it with its key, by its CA, and for the present dates
             if lacking := pem.lacks(text, names):
-                found.append(f"{_origin(row, name)} ({row['name']}, {name}): it would not be valid for {', '.join(lacking)}.")
+                errors.append(f"{_origin(row, name)} ({row['name']}, {name}): it would not be valid for {', '.join(lacking)}.")
             continue
         try:
             certificate, key = _pair(directory, name, pair)
         except CommandExecutionError as exc:
-            found.append(f"{_origin(row, name)} ({row['name']}, {name}): {exc}.")
+            errors.append(f"{_origin(row, name)} ({row['name']}, {name}): {exc}.")
             continue
         authority = pair.get("authority")
         for problem in pem.problems(
@@ -292,8 +294,8 @@ def _unfit_pairs(row: Row, directory: str) -> list[str]:
             usage=pair.get("usage"),
             sans=names,
         ):
-            found.append(f"{_origin(row, name)} ({row['name']}, {name}): {problem}.")
-    return found
+            errors.append(f"{_origin(row, name)} ({row['name']}, {name}): {problem}.")
+    return errors
 
 
 def _passes_as_apiserver(row: Row, directory: str) -> list[str]:

@@ -43,18 +43,18 @@ def held(flags: dict[str, Settings]) -> dict[str, list[str]]:
     flags
         {component: flags}. Only kube-apiserver and kube-controller-manager count; one without flags is left out.
     """
-    found: dict[str, list[str]] = {}
+    promises: dict[str, list[str]] = {}
     api, manager = flags.get(schema.API), flags.get(schema.MANAGER)
     if api:
         issuers = schema.listed(api.get("service-account-issuer", []))
-        found |= {
+        promises |= {
             "issuers": issuers,
             "audiences": _split(api.get("api-audiences", [])) or issuers,
             "service-cidr": _split(api.get("service-cluster-ip-range", [])),
         }
     if manager and manager.get("allocate-node-cidrs") == "true":
-        found["pod-cidr"] = _split(manager.get("cluster-cidr", []))
-    return found
+        promises["pod-cidr"] = _split(manager.get("cluster-cidr", []))
+    return promises
 
 
 def refusals(
@@ -70,17 +70,17 @@ def refusals(
         Where ``old`` applies, in words (default "is live").
     """
     asked = [kind for kind in KINDS if kind in old and kind in new]
-    lost = {kind: [one for one in old[kind] if one not in new[kind]] for kind in asked}
-    found = {}
+    lost = {kind: [value for value in old[kind] if value not in new[kind]] for kind in asked}
+    errors = {}
     if lost.get("issuers"):
-        found["issuers"] = _lost_issuers(lost["issuers"], new["issuers"], where)
+        errors["issuers"] = _lost_issuers(lost["issuers"], new["issuers"], where)
     if set(lost.get("audiences", [])) - set(lost.get("issuers", [])):  # one that is an issuer, too, is reported as that
-        found["audiences"] = _lost_audiences(lost["audiences"], new["audiences"], where)
+        errors["audiences"] = _lost_audiences(lost["audiences"], new["audiences"], where)
     if "service-cidr" in asked and not _is_extended(old["service-cidr"], new["service-cidr"]):
-        found["service-cidr"] = _moved_services(old["service-cidr"], new["service-cidr"], where)
+        errors["service-cidr"] = _moved_services(old["service-cidr"], new["service-cidr"], where)
     if "pod-cidr" in asked and not _contains(old["pod-cidr"], new["pod-cidr"]):
-        found["pod-cidr"] = _moved_pods(old["pod-cidr"], new["pod-cidr"], where)
-    return [f"{said} {messages.override(kind)}" for kind, said in found.items() if kind not in ignore]
+        errors["pod-cidr"] = _moved_pods(old["pod-cidr"], new["pod-cidr"], where)
+    return [f"{error} {messages.override(kind)}" for kind, error in errors.items() if kind not in ignore]
 
 
 def cut_off(row: Row, directory: str) -> list[str]:
@@ -101,16 +101,16 @@ def cut_off(row: Row, directory: str) -> list[str]:
         return refusals(old, new, row["ignore"]) + _taken_pods(row, old, new)
     services = old["service-cidr"]
     if not _is_extended(services, new["service-cidr"]):
-        stored = endpoint.told(row, RANGES) or {}
+        stored = endpoint.get_json(row, RANGES) or {}
         if stored.get("metadata", {}).get("deletionTimestamp"):
             del old["service-cidr"]  # the operator has the cluster leave it
         else:
             old["service-cidr"] = stored.get("spec", {}).get("cidrs") or services  # not what a flag made of it
-    found = refusals(old, new, row["ignore"]) + _lost_key(row, known, after) + _lost_authorities(row, known, after)
-    return found + _moved_port(row, known, after) + _lost_names(row, known, after, services)
+    errors = refusals(old, new, row["ignore"]) + _lost_key(row, known, after) + _lost_authorities(row, known, after)
+    return errors + _moved_port(row, known, after) + _lost_names(row, known, after, services)
 
 
-def unheard(row: Row, directory: str) -> list[str]:
+def bind_address_warnings(row: Row, directory: str) -> list[str]:
     """
     Return a sentence, as a list, if the API server listens at all addresses of the node now, and would only at one. Clients that
     use the others cannot be known, so it is a warning.
@@ -147,16 +147,16 @@ def others(components: Components, drafts: dict[str, str], records: dict[str, di
         {minion: what ``trust.accepts`` returned there}, of controllers that serve.
     """
     flags = {name: disk.staged_flags(row, drafts[name]) for name, row in components.items()}
-    found: dict[str, str] = {}
+    errors: dict[str, str] = {}
     ignore: Collection[str] = next((row["ignore"] for row in components.values()), [])
     for minion, record in records.items():
         anonymous, named = (refusals(record, held(flags), ignore, where) for where in ("", f"is live on {minion}"))
         for refusal, message in zip(anonymous, named, strict=True):
-            found.setdefault(refusal, message)  # one controller with that refusal is enough
-    return list(found.values())
+            errors.setdefault(refusal, message)  # one controller with that refusal is enough
+    return list(errors.values())
 
 
-def estranged(components: Components, drafts: dict[str, str]) -> list[str]:
+def untrusted_by_pods(components: Components, drafts: dict[str, str]) -> list[str]:
     """
     Return a sentence, as a list, if pods would get a CA that does not vouch for this node's API server. Where it is so already,
     nothing is said.
@@ -240,23 +240,23 @@ def _contains(old: list[str], new: list[str]) -> bool:
     if before is None or after is None:
         return True
     pairs = zip(before, after, strict=False)
-    return len(before) <= len(after) and all(one[0] in other and one[-1] in other for one, other in pairs)
+    return len(before) <= len(after) and all(network[0] in other and network[-1] in other for network, other in pairs)
 
 
 def _taken_pods(row: Row, old: dict[str, list[str]], new: dict[str, list[str]]) -> list[str]:
     """Return a list with a sentence if nodes get ranges again, and one node has addresses from another range."""
     if "pod-cidr" in old or "pod-cidr" not in new or not row["api"]:
         return []
-    for node in (endpoint.told(row["api"], NODES) or {}).get("items", []):
+    for node in (endpoint.get_json(row["api"], NODES) or {}).get("items", []):
         ranges = {"pod-cidr": node.get("spec", {}).get("podCIDRs", [])}
-        if found := refusals(ranges, new, row["ignore"], f"is what node {node['metadata']['name']} has"):
-            return found
+        if errors := refusals(ranges, new, row["ignore"], f"is what node {node['metadata']['name']} has"):
+            return errors
     return []
 
 
 def _networks(ranges: list[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network] | None:
     with suppress(ValueError):
-        return [ipaddress.ip_network(one) for one in ranges]
+        return [ipaddress.ip_network(cidr) for cidr in ranges]
     return None  # the binary reports it
 
 
@@ -278,18 +278,18 @@ def _lost_key(row: Row, before: Settings, after: Settings) -> list[str]:
 
 def _lost_authorities(row: Row, before: Settings, after: Settings) -> list[str]:
     """Return a list with a sentence if the API server would no longer trust CAs that it trusts now."""
-    found = []
+    errors = []
     for flag, harm in TRUSTS.items() if "client-ca" not in row["ignore"] else ():
         present, declared = (schema.listed(flags.get(flag, ""))[-1] for flags in (before, after))
         text = files.text(declared)
         if declared and not text or not declared and flag == "kubelet-certificate-authority":
             continue  # other checks report a file that cannot be read; without this flag every kubelet is believed
         lost = pem.lost_authorities(files.text(present), text)
-        found += [f"{flag} loses {' and '.join(lost)}: {harm}"] if lost else []
-    if not found:
+        errors += [f"{flag} loses {' and '.join(lost)}: {harm}"] if lost else []
+    if not errors:
         return []
     return [
-        f"kubernetes_controller:pki ({row['name']}): {'; '.join(found)}. Let both CAs be trusted until nobody has a certificate "
+        f"kubernetes_controller:pki ({row['name']}): {'; '.join(errors)}. Let both CAs be trusted until nobody has a certificate "
         "from the former one. If the master made the CA, `salt-run k8s_rollout.rotate_ca NAME` does this. If you bring it, put "
         "both into its one file in brought/. If you disable it, put it into brought/ under another name, and add that name to "
         "kubernetes_controller:apiserver:files:client-ca.crt:pki (and kubelet-ca.crt). "
@@ -315,7 +315,7 @@ def _lost_names(row: Row, before: Settings, after: Settings, services: list[str]
     present, declared = ([files.text(path) for path in _certificates(flags)] for flags in (before, after))
     own = {before.get(flag) for flag in ("advertise-address", "bind-address")}  # of a node that has another one now
     lost, first = [name for name in pem.lost_names(present, declared) if name not in own], _first(services)
-    addresses = lost and (endpoint.told(row, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
+    addresses = lost and (endpoint.get_json(row, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
     kept = [name for name in lost if name in addresses]  # pods ask there
     return _unnamed(row, declared[0], kept, [name for name in lost if name not in [*kept, *first]])
 
@@ -339,9 +339,9 @@ def _unnamed(row: Row, text: str, kept: list[str], others: list[str]) -> list[st
     if not lacking:
         return []
     own = {row["address"]: "{address}", row["minion"]: "{id}"}  # as the list has them
-    said = messages.some([own.get(name, name) for name in lacking], SOME)
+    names = messages.some([own.get(name, name) for name in lacking], SOME)
     way = NAMES_WAY if needed else f"{NAMES_WAY} {messages.override('names')}"
-    return [f"{NAMES}: the declared certificate is not valid for {said}, so clients would refuse it. {way}"]
+    return [f"{NAMES}: the declared certificate is not valid for {names}, so clients would refuse it. {way}"]
 
 
 def _first(ranges: list[str]) -> list[str]:
@@ -351,9 +351,9 @@ def _first(ranges: list[str]) -> list[str]:
 
 def _certificates(flags: Settings) -> list[str]:
     """Return the certificate files that an API server with ``flags`` serves, first the one for all names."""
-    by_name = [one.partition(",")[0] for one in schema.listed(flags.get("tls-sni-cert-key", []))]
+    by_name = [entry.partition(",")[0] for entry in schema.listed(flags.get("tls-sni-cert-key", []))]
     return [flags.get("tls-cert-file", ""), *by_name]
 
 
 def _split(value: str | list[str]) -> list[str]:
-    return [part.strip() for one in schema.listed(value) for part in one.split(",") if part.strip()]
+    return [part.strip() for entry in schema.listed(value) for part in entry.split(",") if part.strip()]

@@ -62,12 +62,12 @@ def problems(row: Row, directory: str, settings: Settings, known: Known) -> tupl
     warnings: list[str] = []
     seen: set[str] = set()
     for _ in range(TRIES):
-        said = _start(row, directory, settings)
-        if said is None:
+        output = _start(row, directory, settings)
+        if output is None:
             lost = "this node cannot create namespaces, so values and feature gates are not checked before the rehearsal."
             return errors, [f"{who(row)}: {lost}"]
-        warnings += re.findall(r"^(Flag --.* has been deprecated, .*)$", said, re.M)
-        complaint = _complaint(said)
+        warnings += re.findall(r"^(Flag --.* has been deprecated, .*)$", output, re.M)
+        complaint = _complaint(output)
         if not complaint or complaint in seen:
             break
         seen.add(complaint)
@@ -128,13 +128,13 @@ def _start(row: Row, directory: str, settings: Settings) -> str | None:
         os.chown(place, *account)  # the directory above it is root's, so it cannot be exchanged
     arguments = script.arguments(_without_effect(row, directory, settings, places))
     try:
-        said = confined.run([row["binary"], *arguments], writable=directory, account=account)["said"]
+        output = confined.run([row["binary"], *arguments], writable=directory, account=account)["said"]
     except subprocess.SubprocessError as exc:
         log_ignored(exc)
         return None
     for path, place in places.items():
-        said = said.replace(place, path)
-    return said.replace(directory, f"{row['home']}/live")
+        output = output.replace(place, path)
+    return output.replace(directory, f"{row['home']}/live")
 
 
 def _without_effect(row: Row, directory: str, settings: Settings, places: dict[str, str]) -> Settings:
@@ -156,7 +156,7 @@ def _without_effect(row: Row, directory: str, settings: Settings, places: dict[s
 def _moved(value: Any, places: dict[str, str]) -> Any:
     """Return the value of a flag (a string, or a list of them) with paths below ``places`` at theirs."""
     if isinstance(value, list):
-        return [_moved(one, places) for one in value]
+        return [_moved(part, places) for part in value]
     for path, place in places.items():  # the deepest first
         value = re.sub(rf"(?<![^,:=])((?:file://)?){re.escape(path)}(?=[/,]|$)", rf"\g<1>{place}", value)
     return value
@@ -164,25 +164,25 @@ def _moved(value: Any, places: dict[str, str]) -> Any:
 
 def _no_files(settings: Settings) -> list[str]:
     """Return what ``settings`` name that takes what is written to it although it is mounted read-only: pipes and devices."""
-    elements = [part for value in settings.values() for one in schema.listed(value) for part in re.split(r"[,=]", one)]
+    elements = [part for value in settings.values() for entry in schema.listed(value) for part in re.split(r"[,=]", entry)]
     paths = dict.fromkeys(element.removeprefix("file://") for element in elements)
     kinds = (stat.S_ISFIFO, stat.S_ISCHR, stat.S_ISBLK)
     return [path for path in paths if path.startswith("/") and path not in ITS_OWN and confined.is_a(path, *kinds)]
 
 
-def _complaint(said: str) -> str | None:
+def _complaint(output: str) -> str | None:
     """Return why a component ended, in its own words; None when it got as far as binding its address, or does not say."""
-    if BOUND.search(said):
+    if BOUND.search(output):
         return None
-    found = [match for pattern in TELLING for match in pattern.findall(said)] + _logged(said)
-    complaint = found[-1].replace('\\"', '"').strip().rstrip(".") if found else None
+    complaints = [match for pattern in TELLING for match in pattern.findall(output)] + _logged(output)
+    complaint = complaints[-1].replace('\\"', '"').strip().rstrip(".") if complaints else None
     return None if complaint and OURS.search(complaint) else complaint
 
 
-def _logged(said: str) -> list[str]:
+def _logged(output: str) -> list[str]:
     """Return the errors of a log in JSON."""
-    found = []
-    for line in said.splitlines():
+    errors = []
+    for line in output.splitlines():
         try:
             entry = json.loads(line) if line.startswith("{") else {}
         except ValueError as exc:
@@ -190,8 +190,8 @@ def _logged(said: str) -> list[str]:
             continue
         error = entry.get("error") or entry.get("err")
         if error and (entry.get("level") in ("warn", "error", "fatal", "panic") or entry.get("msg") == "command failed"):
-            found.append(str(error))
-    return found
+            errors.append(str(error))
+    return errors
 
 
 def _blamed(complaint: str, settings: Settings) -> str | None:
@@ -201,13 +201,13 @@ def _blamed(complaint: str, settings: Settings) -> str | None:
         name = next(filter(None, named.groups()))
         return name if name in settings else None
     places = {flag: _place(complaint, flag, value) for flag, value in settings.items()}
-    found = {flag: place for flag, place in places.items() if place}
-    if found:
-        return min(found, key=lambda flag: found[flag])
+    mentions = {flag: place for flag, place in places.items() if place}
+    if mentions:
+        return min(mentions, key=lambda flag: mentions[flag])
     if re.search(r"decoding error|KubeSchedulerConfiguration", complaint) and "config" in settings:
         return "config"
     quoted = set(re.findall(r'"([^"]+)"', complaint))
-    parts = {flag: {part for one in schema.listed(value) for part in one.split(",")} for flag, value in settings.items()}
+    parts = {flag: {part for entry in schema.listed(value) for part in entry.split(",")} for flag, value in settings.items()}
     return next((flag for flag in settings if quoted & parts[flag]), None)
 
 
@@ -217,6 +217,6 @@ def _place(complaint: str, flag: str, value: str | list[str]) -> tuple[int, int]
     named = re.search(rf"(?:^|[^\w-]|--){words}(?![\w-])", complaint)
     if named and ("-" in flag or "--" in named[0]):
         return named.start(), -len(flag)
-    if any(one.startswith("/") and re.search(re.escape(one) + r"(?![\w.-])", complaint) for one in schema.listed(value)):
+    if any(path.startswith("/") and re.search(re.escape(path) + r"(?![\w.-])", complaint) for path in schema.listed(value)):
         return len(complaint), 0
     return None

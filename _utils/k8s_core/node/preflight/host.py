@@ -26,15 +26,15 @@ def unfit(components: Components) -> list[str]:
     """
     started = {os.path.dirname(path) for row in components.values() for path in (row["binary"], row["etcdctl"])}
     written = {path for row in components.values() for path in (row["home"], *row["directories"])}
-    found = []
+    errors = []
     for point, unit in _unmounted().items():
         if lost := sorted(path for path in started | written if holds(point, path)):
-            found.append(
+            errors.append(
                 f"{point}: is not mounted ({unit}), and {', '.join(lost)} belongs there. New files would go to the disk below "
                 f"it, and existing ones would not be found. Mount it: `systemctl start {unit}`."
             )
-    if found:
-        return found
+    if errors:
+        return errors
     for paths, flag, word, harm in (
         (
             started,
@@ -48,32 +48,32 @@ def unfit(components: Components) -> list[str]:
         for path in sorted(paths):
             if os.statvfs(space.existing(path)).f_flag & flag:
                 points.setdefault(_mount_point(path), []).append(path)
-        found += [f"{', '.join(lost)}: {point} is mounted {word}, so {harm}." for point, lost in points.items()]
+        errors += [f"{', '.join(lost)}: {point} is mounted {word}, so {harm}." for point, lost in points.items()]
     volatile, logs = _in_memory(), {row["log_dir"] for row in components.values()}
     for path in sorted(written):
         point = _mount_point(path)
         if point in volatile and not any(holds(log, path) for log in logs):
-            found.append(f"{path}: {point} is in memory, so its files are lost when the machine restarts. Choose another place.")
-    return found + _out_of_reach(components)
+            errors.append(f"{path}: {point} is in memory, so its files are lost when the machine restarts. Choose another place.")
+    return errors + _out_of_reach(components)
 
 
 def _out_of_reach(components: Components) -> list[str]:
     """Return a sentence for each directory above the components' files that their accounts may not pass."""
-    found: dict[str, str] = {}
+    errors: dict[str, str] = {}
     for row in components.values():
-        mended = {row["log_dir"], *_of_release(row["binary"])} if row["binary_managed"] else {row["log_dir"]}
+        managed = {row["log_dir"], *_of_release(row["binary"])} if row["binary_managed"] else {row["log_dir"]}
         for path in (row["binary"], row["home"], *row["directories"]):
             above = os.path.dirname(path)
             while above != "/":
-                there = os.stat(above) if os.path.isdir(above) and above not in mended else None
-                if there and not _may_pass(row, there) and not _has_list(above):
-                    found.setdefault(
+                status = os.stat(above) if os.path.isdir(above) and above not in managed else None
+                if status and not _may_pass(row, status) and not _has_list(above):
+                    errors.setdefault(
                         above,
-                        f"{above}: has mode {there.st_mode & 0o7777:04o}, so the account {row['user']} cannot reach {path}. "
+                        f"{above}: has mode {status.st_mode & 0o7777:04o}, so the account {row['user']} cannot reach {path}. "
                         f"Run `chmod o+x {above}`, or choose another directory.",
                     )
                 above = os.path.dirname(above)
-    return list(found.values())
+    return list(errors.values())
 
 
 def _of_release(binary: str) -> list[str]:
@@ -82,16 +82,16 @@ def _of_release(binary: str) -> list[str]:
     return [inner, os.path.dirname(inner), os.path.dirname(os.path.dirname(inner))]
 
 
-def _may_pass(row: Row, there: os.stat_result) -> bool:
+def _may_pass(row: Row, status: os.stat_result) -> bool:
     """Tell whether the mode of a directory lets a component's account pass, as its owner, by one of its groups, or as anybody."""
-    user, group = files.owner(there)
+    user, group = files.owner(status)
     needed = 0o100 if user == row["user"] else 0o010 if group in _groups(row) else 0o001
-    return bool(there.st_mode & needed)
+    return bool(status.st_mode & needed)
 
 
 def _groups(row: Row) -> list[str]:
     """Return the groups of a component's account: the declared one, and if it exists already those that it has beside that."""
-    return [row["group"], *(one.gr_name for one in grp.getgrall() if row["user"] in one.gr_mem)]
+    return [row["group"], *(group.gr_name for group in grp.getgrall() if row["user"] in group.gr_mem)]
 
 
 def _has_list(path: str) -> bool:
@@ -125,12 +125,12 @@ def _mount_point(path: str) -> str:
     return path
 
 
-def room(components: Components) -> list[str]:
+def free_space(components: Components) -> list[str]:
     """Return a sentence for each file system of the components' directories that has too little free space."""
     rows = components.values()
     directories = [path for row in rows for path in (row["home"], os.path.dirname(row["binary"]), *row["directories"])]
     least = next((row["preflight"]["min_free_mib"] for row in rows), 0)
-    return [f"{said} {messages.override({'preflight': {'min_free_mib': 0}})}" for said in space.short(directories, least)]
+    return [f"{error} {messages.override({'preflight': {'min_free_mib': 0}})}" for error in space.short(directories, least)]
 
 
 def memory(components: Components, due: Collection[str]) -> list[str]:
@@ -158,7 +158,7 @@ def memory(components: Components, due: Collection[str]) -> list[str]:
 
 def ports(row: Row) -> list[str]:
     """Return a sentence for each address and port that a component will bind and cannot, as another process has it."""
-    found, live = [], _bound(row, disk.flags(row["home"]))
+    errors, live = [], _bound(row, disk.flags(row["home"]))
     for address, port, flag in _bound(row, row["settings"]):
         reason = _cannot_bind(address, port)
         if reason is None or (address, port) in [bound[:2] for bound in live] and processes.of_unit(row["name"]).pid:
@@ -169,25 +169,25 @@ def ports(row: Row) -> list[str]:
             if holder.pid and holder.pid == processes.of_unit(row["name"]).pid:
                 continue
             other = f" by kubernetes_controller:{row['key']}:port" if flag == "secure-port" else ""
-            found.append(
+            errors.append(
                 f"{key}: port {port} of {address or 'all addresses'} is held by process {holder.pid} ({holder.binary}), so "
                 f"{row['name']} could not start. Stop that process, or choose another port{other}."
             )
         else:
-            found.append(f"{key}: {row['name']} cannot bind {address}:{port} here ({os.strerror(reason)}).")
-    return found
+            errors.append(f"{key}: {row['name']} cannot bind {address}:{port} here ({os.strerror(reason)}).")
+    return errors
 
 
 def _bound(row: Row, flags: Settings) -> list[tuple[str, int, str]]:
     """Return [(address, port, flag)] that a component binds with ``flags``; an address "" is all of them."""
     if row["name"] == "etcd":
-        found = []
+        places = []
         for flag in ("listen-client-urls", "listen-peer-urls", "listen-metrics-urls"):
             for url in filter(None, flags.get(flag, "").split(",")):
                 with suppress(ValueError):  # nobody is asked at such a URL, and none is declared
                     where = urllib.parse.urlsplit(url)
-                    found.append((where.hostname or "", where.port or 0, flag))
-        return found
+                    places.append((where.hostname or "", where.port or 0, flag))
+        return places
     port = flags.get("secure-port", str(row["port"]))
     address = flags.get("bind-address", "")
     return (
@@ -203,17 +203,17 @@ def _cannot_bind(address: str, port: int) -> int | None:
     addresses, of IPv4 and of IPv6.
     """
     try:
-        found = socket.getaddrinfo(
+        candidates = socket.getaddrinfo(
             address or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE | socket.AI_NUMERICHOST
         )
     except socket.gaierror as exc:
         log_ignored(exc)
         return None  # a name, or no address at all: the binary says what it thinks of it
-    for family, kind, _, _, where in found:
+    for family, kind, _, _, where in candidates:
         try:
-            with socket.socket(family, kind) as one:
-                one.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                one.bind(where)
+            with socket.socket(family, kind) as probe:
+                probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+                probe.bind(where)
         except (OSError, OverflowError) as exc:
             reason = getattr(exc, "errno", None) or errno.EINVAL
             if address or reason != errno.EAFNOSUPPORT:  # a kernel may be without IPv6

@@ -23,7 +23,7 @@ from k8s_core.system import files, pillar
 PUBLISHED = "published.json"
 EDITION = 2  # of the format of what is published: when it grows, each node publishes again at once
 REPUBLISH_S = 3600  # etcd may have been restored from before
-PATIENCE_S = 20
+TIMEOUT_S = 20
 OWN = ("service-account", "client-ca")
 
 
@@ -31,7 +31,7 @@ def publish(components: Components | None = None) -> bool:
     """Tell the other controllers what the live generations of this node accept; see ``k8s_preflight.publish``."""
     rows = pillar.valid()["components"] if components is None else components
     row = rows.get("kube-apiserver")
-    live = {name: disk.links(one["home"])["live"] for name, one in rows.items()}
+    live = {name: disk.links(component["home"])["live"] for name, component in rows.items()}
     if not row or not live["kube-apiserver"]:
         return False
     memory = os.path.join(row["home"], PUBLISHED)
@@ -71,7 +71,7 @@ def not_accepted(components: Components, others: dict[str, Neighbour], drafts: d
     serving = [minion for minion, answer in others.items() if answer.serves]
     if not live and not serving:
         return []  # nothing to protect
-    return _refused(row, things, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else PATIENCE_S)
+    return _refused(row, things, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else TIMEOUT_S)
 
 
 def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Thing]:
@@ -94,8 +94,8 @@ def _not_accepted_here(row: Row, things: dict[str, Thing], drafts: dict[str, str
 
 def read_records(row: Row, directory: str | None) -> dict[str, dict[str, list[str]]]:
     """Return what the other controllers published: {minion: what ``trust.accepts`` returned there}."""
-    found = etcdctl.get(row, _record(row, ""), directory)
-    records = {minion: json.loads(found[_record(row, minion)]) for minion in row["neighbours"] if _record(row, minion) in found}
+    values = etcdctl.get(row, _record(row, ""), directory)
+    records = {minion: json.loads(values[_record(row, minion)]) for minion in row["neighbours"] if _record(row, minion) in values}
     for minion, record in records.items():
         if not isinstance(record, dict) or not all(map(_is_list_of_texts, record.values())):
             raise ValueError(f"{_record(row, minion)} is not a record")
@@ -103,7 +103,7 @@ def read_records(row: Row, directory: str | None) -> dict[str, dict[str, list[st
 
 
 def _is_list_of_texts(value: object) -> bool:
-    return isinstance(value, list) and all(isinstance(one, str) for one in value)
+    return isinstance(value, list) and all(isinstance(item, str) for item in value)
 
 
 @contextlib.contextmanager
@@ -145,7 +145,7 @@ def _refused(row: Row, things: dict[str, Thing], serving: list[str], directory: 
     for minion in unknown:
         refusals.append(
             f"{minion} has not published what it accepts, so nobody knows whether it accepts "
-            f"{', '.join(thing.said for thing in things.values())}. Apply the formula there first, or run `salt {minion} "
+            f"{', '.join(thing.message for thing in things.values())}. Apply the formula there first, or run `salt {minion} "
             "k8s_preflight.publish`. If this formula takes over a cluster, and did not start that API server yet, run this "
             f"with {messages.once({'adopt': True})}."
         )

@@ -70,7 +70,7 @@ class Thing(NamedTuple):
 
     kind: str  # what has to accept it: encryption, issuers, service-account, or a kind of CA
     fingerprint: str
-    said: str  # for the operator
+    message: str  # for the operator
     resource: str = ""  # that is encrypted
 
 
@@ -91,20 +91,20 @@ def writes(row: Row, directory: str | None = None) -> dict[str, Thing]:
     The names say what it is, such as ``encryption secrets``.
     """
     flags = _flags(row, directory)
-    found = {}
+    things = {}
     if row["name"] == "kube-apiserver":
         for resource, keys in encryption(row, directory).items():
-            said = f"the first key for {resource} ({f'{keys[0].kind} {keys[0].name}'.strip()})"
-            found[f"encryption {resource}"] = Thing("encryption", keys[0].fingerprint, said, resource)
+            message = f"the first key for {resource} ({f'{keys[0].kind} {keys[0].name}'.strip()})"
+            things[f"encryption {resource}"] = Thing("encryption", keys[0].fingerprint, message, resource)
         for issuer in clients.held({row["name"]: flags}).get("issuers", [])[:1]:
-            found["issuer"] = Thing("issuers", issuer, f"the issuer of service account tokens ({issuer})")
+            things["issuer"] = Thing("issuers", issuer, f"the issuer of service account tokens ({issuer})")
     key = files.text(flags.get(SIGNS.get(row["name"], ""), ""))
     for fingerprint in pem.public_keys(key)[:1] if key else []:
-        said = f"the key with which {row['name']} signs service account tokens"
-        found[f"service-account {row['name']}"] = Thing(
-            "service-account", trust_fingerprint("service-account", fingerprint), said
+        message = f"the key with which {row['name']} signs service account tokens"
+        things[f"service-account {row['name']}"] = Thing(
+            "service-account", trust_fingerprint("service-account", fingerprint), message
         )
-    return found | _presented(row, flags, directory or os.path.join(row["home"], "live"))
+    return things | _presented(row, flags, directory or os.path.join(row["home"], "live"))
 
 
 def accepts(components: Components, drafts: dict[str, str] | None = None) -> dict[str, list[str]]:
@@ -168,7 +168,7 @@ def encryption(row: Row, directory: str | None = None) -> dict[str, list[Key]]:
     """
     path = _flags(row, directory).get(stored.FLAG, "")
     text, name = files.text(path), os.path.basename(path)
-    found: dict[str, list[Key]] = {}
+    by_resource: dict[str, list[Key]] = {}
     where = f"kubernetes_controller:{row['key']}:files:{name}" if directory and name in row["files"] else path
     try:
         entries = configuration.parse(text, where) if text else []
@@ -182,8 +182,8 @@ def encryption(row: Row, directory: str | None = None) -> dict[str, list[Key]]:
             key for provider in entry["providers"] for kind, options in provider.items() for key in _keys(kind, options or {})
         ]
         for resource in entry["resources"]:
-            found.setdefault(resource, keys)
-    return {resource: keys for resource, keys in found.items() if keys}
+            by_resource.setdefault(resource, keys)
+    return {resource: keys for resource, keys in by_resource.items() if keys}
 
 
 def differing(new: dict[str, Thing], old: dict[str, Thing]) -> dict[str, Thing]:
@@ -195,13 +195,13 @@ def differing(new: dict[str, Thing], old: dict[str, Thing]) -> dict[str, Thing]:
 
     What was encrypted and is written plain from now on differs, too.
     """
-    found = {what: thing for what, thing in new.items() if thing.fingerprint != _written(old, what, thing)}
+    changed = {what: thing for what, thing in new.items() if thing.fingerprint != _written(old, what, thing)}
     for what, thing in old.items():
         if thing.kind == "encryption" and what not in new:
             resource = thing.resource
             if _written(new, what, thing) == PLAIN != thing.fingerprint:
-                found[what] = Thing("encryption", PLAIN, f"{resource} without encryption", resource)
-    return found
+                changed[what] = Thing("encryption", PLAIN, f"{resource} without encryption", resource)
+    return changed
 
 
 def refusals(things: dict[str, Thing], records: dict[str, dict[str, list[str]]]) -> list[str]:
@@ -216,15 +216,15 @@ def refusals(things: dict[str, Thing], records: dict[str, dict[str, list[str]]])
         known = {minion: record for minion, record in records.items() if thing.kind in record}
         strangers = tuple(minion for minion, record in known.items() if not _accepted(thing, record))
         if strangers:
-            grouped.setdefault((thing.kind, thing.fingerprint, strangers), []).append(thing.said)
-    found = []
-    for (kind, _, strangers), said in grouped.items():
+            grouped.setdefault((thing.kind, thing.fingerprint, strangers), []).append(thing.message)
+    errors = []
+    for (kind, _, strangers), names in grouped.items():
         where, way = WHERE.get(kind, "pki"), WAYS.get(kind, WAYS["ca"])
-        found.append(
-            f"kubernetes_controller:{where}: {' and '.join(said)} is not known to {', '.join(strangers)} yet, which could not "
+        errors.append(
+            f"kubernetes_controller:{where}: {' and '.join(names)} is not known to {', '.join(strangers)} yet, which could not "
             f"decrypt or trust what this node writes. {way}. {messages.override('overlap')}"
         )
-    return found
+    return errors
 
 
 def _flags(row: Row, directory: str | None) -> Settings:
@@ -234,7 +234,7 @@ def _flags(row: Row, directory: str | None) -> Settings:
 
 
 def _authorities(kind: str, path: str) -> list[str]:
-    return [trust_fingerprint(kind, one) for one in pem.authorities(files.text(path))]
+    return [trust_fingerprint(kind, authority) for authority in pem.authorities(files.text(path))]
 
 
 def _keys(kind: str, options: dict[str, Any]) -> list[Key]:
@@ -256,13 +256,13 @@ def _presented(row: Row, flags: Settings, directory: str) -> dict[str, Thing]:
     for name, file in row["files"].items():
         if "kubeconfig" in file:
             certificates[name, "client-ca"] = kubeconfig.certificate(known.get(os.path.join(directory, name), ""))
-    found = {}
+    things = {}
     for (name, kind), text in certificates.items():
         signer = pem.signed_by(text, list(known.values())) if text else None
         if signer:
-            said = f"the CA that signed the certificate of {row['name']} ({name})"
-            found[f"{kind} {row['name']} {name}"] = Thing(kind, trust_fingerprint(kind, signer), said)
-    return found
+            message = f"the CA that signed the certificate of {row['name']} ({name})"
+            things[f"{kind} {row['name']} {name}"] = Thing(kind, trust_fingerprint(kind, signer), message)
+    return things
 
 
 def _written(writes: dict[str, Thing], what: str, thing: Thing) -> str | None:
@@ -270,7 +270,7 @@ def _written(writes: dict[str, Thing], what: str, thing: Thing) -> str | None:
     if thing.kind != "encryption":
         return writes[what].fingerprint if what in writes else None
     mentioned = [
-        one for one in writes.values() if one.kind == "encryption" and configuration.covers(one.resource, thing.resource)
+        other for other in writes.values() if other.kind == "encryption" and configuration.covers(other.resource, thing.resource)
     ]
     return mentioned[0].fingerprint if mentioned else PLAIN
 

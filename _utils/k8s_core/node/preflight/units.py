@@ -20,24 +20,24 @@ MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
 
 def refusals(components: Components) -> list[str]:
     """Return a sentence for each thing that makes the units of components differ from what is declared and rehearsed."""
-    found = []
+    errors = []
     for row in components.values():
         unit = f"{row['name']}.service"
         shown = processes.systemctl("show", "--property=LoadState,DropInPaths", unit, check=False)
         facts = dict(line.split("=", 1) for line in shown.splitlines() if "=" in line)
         if facts.get("LoadState") == "masked":
-            found.append(
+            errors.append(
                 f"{row['name']}: its unit is masked, so somebody disabled it. Run `systemctl unmask {unit}`, or, for all "
                 f"controllers, set kubernetes_controller:{row['key']}:{'managed' if row['name'] == 'etcd' else 'enabled'}: false."
             )
         added = [path for path in facts.get("DropInPaths", "").split() if os.path.basename(os.path.dirname(path)) != FOR_ALL]
         if added and "drop-ins" not in row["ignore"]:
-            found.append(
+            errors.append(
                 f"{row['name']}: {', '.join(added)} changes its unit, and a rehearsal does not know that. Write it as "
                 f"kubernetes_controller:{row['key']}:unit, remove the file, and run `systemctl daemon-reload`. "
                 f"{messages.override('drop-ins')}"
             )
-    return found + (_variables() if "etcd" in components else [])
+    return errors + (_variables() if "etcd" in components else [])
 
 
 def misread(row: Row, directory: str) -> list[str]:
@@ -51,24 +51,24 @@ def misread(row: Row, directory: str) -> list[str]:
     with open(path, "w", encoding="utf-8") as handle:
         handle.write(text)
     try:
-        said = run.program(["systemd-analyze", "verify", "--man=no", path]).stderr
+        output = run.program(["systemd-analyze", "verify", "--man=no", path]).stderr
     except run.Failed as exc:  # no such program, or it has no time: systemd says the same in its journal
         log_ignored(exc)
         return []
     finally:
         os.unlink(path)
-    found, lines = [], text.splitlines()
-    for number, reason in re.findall(rf"^{re.escape(path)}:(\d+): (.*ignoring.*)$", said, re.M):
+    errors, lines = [], text.splitlines()
+    for number, reason in re.findall(rf"^{re.escape(path)}:(\d+): (.*ignoring.*)$", output, re.M):
         above = [line for line in lines[: int(number)] if line.startswith("[")]
         place = row["own_options"].get(f"{above[-1].strip('[]')}:{lines[int(number) - 1].partition('=')[0]}") if above else None
         if place:
-            found.append(f"{place}: systemd would ignore it ({reason.rstrip('.')}). Correct it, or remove it.")
-    return list(dict.fromkeys(found))
+            errors.append(f"{place}: systemd would ignore it ({reason.rstrip('.')}). Correct it, or remove it.")
+    return list(dict.fromkeys(errors))
 
 
 def unwritable(row: Row) -> list[str]:
     """Return a sentence for each flag by which a component would write to a place that its unit makes read-only."""
-    service, found = row["unit"]["Service"], []
+    service, errors = row["unit"]["Service"], []
     if service.get("ProtectSystem") != "strict" or any(map(MORE.fullmatch, service)):
         return []
     places = [*WRITABLE, *(str(path).lstrip("-+") for path in schema.listed(service.get("ReadWritePaths", [])))]
@@ -78,11 +78,11 @@ def unwritable(row: Row) -> list[str]:
             continue
         above = path if flag.endswith("-dir") else os.path.dirname(path)
         own = f"{above}/{row['name']}" if consistency.SHARED.fullmatch(above) else above
-        found.append(
+        errors.append(
             f"kubernetes_controller:{row['key']}:settings:{flag}: {row['name']} may not write to {path}. Let it write to a "
             f'directory of its own, and name that in kubernetes_controller:{row["key"]}:directories, such as `{own}: "0750"`.'
         )
-    return found
+    return errors
 
 
 def _is_open(path: str) -> bool:

@@ -30,7 +30,7 @@ def version_refusals(
     ignore
         What the operator said to ignore for one run: ``skew``, ``downgrade``.
     """
-    found = []
+    errors = []
     moves: dict[tuple[str, str, str], list[str]] = {}
     for name, release in declared.items():
         if before := live.get(name):
@@ -38,17 +38,19 @@ def version_refusals(
     for (key, release, before), names in moves.items():
         where, steps = f"kubernetes_controller:{key}: {', '.join(names)} {release}", minor(release) - minor(before)
         if steps < 0 and "downgrade" not in ignore:
-            first = _told_to_go_back(release) if key == "etcd:release" else ""
-            found.append(f"{where} would be a minor-release downgrade, {before} is live. {first}{messages.override('downgrade')}")
+            first = _downgrade_advice(release) if key == "etcd:release" else ""
+            errors.append(
+                f"{where} would be a minor-release downgrade, {before} is live. {first}{messages.override('downgrade')}"
+            )
         if abs(steps) > 1 and "skew" not in ignore:
             way = _way(key, release, before, others)
-            found.append(
+            errors.append(
                 f"{where} is {abs(steps)} minor releases from the live {before}; one at a time is supported, {way}. "
                 f"{messages.override('skew')}"
             )
     if "skew" not in ignore:
-        found += _skew(declared, live, others)
-    return found
+        errors += _skew(declared, live, others)
+    return errors
 
 
 def check_etcd_upgrade(row: Row) -> list[str]:
@@ -95,10 +97,10 @@ def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[st
     unsaid
         Components of which the pillar names no release, and none is live here.
     """
-    found = {minion: release for minion, release in others.items() if release and release != declared.get(API)}
-    if API not in unsaid or not found:
+    different = {minion: release for minion, release in others.items() if release and release != declared.get(API)}
+    if API not in unsaid or not different:
         return []
-    minion, release = next(iter(found.items()))
+    minion, release = next(iter(different.items()))
     return [
         f"kubernetes_controller:release: is not declared, so this node would get {declared[API]}, the formula's default, while "
         f"{minion} has {release}. Declare {release}, or the release that all are to have."
@@ -124,8 +126,8 @@ def newer_than_api(row: Row) -> str | None:
 def clock_refusals(answers: dict[str, Neighbour], limit_s: float, here: str) -> list[str]:
     """Return a sentence for each neighbour whose clock differs too much from this node's; see ``neighbours.clock_faults``."""
     return [
-        f"{said} {messages.override({'preflight': {'max_clock_skew_s': int(abs(answers[minion].behind_s)) + 2}})}"
-        for minion, said in neighbours.clock_faults(answers, limit_s, here).items()
+        f"{error} {messages.override({'preflight': {'max_clock_skew_s': int(abs(answers[minion].behind_s)) + 2}})}"
+        for minion, error in neighbours.clock_faults(answers, limit_s, here).items()
     ]
 
 
@@ -135,14 +137,14 @@ def _way(key: str, release: str, before: str, others: dict[str, str | None]) -> 
 
     The pillar's release is that of all controllers. If others have made the step, the one in between would take them back.
     """
-    there = [minion for minion, runs in others.items() if runs and minor(runs) == minor(release)] if key == "release" else []
-    if there:
-        return f"but {there[0]} has {others[there[0]]} already: leave the release as it is, and override this check"
+    ahead = [minion for minion, runs in others.items() if runs and minor(runs) == minor(release)] if key == "release" else []
+    if ahead:
+        return f"but {ahead[0]} has {others[ahead[0]]} already: leave the release as it is, and override this check"
     between = minor(before) + (1 if minor(release) > minor(before) else -1)
     return f"go to {between // 1000}.{between % 1000} first"
 
 
-def _told_to_go_back(release: str) -> str:
+def _downgrade_advice(release: str) -> str:
     """Return what has to be done first if etcd goes back: none starts on data that a later minor release still writes."""
     series = release.rpartition(".")[0]
     return (
@@ -154,7 +156,7 @@ def _told_to_go_back(release: str) -> str:
 
 def _skew(declared: dict[str, str], live: dict[str, str | None], others: dict[str, str | None]) -> list[str]:
     """Return sentences for the rules between API servers, and between a node's API server and its other components."""
-    found, api = [], declared.get(API) or live.get(API)
+    errors, api = [], declared.get(API) or live.get(API)
     far = {
         minion: release
         for minion, release in others.items()
@@ -162,14 +164,14 @@ def _skew(declared: dict[str, str], live: dict[str, str | None], others: dict[st
     }
     if far:
         listed = ", ".join(f"{minion} ({release})" for minion, release in far.items())
-        found.append(
+        errors.append(
             f"kubernetes_controller:release: {API} {declared[API]} would be more than one minor release from that of "
             f"{listed}. First bring all to the release in between. {messages.override('skew')}"
         )
     for name in API_CLIENTS:
         if name in declared and api and minor(declared[name]) > minor(api):
-            found.append(
+            errors.append(
                 f"kubernetes_controller:release: {name} {declared[name]} would be newer than this node's {API} {api}. "
                 f"{messages.override('skew')}"
             )
-    return found
+    return errors

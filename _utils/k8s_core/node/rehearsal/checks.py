@@ -50,9 +50,9 @@ Check = tuple[str, str, Callable[[], Any]]  # who has to do it, what to say if i
 class Failed(FormulaError):
     """A generation did not pass, by its own fault; ``component`` is its name."""
 
-    def __init__(self, component: str, said: str) -> None:
+    def __init__(self, component: str, message: str) -> None:
         self.component = component
-        super().__init__(said)
+        super().__init__(message)
 
 
 def apiserver(api: Row, resources: list[str], revision: int) -> None:
@@ -110,10 +110,10 @@ def kms(api: Row) -> None:
         log_ignored(exc)
         return
     if answer["status"] == 500:
-        said = f"its KMS does not answer: {answer['body'].strip()[:500]}"
-        if "permission denied" in said:
-            raise Failed(api["name"], f"{said.rstrip('.')}. {CLOSED_KMS.format(api['user'])}")
-        raise FormulaError(f"{api['name']}: {said.rstrip('.')}. {START_KMS}")
+        error = f"its KMS does not answer: {answer['body'].strip()[:500]}"
+        if "permission denied" in error:
+            raise Failed(api["name"], f"{error.rstrip('.')}. {CLOSED_KMS.format(api['user'])}")
+        raise FormulaError(f"{api['name']}: {error.rstrip('.')}. {START_KMS}")
 
 
 def tokens(api: Row, row: Row) -> None:
@@ -163,9 +163,9 @@ def controllers(api: Row, rows: Components, timeout_s: float) -> None:
             if time.monotonic() > deadline:
                 raise
         if checks and time.monotonic() > deadline:
-            component, said, _ = checks[0]
+            component, error, _ = checks[0]
             complaint = processes.complaint(rows[component]["unit_name"], since=rows[component]["since"])
-            raise Failed(component, f"{said}: {complaint}" if complaint else said)
+            raise Failed(component, f"{error}: {complaint}" if complaint else error)
         time.sleep(0.2)
 
 
@@ -198,8 +198,8 @@ def _create_namespace(api: Row, name: str) -> None:
 def _controls(flags: Settings, names: tuple[str, ...]) -> bool:
     """Tell whether ``--controllers`` leaves a controller on, by any of its names (kube-controller-manager's reference)."""
     listed = flags.get("controllers", "*").split(",")
-    said = [one for one in listed if one.removeprefix("-") in names]
-    return said[0] in names if said else "*" in listed
+    named = [entry for entry in listed if entry.removeprefix("-") in names]
+    return named[0] in names if named else "*" in listed
 
 
 def _request_certificate(api: Row, name: str) -> None:
@@ -271,10 +271,10 @@ def _read_all(api: Row, resource: str, revision: int) -> None:
     place = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
     while path:
         query, why = urllib.parse.urlencode({"limit": str(limit), **place}), f"stored {resource} cannot be read"
-        found = _ask(api, "GET", f"{path}?{query}", None, why, accept=endpoint.HEADS)["metadata"]
-        if not found.get("continue"):
+        metadata = _ask(api, "GET", f"{path}?{query}", None, why, accept=endpoint.HEADS)["metadata"]
+        if not metadata.get("continue"):
             return
-        limit, place = max(limit, found.get("remainingItemCount", 0) // PAGES), {"continue": found["continue"]}
+        limit, place = max(limit, metadata.get("remainingItemCount", 0) // PAGES), {"continue": metadata["continue"]}
 
 
 def _name() -> str:
@@ -291,11 +291,11 @@ def _ask(api: Row, method: str, path: str, body: dict[str, Any] | None, why: str
     if answer["status"] in (200, 201, 202):
         return dict(json.loads(answer["body"]))
     try:
-        said = json.loads(answer["body"]).get("message", "")
+        message = json.loads(answer["body"]).get("message", "")
     except ValueError as exc:
         log_ignored(exc)
-        said = answer["body"].strip()
-    raise Failed(api["name"], f"{why}: {answer['status']} {said[:300]}")
+        message = answer["body"].strip()
+    raise Failed(api["name"], f"{why}: {answer['status']} {message[:300]}")
 
 
 def _request(api: Row, path: str, **words: Any) -> https.Answer:

@@ -85,9 +85,9 @@ def unreached(row: Row, directory: str) -> list[str]:
             file = (webhook.get("connectionInfo") or {}).get("kubeConfigFile")
             asked.append((str(file), AUTHORIZATION, "failurePolicy Deny", "NoOpinion"))
     return [
-        f"kubernetes_controller:apiserver:settings:{flag}: with {found} each request waits for the webhook at {server}, which "
+        f"kubernetes_controller:apiserver:settings:{flag}: with {setting} each request waits for the webhook at {server}, which "
         f"does not answer ({why}). The API server would serve nobody. Let the webhook answer first, or write {instead}."
-        for file, flag, found, instead in asked
+        for file, flag, setting, instead in asked
         for server, why in _silent(file)
     ]
 
@@ -110,22 +110,24 @@ def _silent(kubeconfig: str) -> Iterator[tuple[str, str]]:
 def _document(path: str) -> dict[str, Any]:
     """Return the content of a file; {} if none can be read, as the API server says itself."""
     try:
-        found = yaml.safe_load(files.text(path))
+        document = yaml.safe_load(files.text(path))
     except yaml.YAMLError as exc:
         log_ignored(exc)
         return {}
-    return found if isinstance(found, dict) else {}
+    return document if isinstance(document, dict) else {}
 
 
 def _webhooks(authorization: dict[str, Any], before: str = "") -> list[dict[str, Any]]:
     """Return the webhooks of an authorization configuration: all, or those that are asked before an authorizer of this type."""
-    asked = itertools.takewhile(lambda one: not before or one.get("type") != before, _entries(authorization, "authorizers"))
-    return [one["webhook"] for one in asked if isinstance(one.get("webhook"), dict)]
+    asked = itertools.takewhile(
+        lambda authorizer: not before or authorizer.get("type") != before, _entries(authorization, "authorizers")
+    )
+    return [authorizer["webhook"] for authorizer in asked if isinstance(authorizer.get("webhook"), dict)]
 
 
 def _entries(document: dict[str, Any], key: str) -> list[dict[str, Any]]:
-    found = document.get(key)
-    return [one for one in found if isinstance(one, dict)] if isinstance(found, list) else []
+    entries = document.get(key)
+    return [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
 
 
 def _admit_images(api: Row, path: str) -> None:

@@ -1,6 +1,6 @@
 """
 The sandbox of a rehearsal: a network namespace with the node's addresses and no way out, and a throw-away etcd with a copy of
-the data. Units run the prepared generations in it as the real ones run. Everything is below /run; see ``room`` for the data.
+the data. Units run the prepared generations in it as the real ones run. Everything is below /run; see ``scratch`` for the data.
 
 Everything in it runs in one slice with bounded memory and a low weight, so what serves comes first. If the machine runs out of
 memory, the kernel ends the rehearsal. ``clear`` removes whatever an earlier rehearsal left.
@@ -25,7 +25,7 @@ from k8s_core.model.config.rows import Row
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.etcd import snapshot as etcd_snapshot
 from k8s_core.node.generation import disk, owners, script
-from k8s_core.node.rehearsal import room
+from k8s_core.node.rehearsal import scratch
 from k8s_core.system import confined, files, run
 from k8s_core.system.loader import __context__
 from k8s_core.system.pki import issue
@@ -77,7 +77,7 @@ def clear() -> None:
         names.append(SLICE)
     if os.path.exists(f"/run/netns/{NAMESPACE}"):
         _checked(["ip", "netns", "delete", NAMESPACE])
-    if room.clear(UNITS) or names:
+    if scratch.clear(UNITS) or names:
         run.program(["systemctl", "daemon-reload"])
     shutil.rmtree(PLACE, ignore_errors=True)
 
@@ -89,17 +89,17 @@ def sweep() -> None:
         clear()
 
 
-def build(addresses: Iterable[str], patience_s: float, directory: str = "") -> str:
+def build(addresses: Iterable[str], timeout_s: float, directory: str = "") -> str:
     """
     Make an empty sandbox: the directory, and the network namespace with ``addresses`` on its loopback. Returns the directory for
     a snapshot of the data.
 
-    patience_s
+    timeout_s
         One rehearsal has the sandbox at a time. Another one of this node waits for it for so many seconds, and ``SPARE_S`` more.
     directory
         Where the copy of the data is to lie (default: in memory).
     """
-    _lock(patience_s + SPARE_S)
+    _lock(timeout_s + SPARE_S)
     clear()
     try:
         os.makedirs(PLACE)
@@ -110,12 +110,12 @@ def build(addresses: Iterable[str], patience_s: float, directory: str = "") -> s
         with open(f"{PLACE}/addresses", "w", encoding="ascii") as batch:  # a node with kube-ipvs0 has thousands
             batch.writelines(f"addr add {address}/{128 if ':' in address else 32} dev lo\n" for address in addresses)
         _checked(["ip", "-n", NAMESPACE, "-batch", f"{PLACE}/addresses"])
-        _install(room.UNIT, room.unit(directory))
-        _checked(["systemctl", "start", room.UNIT])
+        _install(scratch.UNIT, scratch.unit(directory))
+        _checked(["systemctl", "start", scratch.UNIT])
     except (OSError, CommandExecutionError):
         leave()
         raise
-    return room.WHERE
+    return scratch.WHERE
 
 
 def bound(memory_max_mib: int) -> None:
@@ -149,7 +149,7 @@ def restore(row: Row, snapshot: str | None, member: str, peer_url: str = PEER_UR
     row
         The row of the component as whose user that etcd will run.
     """
-    account, place = run.Account(*owners.ids(owners.Account(row["user"], row["group"]))), f"{room.WHERE}/copy"
+    account, place = run.Account(*owners.ids(owners.Account(row["user"], row["group"]))), f"{scratch.WHERE}/copy"
     os.mkdir(place, mode=0o700)
     os.chown(place, *account)
     if not snapshot:
@@ -157,7 +157,7 @@ def restore(row: Row, snapshot: str | None, member: str, peer_url: str = PEER_UR
     os.chown(snapshot, *account)
     command = [etcd_snapshot.etcdutl(row), "snapshot", "restore", snapshot]
     command += ["--data-dir=data", f"--name={member}", f"--initial-cluster={member}={peer_url}"]
-    with room.moved(snapshot, f"{place}/data/member/snap/db"):
+    with scratch.moved(snapshot, f"{place}/data/member/snap/db"):
         _bounded([*command, f"--initial-advertise-peer-urls={peer_url}"], account=account, directory=place)
     os.unlink(snapshot)
     return f"{place}/data"
@@ -181,7 +181,7 @@ def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: li
     bulk = [f"--range '{prefix}/{kind}{first}' '{prefix}/{kind}{end}'" for kind in BULKY for first, end in BUT_THE_SYSTEMS]
     with suppress(run.Failed):  # if a busy node takes too long, components read more than they need
         _delete(inside, environment, bulk)
-    deleted = any(one["Response"]["response_delete_range"].get("deleted") for one in done["responses"])
+    deleted = any(response["Response"]["response_delete_range"].get("deleted") for response in done["responses"])
     return int(done["header"]["revision"]) - deleted
 
 
@@ -224,11 +224,11 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
     """
     unit = copy.deepcopy(dict(row["unit"]))
     service = dict(unit["Service"])
-    binds, scratch = [f"{row['home']}:{row['stands_for']}"], list(row["directories"])
+    binds, replaced = [f"{row['home']}:{row['stands_for']}"], list(row["directories"])
     if data:
         kept = disk.flags(row["home"])["data-dir"]
         service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), f"{data}:{kept}"]
-        scratch = [path for path in scratch if path != kept]
+        replaced = [path for path in replaced if path != kept]
     if environment:
         ours = [f"ETCD_{flag.upper().replace('-', '_')}={value}" for flag, value in environment.items()]
         service["Environment"] = [*schema.listed(service.get("Environment", [])), *ours]  # the last of a name counts
@@ -237,13 +237,15 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
         "BindReadOnlyPaths": [*schema.listed(service.get("BindReadOnlyPaths", [])), *binds],
         "TemporaryFileSystem": [
             *schema.listed(service.get("TemporaryFileSystem", [])),
-            *(f"{path}:mode=1777" for path in scratch),
+            *(f"{path}:mode=1777" for path in replaced),
         ],
         # To systemd a path that is writable is not one that is replaced, too: what is live would be written to.
-        "ReadWritePaths": [path for path in schema.listed(service.get("ReadWritePaths", [])) if path.lstrip("-+") not in scratch],
+        "ReadWritePaths": [
+            path for path in schema.listed(service.get("ReadWritePaths", [])) if path.lstrip("-+") not in replaced
+        ],
         "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",
         "Restart": "no",
-        **_lesser(row),
+        **_low_priority(row),
     }
     service = {key: value for key, value in service.items() if value != []}
     unit = {"Unit": {"Description": f"Rehearsal of {row['name']}"}, "Service": service}
@@ -284,7 +286,7 @@ def start_plain_etcd(row: Row, data: str) -> str:
         "PrivateTmp": True,
         "ProtectSystem": "full",
         "NoNewPrivileges": True,
-        **_lesser(row),
+        **_low_priority(row),
     }
     unit = {"Unit": {"Description": "Rehearsal of an etcd"}, "Service": service}
     name = _start_unit(UNIT.format("etcd"), script.unit_text(unit))
@@ -301,7 +303,7 @@ def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
 
 def _root_credentials(group: str) -> tuple[str, str]:
     """Write a throw-away self-signed certificate of etcd's user root, readable by a group. Return its path and its key's."""
-    certificate, key = f"{room.WHERE}/root.crt", f"{room.WHERE}/root.key"
+    certificate, key = f"{scratch.WHERE}/root.crt", f"{scratch.WHERE}/root.key"
     files.write(key, issue.new_key({"algorithm": "ec", "key_size_bits": 256}), "0640", group=group)
     files.write(certificate, issue.authority_certificate(issue.distinguished_name("root"), 1, issue.read_key(key)), "0644")
     return certificate, key
@@ -319,7 +321,7 @@ def _allow(settings: dict[str, str]) -> None:
             handle.write(value)
 
 
-def _lesser(row: Row) -> dict[str, Any]:
+def _low_priority(row: Row) -> dict[str, Any]:
     """Return the settings of a unit that give it less priority than what serves, and a time limit."""
     lifetime_s = sum(row["rehearsal"][key] for key in ("timeout_s", "window_s")) + SPARE_S
     limits = {"TimeoutStartSec": lifetime_s, "RuntimeMaxSec": lifetime_s}  # a start takes longer there than in earnest
@@ -333,12 +335,12 @@ def _lock_file() -> IO[bytes]:
     return os.fdopen(handle, "wb")
 
 
-def _lock(patience_s: float) -> None:
+def _lock(timeout_s: float) -> None:
     """Wait for the lock; the kernel releases it when its holder dies."""
     if "k8s_sandbox_lock" in __context__:
         return
     lock = _lock_file()  # open as long as the sandbox is ours
-    deadline = time.monotonic() + patience_s
+    deadline = time.monotonic() + timeout_s
     while True:
         try:
             fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)

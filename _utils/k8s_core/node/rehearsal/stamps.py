@@ -28,16 +28,16 @@ def due(components: Components) -> dict[str, str]:
     """
     if not any(disk.links(row["home"])["live"] for row in components.values()):
         return {}
-    found = {}
+    pending = {}
     for name, row in components.items():
         changes = difference.differences(row) if row["rehearsal"]["enabled"] else {}
         if changes and not _failed(row, changes["generation"]["new"]):
-            found[name] = changes["generation"]["new"]
-    if API not in found:
-        found = {name: generation for name, generation in found.items() if not _is_without_api(components[name])}
-    stamps = [_stamp_of(components[name], generation) for name, generation in found.items()]
-    together = all(found.items() <= stamp["generations"].items() for stamp in stamps)
-    return {} if together and all(_still_holds(components, stamp) for stamp in stamps) else found
+            pending[name] = changes["generation"]["new"]
+    if API not in pending:
+        pending = {name: generation for name, generation in pending.items() if not _is_without_api(components[name])}
+    stamps = [_stamp_of(components[name], generation) for name, generation in pending.items()]
+    together = all(pending.items() <= stamp["generations"].items() for stamp in stamps)
+    return {} if together and all(_still_holds(components, stamp) for stamp in stamps) else pending
 
 
 def needed(row: Row, generation: str) -> bool:
@@ -72,7 +72,7 @@ def live_name(row: Row | ApiRow) -> str:
     return disk.digest_in(disk.links(row["home"])["live"] or "")
 
 
-def remember(components: Components, generations: dict[str, str], names: list[str], data: str | None) -> None:
+def record(components: Components, generations: dict[str, str], names: list[str], data: str | None) -> None:
     """Remember that generations passed, with what and on which data; those that are not there any more are forgotten."""
     stamp = {
         "passed": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
@@ -82,8 +82,8 @@ def remember(components: Components, generations: dict[str, str], names: list[st
     }
     for name in names:
         home = components[name]["home"]
-        there = {disk.digest_in(generation) for generation in os.listdir(os.path.join(home, "generations"))}
-        known = {digest: known for digest, known in _stamps(home).items() if digest in there}
+        present = {disk.digest_in(generation) for generation in os.listdir(os.path.join(home, "generations"))}
+        known = {digest: known for digest, known in _stamps(home).items() if digest in present}
         try:
             text = json.dumps({**known, disk.digest_in(generations[name]): stamp}, indent=1)
             files.write(os.path.join(home, STAMPS), text)
@@ -97,9 +97,9 @@ def _is_without_api(row: Row) -> bool:
 
 
 def _stamps(home: str) -> dict[str, Stamp]:
-    found = {digest: stamp for digest, stamp in files.load(os.path.join(home, STAMPS)).items() if isinstance(stamp, dict)}
+    stamps = {digest: stamp for digest, stamp in files.load(os.path.join(home, STAMPS)).items() if isinstance(stamp, dict)}
     # What an earlier edition of the formula wrote has ``cast`` for ``generations``.
-    return {digest: {"generations": stamp.get("cast", {}), **stamp} for digest, stamp in found.items()}
+    return {digest: {"generations": stamp.get("cast", {}), **stamp} for digest, stamp in stamps.items()}
 
 
 def _stamp_of(row: Row, generation: str) -> Stamp:

@@ -17,7 +17,7 @@ from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
 from k8s_core.model.status import same_data
 from k8s_core.node.component import endpoint, gate, identity, process
 from k8s_core.node.encryption import stored
-from k8s_core.node.etcd import etcdctl, room, snapshot
+from k8s_core.node.etcd import etcdctl, quota, snapshot
 from k8s_core.node.etcd.etcdctl import Access
 from k8s_core.node.generation import disk, store
 from k8s_core.node.rehearsal import checks, outside, sandbox, stamps
@@ -59,8 +59,8 @@ def perform(components: Components, names: list[str]) -> dict[str, Any]:
     CommandExecutionError with any other reason.
     """
     generations = _taking_part(components, names)
-    held, data = _hold(components, generations, names, lambda place: _data(components, generations, names, place))
-    stamps.remember(components, generations, names, data)
+    held, data = _rehearse(components, generations, names, lambda place: _data(components, generations, names, place))
+    stamps.record(components, generations, names, data)
     return held
 
 
@@ -78,10 +78,10 @@ def on_snapshot(components: Components, path: str, look: Callable[[Access], None
     Returns and raises what ``perform`` does.
     """
     generations = _taking_part(components, names)
-    return _hold(components, generations, list(generations), lambda place: shutil.copy(path, f"{place}/snapshot.db"), look)[0]
+    return _rehearse(components, generations, list(generations), lambda place: shutil.copy(path, f"{place}/snapshot.db"), look)[0]
 
 
-def _hold(
+def _rehearse(
     components: Components,
     generations: dict[str, str],
     names: list[str],
@@ -100,30 +100,30 @@ def _hold(
         data = copy(place)
         memory_max_mib = asked["memory_max_mib"] or _enough_mib(data)
         sandbox.bound(memory_max_mib)
-        said = _run(components, generations, names, data, deadline, look)
+        outcome = _run(components, generations, names, data, deadline, look)
     except OSError as exc:  # no room in /run, for instance
         raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
     except CommandExecutionError as exc:
         short = sandbox.out_of_memory()
-        said = NoSandbox(_out_of_memory(short, memory_max_mib)) if short else exc
-        tell(getattr(said, "component", names[0]), "rehearsal", f"failed: {said}", result="failed")
-        raise said from exc
+        outcome = NoSandbox(_out_of_memory(short, memory_max_mib)) if short else exc
+        tell(getattr(outcome, "component", names[0]), "rehearsal", f"failed: {outcome}", result="failed")
+        raise outcome from exc
     finally:
         sandbox.leave()
     seconds = round(time.monotonic() - started, 1)
-    tell(", ".join(names), "rehearsal", said, seconds=seconds)
-    return {"seconds": seconds, "said": said}, data
+    tell(", ".join(names), "rehearsal", outcome, seconds=seconds)
+    return {"seconds": seconds, "said": outcome}, data
 
 
-def way_out(error: Exception) -> str:
+def explain(error: Exception) -> str:
     """
     Return the sentences that tell why a rehearsal failed and what leads on. An override is among them only where the machine had
     no sandbox for it: what failed there by its own fault, or on this cluster's data, would fail beside them, too.
     """
-    said = f"{str(error).rstrip('.')}. Nothing was touched."
+    message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
-        return f"{error.component}: {said} {CORRECT}"
-    return f"{said} {messages.override({'rehearsal': {'enabled': False}})}" if isinstance(error, NoSandbox) else said
+        return f"{error.component}: {message} {CORRECT}"
+    return f"{message} {messages.override({'rehearsal': {'enabled': False}})}" if isinstance(error, NoSandbox) else message
 
 
 def data_mib(components: Components) -> int:
@@ -151,13 +151,13 @@ def _taking_part(components: Components, names: list[str]) -> dict[str, str]:
 def _addresses(components: Components) -> list[str]:
     """Return the addresses for the sandbox: all of the node, as a component may listen at any of them."""
     own = [*__salt__["network.ip_addrs"](), *__salt__["network.ip_addrs6"]()]
-    found = {row["address"] for row in components.values()} | set(own)
-    return sorted(address for address in found if not address.lower().startswith("fe80"))
+    addresses = {row["address"] for row in components.values()} | set(own)
+    return sorted(address for address in addresses if not address.lower().startswith("fe80"))
 
 
-def _build(addresses: list[str], patience_s: float, directory: str) -> str:
+def _build(addresses: list[str], timeout_s: float, directory: str) -> str:
     try:
-        return sandbox.build(addresses, patience_s, directory)
+        return sandbox.build(addresses, timeout_s, directory)
     except OSError as exc:
         raise NoSandbox(f"{exc.filename or 'the sandbox'}: {exc.strerror}") from exc
     except CommandExecutionError as exc:
@@ -252,7 +252,7 @@ def _start_etcd(
     # A generation of an earlier release of the formula has flags of a first start; those of this one come from the environment.
     alone = {"initial-cluster": f"{member}={peer}", "initial-cluster-state": "new", "initial-advertise-peer-urls": peer}
     changed = {**{flag: None for flag in (*row["first_start"], *alone) if flag in flags}, **sandbox.THROW_AWAY}
-    rows["etcd"] = staged = room.with_its_alarms(sandbox.adapt(row, generations["etcd"], changed))
+    rows["etcd"] = staged = quota.with_its_alarms(sandbox.adapt(row, generations["etcd"], changed))
     sandbox.start(staged, environment=alone, data=sandbox.restore(row, data, member, peer))
     _wait(staged, deadline)
     files = [
@@ -297,8 +297,8 @@ def _start_apiserver(
 
 def _leases(components: Components, generations: dict[str, str]) -> list[str]:
     """Return the leases that the copy has of who leads the cluster: the generations would wait until they end."""
-    found = [endpoint.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations]
-    return [lease for lease in found if lease]
+    leases = [endpoint.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations]
+    return [lease for lease in leases if lease]
 
 
 def _encrypted(row: Row) -> list[str]:
@@ -311,17 +311,17 @@ def _encrypted(row: Row) -> list[str]:
 def _serves_the_same(row: Row, api: Row) -> None:
     """Raise Failed if the copy of the data, as the API server on the sandbox reads it, is not that of this cluster."""
     known = identity.remembered(row)
-    found = sandbox.inside(identity.served, api)
-    if "identity" not in row["ignore"] and not same_data(known, found):
-        raise Failed(row["name"], f"on a copy of the data it serves other data than this cluster's: {found} instead of {known}")
+    served = sandbox.inside(identity.served, api)
+    if "identity" not in row["ignore"] and not same_data(known, served):
+        raise Failed(row["name"], f"on a copy of the data it serves other data than this cluster's: {served} instead of {known}")
 
 
 def _wait(row: Row, deadline: float) -> None:
     """Wait until a component passes the gate on the sandbox."""
-    patience = max(1, deadline - time.monotonic())
-    answer = sandbox.inside(gate.wait, row, since=row["since"], timeout_s=patience, consecutive=1, thorough=True)
+    timeout_s = max(1, deadline - time.monotonic())
+    answer = sandbox.inside(gate.wait, row, since=row["since"], timeout_s=timeout_s, consecutive=1, thorough=True)
     if not answer.ok:
-        raise Failed(row["name"], answer.said)
+        raise Failed(row["name"], answer.message)
 
 
 def _stay(rows: Components, names: list[str], until: float) -> None:

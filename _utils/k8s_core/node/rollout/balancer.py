@@ -20,7 +20,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import Row
-from k8s_core.node.component import process, shared, turn
+from k8s_core.node.component import process, restart_lock, shared
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.node.generation.disk import Files
@@ -91,36 +91,36 @@ def refuse(api: Row, wanted: Files, test: bool) -> None:
             done = run.program([program, *CHECKS[program], f"{draft}/{name}"])
             if done.returncode:
                 lines = [line for line in (done.stderr + done.stdout).splitlines() if not line.startswith("[NOTICE]")]
-                said = " ".join(" ".join(lines).replace(f"{draft}/", "").split())[:500].rstrip(".")
+                output = " ".join(" ".join(lines).replace(f"{draft}/", "").split())[:500].rstrip(".")
                 raise FormulaError(
-                    f"{program} rejects its configuration: {said}. Correct kubernetes_controller:endpoint, or "
+                    f"{program} rejects its configuration: {output}. Correct kubernetes_controller:endpoint, or "
                     f"{TEMPLATES}/{name}. Nothing was changed."
                 )
 
 
 def change(api: Row, wanted: Files) -> str:
     """
-    Let both programs run from a generation, under the turn if they serve. Returns what the gate said.
+    Let both programs run from a generation, under the restart lock if they serve. Returns what the gate said.
 
     Raises FormulaError if it does not pass its gate, with what runs now, and OSError if it cannot be written.
     """
     home = shared.home(api)
     os.makedirs(f"{home}/generations", mode=0o700, exist_ok=True)
-    name = store.name_for(home, wanted, lambda one: disk.read(f"{home}/generations/{one}"))
+    name = store.name_for(home, wanted, lambda other: disk.read(f"{home}/generations/{other}"))
     if not os.path.isdir(f"{home}/generations/{name}"):
         store.write(home, name, wanted, "root")
     good = disk.links(home)["good"]
     former = good if good != name else None
     served = bool(shared.live(api)) and shared.wait(shared.live_address(api), api, MOVE_S).ok
-    with turn.holding(api) if served and api["neighbours"] else contextlib.nullcontext():
+    with restart_lock.held(api) if served and api["neighbours"] else contextlib.nullcontext():
         answer = _promote_and_gate(api, name, CHANGE_S if former else FIRST_S, served)
         if not answer.ok:
-            tried = f"generation {name} did not pass its gate: {answer.said}"
-            back = _go_back(api, name, former, answer, served) if former else "There is no other generation to go back to."
+            tried = f"generation {name} did not pass its gate: {answer.message}"
+            back = _rollback(api, name, former, answer, served) if former else "There is no other generation to go back to."
             raise FormulaError(f"{tried}. {back}")
         store.promote(home, name, link="good")
     store.prune(home, api["keep_generations"])
-    return answer.said
+    return answer.message
 
 
 def _unit_file(program: str) -> str:
@@ -134,7 +134,7 @@ def _plans(home: str, wanted: Files) -> dict[str, Verb]:
     After a run that was cut off, a program may run from the live generation or from the good one. So both are compared.
     """
     known = [disk.read(f"{home}/{link}") for link in ("live", "good")]
-    other = {name for name, file in wanted.items() for one in known if disk.text_of(one, name) != file.text}
+    other = {name for name, file in wanted.items() for generation in known if disk.text_of(generation, name) != file.text}
     plans: dict[str, Verb] = {}
     for program in CHECKS:
         present, unit = processes.of_unit(f"kubernetes-{program}"), _unit_file(program)
@@ -164,8 +164,8 @@ def _promote_and_gate(api: Row, name: str, timeout_s: float, served: bool) -> An
         answer = _gate(api, wanted, time.monotonic() + timeout_s, served)
     except (CommandExecutionError, OSError) as exc:
         answer = Answer(False, " ".join(str(exc).split()).rstrip("."), blameless=isinstance(exc, OSError))
-    complaints = [] if answer.ok else [said for unit in shared.UNITS if (said := processes.complaint(unit, since))]
-    return answer._replace(said=answer.said + "".join(f" (journal: {said})" for said in complaints))
+    complaints = [] if answer.ok else [line for unit in shared.UNITS if (line := processes.complaint(unit, since))]
+    return answer._replace(message=answer.message + "".join(f" (journal: {line})" for line in complaints))
 
 
 def _gate(api: Row, wanted: Files, deadline: float, served: bool) -> Answer:
@@ -199,11 +199,11 @@ def _haproxy_has(wanted: Files) -> bool:
         return False
 
 
-def _go_back(api: Row, failed: str, good: str, answer: Answer, served: bool) -> str:
+def _rollback(api: Row, failed: str, good: str, answer: Answer, served: bool) -> str:
     """Put the good generation back, and return a sentence on it. Only if it serves was the other one at fault."""
     back = _promote_and_gate(api, good, CHANGE_S, served)
     if not back.ok:
-        return f"Generation {good} is back, but does not serve either: {back.said}"
+        return f"Generation {good} is back, but does not serve either: {back.message}"
     if not answer.blameless:
-        store.remember_failure(shared.home(api), failed, answer.said)
-    return f"Generation {good} is back and serves: {back.said}"
+        store.record_failure(shared.home(api), failed, answer.message)
+    return f"Generation {good} is back and serves: {back.message}"

@@ -13,7 +13,7 @@ from k8s_core.errors import suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.component import adoption, gate, identity, process
-from k8s_core.node.etcd import room
+from k8s_core.node.etcd import quota
 from k8s_core.node.generation import difference, disk, owners
 from k8s_core.system import pillar, processes
 from k8s_core.system.pki import expiry
@@ -36,8 +36,8 @@ class Plan(NamedTuple):
 
     def __str__(self) -> str:
         reasons = [self.why, "an earlier run was cut off" if self.cut_off else "", "adopted" if self.adopted else ""]
-        said = ", and ".join(filter(None, reasons))
-        return f"{self.how} ({said})" if said else self.how
+        because = ", and ".join(filter(None, reasons))
+        return f"{self.how} ({because})" if because else self.how
 
     @property
     def starts(self) -> bool:
@@ -68,10 +68,10 @@ def due() -> list[str]:
     certain of one, it is due.
     """
     rows = pillar.load().get("components")
-    return [*schema.ORDER] if rows is None else [name for name, row in rows.items() if not _rests(row)]
+    return [*schema.ORDER] if rows is None else [name for name, row in rows.items() if not _is_converged(row)]
 
 
-def needs_the_operator(row: Row, plan: Plan, changes: Changes) -> bool:
+def needs_manual_promotion(row: Row, plan: Plan, changes: Changes) -> bool:
     """
     Tell whether only the operator promotes this (``rollout:mode: manual``, or ``renewals``).
 
@@ -108,14 +108,14 @@ def for_changes(row: Row, changes: dict[str, Any]) -> Plan:
 
 def reasons(components: Components) -> str:
     """Return what changes of components, as a gate that fails says it: ``kube-apiserver (flag v), kube-scheduler (unit)``."""
-    found = {name: difference.differences(row) for name, row in components.items()}
-    return ", ".join(f"{name} ({for_changes(components[name], changes).why})" for name, changes in found.items() if changes)
+    differences = {name: difference.differences(row) for name, row in components.items()}
+    return ", ".join(f"{name} ({for_changes(components[name], changes).why})" for name, changes in differences.items() if changes)
 
 
-def _rests(row: Row) -> bool:
+def _is_converged(row: Row) -> bool:
     with suppress(CommandExecutionError, OSError):
-        as_declared = not adoption.foreign(row) and not owners.wrong(row) and compare(row) == (None, {})
-        takes_writes = row["name"] != "etcd" or room.outlook(row)[0] == "none"
+        as_declared = not adoption.foreign(row) and not owners.drift_of(row) and compare(row) == (None, {})
+        takes_writes = row["name"] != "etcd" or quota.outlook(row)[0] == "none"
         return as_declared and takes_writes and identity.is_known(row) and gate.probe(row).ok
     return False
 

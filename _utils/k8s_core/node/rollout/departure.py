@@ -10,7 +10,7 @@ from k8s_core.model import messages
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
-from k8s_core.node.component import process, turn
+from k8s_core.node.component import process, restart_lock
 from k8s_core.node.etcd import datadir, members, survey
 from k8s_core.node.generation import disk
 from k8s_core.system import files, processes
@@ -37,18 +37,18 @@ def due(row: Row, release: bool) -> list[Change]:
         False: members that are gone leave. True: those that answer, too, as nobody needs them any more, and learners get a vote.
     """
     hows: tuple[How, ...] = ("remove", "vote", "release") if release else ("remove",)
-    found = survey.survey(row)
-    if release and found["members"] is None:
+    cluster = survey.survey(row)
+    if release and cluster["members"] is None:
         raise FormulaError(
             "etcd: no member returns the list of members, so there is no quorum. Start etcd on the others. If their data are "
             f"lost for good, run `salt-run k8s_rollout.restore from={row['minion']}`"
         )
-    return [change for change in members.planned(row, found) if change.how in hows]
+    return [change for change in members.planned(row, cluster) if change.how in hows]
 
 
 def settle(row: Row, release: bool) -> list[Change]:
     """
-    Make the changes that ``due`` names, one after another, each under the turn. Returns them.
+    Make the changes that ``due`` names, one after another, each under the restart lock. Returns them.
 
     Raises FormulaError if there is no quorum, if one would put the quorum at risk, or if etcd does not take it.
     """
@@ -70,25 +70,25 @@ def own_member(row: Row) -> Change | None:
     data = datadir.member({**row, "settings": flags}) if flags else None
     if not data or "quorum" in row["ignore"]:
         return None
-    once, found = messages.override("quorum"), survey.survey(row)
-    if found["members"] is None:
+    once, cluster = messages.override("quorum"), survey.survey(row)
+    if cluster["members"] is None:
         raise FormulaError(f"etcd: no member returns the list of members, so this one may have the only copy of the data. {once}")
-    mine = next((one for one in found["members"] if one["id"] == data), None)
+    mine = next((member for member in cluster["members"] if member["id"] == data), None)
     if mine is None:
         return None
-    if len(found["members"]) == 1:
+    if len(cluster["members"]) == 1:
         raise FormulaError(f"etcd: member {data} of this node is the last one: the cluster would end with it. {once}")
     change = Change("release", row["minion"], data, "its node is cleaned")
-    if transition.is_gone(mine, found["asked"]):
+    if transition.is_gone(mine, cluster["asked"]):
         change = change._replace(how="remove")
-    why = transition.hindrance(change, found)
+    why = transition.hindrance(change, cluster)
     if why:
         raise FormulaError(f"etcd: {change}, but that would put the quorum at risk: {why}. {once}")
     return change
 
 
 def leave(row: Row) -> Change | None:
-    """Let this node's member leave etcd, under the turn. Returns and raises what ``own_member`` does."""
+    """Let this node's member leave etcd, under the restart lock. Returns and raises what ``own_member`` does."""
     change = own_member(row)
     if change:
         _make(row, change)
@@ -102,11 +102,11 @@ def left(row: Row) -> dict[str, str]:
     """
     if not disk.links(row["home"])["live"] and not _places(row):
         return {}
-    found, unit = {}, processes.of_unit(row["name"])
+    changes, unit = {}, processes.of_unit(row["name"])
     if not _is_foreign(row) and (unit.pid or os.path.exists(_unit(row))):
-        found["unit"] = "stopped and removed"
+        changes["unit"] = "stopped and removed"
     how = "deleted" if row["delete_data"] else "moved aside"
-    return found | {os.path.join(place.directory, name): how for place in _places(row) for name in place.names}
+    return changes | {os.path.join(place.directory, name): how for place in _places(row) for name in place.names}
 
 
 def remove(row: Row) -> list[str]:
@@ -125,10 +125,12 @@ def remove(row: Row) -> list[str]:
         target = None if row["delete_data"] else files.aside(place.directory, f"{ASIDE}-{stamp}")
         if target:
             os.makedirs(target, mode=0o700, exist_ok=True)
-        for one in sorted(place.names, key=lambda one: one == "live"):  # the last: by it the next run knows that there is more
-            path = os.path.join(place.directory, one)
+        for entry in sorted(
+            place.names, key=lambda entry: entry == "live"
+        ):  # the last: by it the next run knows that there is more
+            path = os.path.join(place.directory, entry)
             if target:  # under another name, a member's data are not taken for those of a cluster that is yet to be adopted
-                os.rename(path, os.path.join(target, f"etcd-{one}" if one == MEMBER else one))
+                os.rename(path, os.path.join(target, f"etcd-{entry}" if entry == MEMBER else entry))
             elif os.path.isdir(path) and not os.path.islink(path):
                 shutil.rmtree(path)
             else:
@@ -140,17 +142,17 @@ def remove(row: Row) -> list[str]:
 
 
 def _make(row: Row, change: Change) -> None:
-    """Make a change of membership under the turn, as soon as it puts nothing at risk; raise if that does not come."""
+    """Make a change of membership under the restart lock, as soon as it puts nothing at risk; raise if that does not come."""
     deadline = time.monotonic() + row["turn"]["neighbours_timeout_s"]
-    with turn.holding(row):
-        while why := transition.hindrance(change, found := survey.survey(row)):
+    with restart_lock.held(row):
+        while why := transition.hindrance(change, cluster := survey.survey(row)):
             if time.monotonic() > deadline:
                 raise FormulaError(
                     f"etcd: {change}, but not while other members are unhealthy: {why}. Repair them first: "
                     "`salt 'controller-*' k8s_health.status` says what is wrong. Then run this again"
                 )
             time.sleep(1)
-        members.make(row, change, found)
+        members.make(row, change, cluster)
 
 
 def _places(row: Row) -> list[Place]:
@@ -162,11 +164,11 @@ def _places(row: Row) -> list[Place]:
         if flags.get("wal-dir"):
             parent, name = os.path.split(flags["wal-dir"].rstrip("/"))
             wanted.insert(0, Place(parent, [name]))
-    found = []
+    places = []
     for directory, names in wanted:
-        there = [name for name in names if directory and os.path.lexists(os.path.join(directory, name))]
-        found += [Place(directory, there)] if there else []
-    return found
+        present = [name for name in names if directory and os.path.lexists(os.path.join(directory, name))]
+        places += [Place(directory, present)] if present else []
+    return places
 
 
 def _is_foreign(row: Row) -> bool:

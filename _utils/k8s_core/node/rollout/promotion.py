@@ -17,7 +17,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config.rows import Row
-from k8s_core.node.component import adoption, endpoint, gate, identity, process, turn
+from k8s_core.node.component import adoption, endpoint, gate, identity, process, restart_lock
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.etcd import etcdctl, members, snapshot
 from k8s_core.node.generation import disk, owners, store
@@ -39,21 +39,21 @@ class Step(str, enum.Enum):
     PREPARE = "prepare"
     REHEARSE = "rehearse"
     SNAPSHOT = "snapshot"
-    TURN = "turn"
+    LOCK = "turn"
     JOIN = "join"
     PROMOTE = "promote"
-    TAKE_UP = "take_up"
+    ACTIVATE = "take_up"
     GATE = "gate"
-    REMEMBER = "remember"
+    MARK_GOOD = "remember"
     SETTLE = "settle"
-    GO_BACK = "go_back"
+    ROLLBACK = "go_back"
 
 
 Result = Literal["new serving", "old serving", "not serving"]
 
 
-class Taken(NamedTuple):
-    """The turn, while something that serves is interrupted."""
+class Lock(NamedTuple):
+    """The restart lock, while something that serves is interrupted."""
 
     holder: Companion | None  # see ``turn.take``; None if the operator said to ignore it
 
@@ -83,12 +83,12 @@ def _fix_owners(row: Row, test: bool) -> tuple[Changes, str]:
     if links["live"] != links["good"]:
         return {}, ""
     try:
-        astray = owners.wrong(row)
-        if astray and not test:
-            owners.belong(row)
+        drift = owners.drift_of(row)
+        if drift and not test:
+            owners.fix_ownership(row)
     except (CommandExecutionError, OSError) as exc:
         return {}, str(exc)
-    return ({"owners": astray} if astray else {}), ""
+    return ({"owners": drift} if drift else {}), ""
 
 
 def _run(row: Row, owned: Changes, test: bool) -> dict[str, Any]:
@@ -107,8 +107,8 @@ def _run(row: Row, owned: Changes, test: bool) -> dict[str, Any]:
     before = disk.links(row["home"])["live"]
     try:
         _refuse(row, plan, changes, test)
-        if test and decision.needs_the_operator(row, plan, changes):
-            return _leave_it_to_the_operator(row, plan, changes, test=True)
+        if test and decision.needs_manual_promotion(row, plan, changes):
+            return _await_manual_promotion(row, plan, changes, test=True)
         if test:
             return {"result": None, "changes": changes, "comment": f"{name} would change: {plan}."}
         return _change(row, plan, changes)
@@ -118,28 +118,28 @@ def _run(row: Row, owned: Changes, test: bool) -> dict[str, Any]:
 
 
 def _change(row: Row, plan: Plan, changes: Changes) -> dict[str, Any]:
-    """Bring the declared generation to the process, under the turn; raise if it does not pass its gate."""
+    """Bring the declared generation to the process, under the restart lock; raise if it does not pass its gate."""
     before = _facts(row)
     generation = _prepare(row, plan)
     _rehearse(row, generation)
-    if decision.needs_the_operator(row, plan, changes):
-        return _leave_it_to_the_operator(row, plan, changes, test=False)
+    if decision.needs_manual_promotion(row, plan, changes):
+        return _await_manual_promotion(row, plan, changes, test=False)
     _snapshot(row, changes)
-    with _turn(row, plan, generation) as taken, _join(row, generation):
+    with _lock(row, plan, generation) as lock, _join(row, generation):
         answer = _promote_and_gate(row, plan, generation)
         if not answer.ok:
-            raise FormulaError(_go_back(row, generation, plan, answer, before, taken))
-        _remember(row, generation)
-        _settle(row, plan, taken)
-    _report(row, plan, answer, before, "new serving", answer.said)
-    return {"changes": changes, "comment": f"{row['name']} serves after {answer.seconds} s: {answer.said}"}
+            raise FormulaError(_rollback(row, generation, plan, answer, before, lock))
+        _mark_good(row, generation)
+        _settle(row, plan, lock)
+    _report(row, plan, answer, before, "new serving", answer.message)
+    return {"changes": changes, "comment": f"{row['name']} serves after {answer.seconds} s: {answer.message}"}
 
 
 def _promote_and_gate(row: Row, plan: Plan, generation: str) -> Answer:
     """Let the process run from the generation, and return what the gate says; an error on the way is a failed gate, too."""
     try:
         since = _promote(row, generation)
-        _take_up(row, plan, since)
+        _activate(row, plan, since)
         answer = _gate(row, plan, since)
         if answer.ok and row["name"] == "etcd":
             members.complete(row, functools.partial(_begin, row, Step.JOIN))
@@ -153,7 +153,7 @@ def _promote_and_gate(row: Row, plan: Plan, generation: str) -> Answer:
 def _refuse(row: Row, plan: Plan, changes: Changes, test: bool) -> None:
     """Refuse a generation that failed its gate before by its own fault, and a component that is newer than its API server."""
     # In test mode the API server, which comes first in a whole run, is still the old one. So it is if both wait for the operator.
-    waits = test or decision.needs_the_operator(row, plan, changes)
+    waits = test or decision.needs_manual_promotion(row, plan, changes)
     newer = "release" in changes and not waits and versions.newer_than_api(row)
     if newer:
         raise FormulaError(newer)
@@ -164,7 +164,7 @@ def _refuse(row: Row, plan: Plan, changes: Changes, test: bool) -> None:
         raise FormulaError(
             f"generation {wanted} failed before and is not tried again: {reason}. Change the declaration, or run "
             f"`salt {row['minion']} k8s_component.retry {row['name']}`. "
-            f"{revived.said if revived else 'The good generation keeps running.'}"
+            f"{revived.message if revived else 'The good generation keeps running.'}"
         )
 
 
@@ -176,55 +176,58 @@ def _revive(row: Row) -> Answer | None:
         return None
     plan = Plan("start", f"unit was {present.state}")
     since = _promote(row, good)
-    _take_up(row, plan, since)
+    _activate(row, plan, since)
     answer = _gate(row, plan, since)
     serves = "serves" if answer.ok else "does not serve"
-    return answer._replace(said=f"The component was down: generation {good} was started and {serves}: {answer.said}")
+    return answer._replace(message=f"The component was down: generation {good} was started and {serves}: {answer.message}")
 
 
 def _still_serves(row: Row, test: bool) -> dict[str, Any]:
     """Answer for a component that is as declared: it must also pass a short gate. A test run asks for a moment only."""
-    patience = ELECTION_S if test else CATCH_UP_S
-    answer = gate.wait(row, timeout_s=patience, consecutive=1)
+    timeout_s = ELECTION_S if test else CATCH_UP_S
+    answer = gate.wait(row, timeout_s=timeout_s, consecutive=1)
     if answer.ok:
         if not test:
             identity.learn(row)
             if row["name"] == "kube-apiserver":
                 _publish()
-        return {"comment": f"{row['name']} runs as declared: {answer.said}"}
-    said = f"{row['name']} is as declared but does not serve: {answer.said}"
-    if test and _waits(row):
-        return {"result": None, "comment": f"{said}. Nor does a component that it needs; a real run would start that one first."}
-    return {"result": False, "comment": said}
+        return {"comment": f"{row['name']} runs as declared: {answer.message}"}
+    message = f"{row['name']} is as declared but does not serve: {answer.message}"
+    if test and _dependency_is_down(row):
+        return {
+            "result": None,
+            "comment": f"{message}. Nor does a component that it needs; a real run would start that one first.",
+        }
+    return {"result": False, "comment": message}
 
 
-def _waits(row: Row) -> bool:
+def _dependency_is_down(row: Row) -> bool:
     """Tell whether a component does not serve because something is missing that a real run would have repaired before."""
     try:
         if row["name"] == "etcd":
             return any(map(etcdctl.closed, etcdctl.neighbours(row)))
         if row["name"] == "kube-apiserver":
-            return row["etcd_managed"] and any(said is not None for said in etcdctl.complaints(row).values())
+            return row["etcd_managed"] and any(error is not None for error in etcdctl.complaints(row).values())
         return row["api"] is not None and endpoint.api(row["api"], "/readyz", probe=True)["status"] != 200
     except Exception as exc:  # noqa: BLE001 (whatever it is, what it needs does not answer)
         log_ignored(exc)
         return True
 
 
-def _begin(row: Row, step: Step, said: str = "") -> None:
+def _begin(row: Row, step: Step, message: str = "") -> None:
     """Tell the master at once that a step begins; the return of a run comes only at its end."""
-    process.tell(row["name"], step.value, said)
+    process.tell(row["name"], step.value, message)
 
 
 def _facts(row: Row) -> dict[str, str | None]:
     return {"generation": disk.links(row["home"])["live"], "release": disk.release(row["home"])}
 
 
-def _report(row: Row, plan: Plan, answer: Answer, before: dict[str, str | None], result: Result, said: str) -> None:
+def _report(row: Row, plan: Plan, answer: Answer, before: dict[str, str | None], result: Result, message: str) -> None:
     """Tell the master how it ended: what from, what to, how long, and how long without serving."""
     facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(row)}
-    facts |= {"seconds": answer.seconds, "away_s": answer.away_s}
-    process.tell(row["name"], "done" if result == "new serving" else "failed", said, **facts)
+    facts |= {"seconds": answer.seconds, "away_s": answer.downtime_s}
+    process.tell(row["name"], "done" if result == "new serving" else "failed", message, **facts)
 
 
 def _prepare(row: Row, plan: Plan) -> str:
@@ -241,22 +244,22 @@ def _rehearse(row: Row, generation: str) -> None:
     try:
         steps.alone(row)
     except CommandExecutionError as exc:
-        raise FormulaError(f"the rehearsal failed: {steps.way_out(exc)}") from exc
+        raise FormulaError(f"the rehearsal failed: {steps.explain(exc)}") from exc
 
 
-def _leave_it_to_the_operator(row: Row, plan: Plan, changes: Changes, test: bool) -> dict[str, Any]:
+def _await_manual_promotion(row: Row, plan: Plan, changes: Changes, test: bool) -> dict[str, Any]:
     """Answer for a generation that is ready, if only the operator promotes."""
     generation, verb = changes.get("generation", {}).get("new", "as live"), "would be" if test else "is"
-    said = (
+    message = (
         f"{row['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is manual "
         f"({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this node alone with "
         f"{messages.once({'mode': 'automatic'})}."
     )
     revived = None if test else _revive(row)
     if revived:
-        said = f"{said} {revived.said}"
-        return {"comment": said, "warnings": [said], "changes": {"process": "start"}, "result": revived.ok}
-    return {"comment": said, "warnings": [said]}
+        message = f"{message} {revived.message}"
+        return {"comment": message, "warnings": [message], "changes": {"process": "start"}, "result": revived.ok}
+    return {"comment": message, "warnings": [message]}
 
 
 def _snapshot(row: Row, changes: Changes) -> None:
@@ -287,41 +290,42 @@ def _join(row: Row, generation: str) -> Iterator[None]:
 
 
 @contextlib.contextmanager
-def _turn(row: Row, plan: Plan, generation: str) -> Iterator[Taken | None]:
+def _lock(row: Row, plan: Plan, generation: str) -> Iterator[Lock | None]:
     """
-    Hold the turn while something that serves is interrupted, and only while all neighbours are ready.
+    Hold the restart lock while something that serves is interrupted, and only while all neighbours are ready.
 
     What does not serve needs neither, so a cluster that is down can always be repaired. Yields None then. An adopted component
-    and its neighbours are asked with the identity of the generation that will replace it. A member that joins holds the turn
-    until it has its vote; it interrupts nobody, and whether the others are well is asked before each change of membership.
+    and its neighbours are asked with the identity of the generation that will replace it. A member that joins holds the restart
+    lock until it has its vote; it interrupts nobody, and whether the others are well is asked before each change of membership.
     """
     directory = f"{row['home']}/generations/{generation}"
-    change = members.to_come(row, directory)
+    change = members.pending_change(row, directory)
     staged = directory if plan.adopted or change else None
     alone = not row["neighbours"] and row["name"] != "etcd"  # etcd may have members that the pillar does not name
     if not change and (plan.how == "none" or alone or not _serves(row, staged)):
         yield None
         return
     if not change and not row["neighbours"]:
-        turn.neighbours_ready(row, staged)
+        restart_lock.neighbours_ready(row, staged)
         yield None
         return
-    _begin(row, Step.TURN)
-    with turn.holding(row, staged) as holder:
+    _begin(row, Step.LOCK)
+    with restart_lock.held(row, staged) as holder:
         if change in (None, "move"):
-            turn.neighbours_ready(row, staged)
+            restart_lock.neighbours_ready(row, staged)
         if holder and not holder.runs():
             raise FormulaError(
-                f"the turn was lost while waiting (is this node cut off from etcd?); nothing was touched. {etcdctl.must_answer()}"
+                "the restart lock was lost while waiting (is this node cut off from etcd?); nothing was touched. "
+                f"{etcdctl.must_answer()}"
             )
-        yield Taken(holder)
+        yield Lock(holder)
 
 
 def _serves(row: Row, staged: str | None) -> bool:
     """Tell whether there is something to protect: a component that runs and is silent for a moment is asked again."""
     if staged:
         return endpoint.foreign_serves(row, staged)
-    return endpoint.serves(row, patience_s=SILENCE_S)
+    return endpoint.serves(row, timeout_s=SILENCE_S)
 
 
 def _promote(row: Row, generation: str) -> float:
@@ -338,13 +342,13 @@ def _promote(row: Row, generation: str) -> float:
     if process.unit_differs(row):  # whatever runs was started by another unit
         since = time.monotonic()
     process.install_unit(row)
-    owners.belong(row)
+    owners.fix_ownership(row)
     return since
 
 
-def _take_up(row: Row, plan: Plan, since: float) -> None:
+def _activate(row: Row, plan: Plan, since: float) -> None:
     """Make the process use the live generation: touch the files that it watches, or restart it."""
-    _begin(row, Step.TAKE_UP, str(plan))
+    _begin(row, Step.ACTIVATE, str(plan))
     if plan.how == "reload":
         store.touch(row["home"])
     elif plan.starts:
@@ -364,52 +368,56 @@ def _gate(row: Row, plan: Plan, since: float) -> Answer:
     tell = functools.partial(_begin, row, Step.GATE)
     answer = gate.wait(row, since=since if plan.starts else None, consecutive=consecutive, tell=tell)
     other = identity.differs(row) if answer.ok and plan.starts else None
-    return answer._replace(ok=False, said=other) if other else answer
+    return answer._replace(ok=False, message=other) if other else answer
 
 
-def _go_back(row: Row, generation: str, plan: Plan, answer: Answer, before: dict[str, str | None], taken: Taken | None) -> str:
+def _rollback(row: Row, generation: str, plan: Plan, answer: Answer, before: dict[str, str | None], lock: Lock | None) -> str:
     """Put the good generation back and prove that it serves. Returns what was tried, why it failed, and what runs now."""
     home = row["home"]
-    _begin(row, Step.GO_BACK, answer.said)
+    _begin(row, Step.ROLLBACK, answer.message)
     good = disk.links(home)["good"]
-    tried = f"generation {generation} ({plan}) did not pass its gate in {answer.seconds} s: {answer.said}"
+    tried = f"generation {generation} ({plan}) did not pass its gate in {answer.seconds} s: {answer.message}"
     if good in (None, generation):
         _publish()  # it may serve later, and the next run of the others has to know what it accepts
         return f"{tried}. There is no other generation to go back to."
     since = None if plan.how == "reload" else time.monotonic()
     try:
-        _put_back(row, good, since)
+        _restore_good(row, good, since)
     except (CommandExecutionError, OSError) as exc:
-        said = f"{tried}. Generation {good} could not be put back: {exc}. Repair that and run this again, which puts it back"
-        _report(row, plan, answer, before, "not serving", said)
-        return said
+        message = f"{tried}. Generation {good} could not be put back: {exc}. Repair that and run this again, which puts it back"
+        _report(row, plan, answer, before, "not serving", message)
+        return message
     back = gate.wait(row, since=since)
-    both = back._replace(seconds=round(answer.seconds + back.seconds, 1), away_s=round(answer.away_s + back.away_s, 1))
+    both = back._replace(
+        seconds=round(answer.seconds + back.seconds, 1), downtime_s=round(answer.downtime_s + back.downtime_s, 1)
+    )
     if not back.ok:
-        said = f"{tried}. Generation {good} is back, but does not serve either: {back.said}"
-        _report(row, plan, both, before, "not serving", said)
-        return said
-    said = f"{tried}. Generation {good} is back and serves: {back.said}"
+        message = f"{tried}. Generation {good} is back, but does not serve either: {back.message}"
+        _report(row, plan, both, before, "not serving", message)
+        return message
+    message = f"{tried}. Generation {good} is back and serves: {back.message}"
     if answer.blameless:
-        said += ". It was not the generation's own fault, so the next run tries it again"
-    elif taken and taken.holder and not taken.holder.runs():
-        said += ". The turn was lost meanwhile (was this node cut off from etcd?), so the next run tries the generation again"
+        message += ". It was not the generation's own fault, so the next run tries it again"
+    elif lock and lock.holder and not lock.holder.runs():
+        message += (
+            ". The restart lock was lost meanwhile (was this node cut off from etcd?), so the next run tries the generation again"
+        )
     else:
         try:
-            store.remember_failure(home, generation, answer.said)
+            store.record_failure(home, generation, answer.message)
         except OSError as exc:
-            said += f". The next run tries the failed one again, as its failure could not be recorded: {exc}"
-    _settle(row, plan, taken)
-    _report(row, plan, both, before, "old serving", said)
-    return said
+            message += f". The next run tries the failed one again, as its failure could not be recorded: {exc}"
+    _settle(row, plan, lock)
+    _report(row, plan, both, before, "old serving", message)
+    return message
 
 
-def _put_back(row: Row, good: str, since: float | None) -> None:
+def _restore_good(row: Row, good: str, since: float | None) -> None:
     """Let the process run from the good generation; without ``since`` it only has to read its files again."""
     store.promote(row["home"], good)
     process.install_unit(row)
     try:
-        owners.belong(row)
+        owners.fix_ownership(row)
     finally:  # it may serve even if something could not be given back
         if since is None:
             store.touch(row["home"])
@@ -419,9 +427,9 @@ def _put_back(row: Row, good: str, since: float | None) -> None:
             processes.restart(row["name"])
 
 
-def _remember(row: Row, generation: str) -> None:
+def _mark_good(row: Row, generation: str) -> None:
     """Let ``good`` lead to what passed its gate. Nothing else moves it."""
-    _begin(row, Step.REMEMBER)
+    _begin(row, Step.MARK_GOOD)
     store.promote(row["home"], generation, link="good")
     store.prune(row["home"], row["keep_generations"])
     identity.remember(row)
@@ -434,9 +442,9 @@ def _publish() -> None:
         published.publish(pillar.components())
 
 
-def _settle(row: Row, plan: Plan, taken: Taken | None) -> None:
-    """Keep the turn until load balancers, which ask at intervals, use a restarted API server again."""
+def _settle(row: Row, plan: Plan, lock: Lock | None) -> None:
+    """Keep the restart lock until load balancers, which ask at intervals, use a restarted API server again."""
     settle_s = row["turn"]["settle_s"]
-    if settle_s and taken and row["name"] == "kube-apiserver" and plan.starts:
+    if settle_s and lock and row["name"] == "kube-apiserver" and plan.starts:
         _begin(row, Step.SETTLE, f"{settle_s} s")
         time.sleep(settle_s)

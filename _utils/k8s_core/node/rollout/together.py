@@ -6,7 +6,7 @@ from k8s_core.node.generation import disk, owners, store
 from k8s_core.system import processes
 
 
-def stand(row: Row) -> str:
+def stop_and_promote(row: Row) -> str:
     """
     Stop a component and promote its declared generation, which passed its rehearsal; nothing starts. Returns the generation.
 
@@ -17,7 +17,7 @@ def stand(row: Row) -> str:
         processes.systemctl("stop", f"{row['name']}.service")
     store.promote(row["home"], generation)
     process.install_unit(row)
-    owners.belong(row)
+    owners.fix_ownership(row)
     return generation
 
 

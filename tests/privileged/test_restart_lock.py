@@ -1,4 +1,4 @@
-"""The turn: whom it asks before something that serves is interrupted, against real TLS servers on the loopback."""
+"""The restart lock: whom it asks before something that serves is interrupted, against real TLS servers on the loopback."""
 
 import http.server
 import time
@@ -55,7 +55,7 @@ def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, se
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
     with pytest.raises(CommandExecutionError) as raised:
-        node.core["node.component.turn.neighbours_ready"](row)
+        node.core["node.component.restart_lock.neighbours_ready"](row)
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
         "controller-2 is not ready (/readyz said 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
@@ -69,11 +69,11 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
     here, there = server(), server(status=500)
     live, _ = prepared(A, here)
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
-    assert node.core["node.component.turn.refusals"](prepared(A, 1)[0]) == []
-    assert node.core["node.component.turn.refusals"](prepared(A, here)[0]) == []
+    assert node.core["node.component.restart_lock.refusals"](prepared(A, 1)[0]) == []
+    assert node.core["node.component.restart_lock.refusals"](prepared(A, here)[0]) == []
     live, _ = prepared(A, there)
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
-    (said,) = node.core["node.component.turn.refusals"](prepared(A, 1)[0])
+    (said,) = node.core["node.component.restart_lock.refusals"](prepared(A, 1)[0])
     assert said.startswith("controller-2 is not ready (")
     assert said.endswith("; /readyz said 500)")
 
@@ -83,10 +83,10 @@ def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     process = node.fake("system.processes.of_unit", return_value=Process(pid=7))
     began = time.monotonic()
-    assert node.core["node.component.endpoint.serves"](row, patience_s=1) is False
+    assert node.core["node.component.endpoint.serves"](row, timeout_s=1) is False
     assert time.monotonic() - began >= 1
     process.return_value = Process()
-    assert node.core["node.component.endpoint.serves"](row, patience_s=60) is False
+    assert node.core["node.component.endpoint.serves"](row, timeout_s=60) is False
 
 
 def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
@@ -100,24 +100,24 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     with pytest.raises(
         CommandExecutionError, match="no leader; nothing was touched. This step needs an answer from etcd"
     ) as told:
-        node.core["node.component.turn.take"](row | {"etcdctl": str(etcdctl)})
+        node.core["node.component.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
     assert "ignore" not in str(told.value)
     assert not Path("/proc", holder.read_text().strip()).exists()
 
 
 def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, server, monkeypatch):
-    """It sent one byte every now and then, and held the turn of this node for ever."""
+    """It sent one byte every now and then, and held the restart lock of this node for ever."""
     monkeypatch.setitem(node.core.names("system.https"), "TIMEOUT_S", 0.5)
     row, _ = prepared(A, server(drips_s=4))
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
-    (said,) = node.core["node.component.turn.refusals"](row)
+    (said,) = node.core["node.component.restart_lock.refusals"](row)
     assert time.monotonic() - began < 2
     assert said.startswith("controller-2 is not ready (")
 
 
 def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
-    """In a long outage etcdctl warns again and again; a full pipe stopped it, and the turn with it."""
+    """In a long outage etcdctl warns again and again; a full pipe stopped it, and the restart lock with it."""
     row, _ = prepared(A, 6443)
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     etcdctl, goes_on = Path(row["home"]) / "etcdctl", Path(row["home"]) / "goes-on"
@@ -127,7 +127,7 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
         f"touch {goes_on}; echo 'Error: at last' >&2; exec sleep 60 ;; esac\n"
     )
     etcdctl.chmod(0o755)
-    turn = node.core["node.component.turn.take"](row | {"etcdctl": str(etcdctl)})
+    turn = node.core["node.component.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
     deadline = time.monotonic() + 10
     while not goes_on.exists():
         assert time.monotonic() < deadline
@@ -138,7 +138,7 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
 
 
 def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question_is_for_the_own_member_alone(node, prepared):
-    """Else the turn ends while the member that holds it restarts, and its failure counts as one of the network."""
+    """Else the restart lock ends while the member that holds it restarts, and its failure counts as one of the network."""
     row, _ = prepared("etcd", 2379, key="client_port")
     row |= {"address": "10.8.0.101", "neighbours": {"controller-2": "10.8.0.102", "controller-3": "fd00::3"}}
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
@@ -152,7 +152,7 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     )
     etcdctl.chmod(0o755)
     row |= {"etcdctl": str(etcdctl)}
-    turn = node.core["node.component.turn.take"](row)  # a lock and a put
+    turn = node.core["node.component.restart_lock.acquire"](row)  # a lock and a put
     node.core["node.etcd.etcdctl.get"](row, "/a/")
     assert turn.runs() is True
     turn.end()
@@ -175,14 +175,14 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
     api, row = (prepared(name, port, section="apiserver")[0] for name in (A, component))
     for one in (api, row):
         node.core["node.generation.store.promote"](one["home"], node.core["node.generation.store.prepare"](one))
-    assert node.core["node.component.turn.refusals"](row) == []
+    assert node.core["node.component.restart_lock.refusals"](row) == []
 
 
 @pytest.mark.parametrize(
     ("answers", "serves"), [({"nobody": 401}, True), ({"status": 500, "nobody": 401}, False), ({"status": 401}, False)]
 )
 def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_formula(node, prepared, server, answers, serves):
-    """It counted as one that does not serve, and so was interrupted without the turn."""
+    """It counted as one that does not serve, and so was interrupted without the restart lock."""
     row, _ = prepared(A, server(**answers), {"apiserver": {"settings": {"bind-address": "127.0.0.1"}}})
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     assert node.core["node.component.endpoint.serves"](row) is serves
@@ -223,7 +223,7 @@ def test_neighbours_that_answer_no_strangers_are_asked_as_the_api_server_where_s
         row, staged = prepared(S, port, section="apiserver")
     else:
         row = api
-    assert node.core["node.component.turn.refusals"](row, staged) == []
+    assert node.core["node.component.restart_lock.refusals"](row, staged) == []
 
 
 def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(node, prepared):
@@ -237,4 +237,4 @@ def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(node, pre
 def test_without_an_api_server_of_the_formula_there_is_no_neighbour_to_ask(node, rows):
     row = rows({"apiserver": {"enabled": False}})[S]
     assert row["neighbours"] and row["api"] is None
-    assert node.core["node.component.turn.refusals"](row) == []
+    assert node.core["node.component.restart_lock.refusals"](row) == []

@@ -15,7 +15,7 @@ def members(core):
 
     def made(*sizes, full=True):
         statuses = [{"dbSize": size * MIB, "dbSizeInUse": used * MIB, "dbSizeQuota": quota * MIB} for size, used, quota in sizes]
-        return [core["node.etcd.room.of"]({**one, "errors": [ALARM] if full else None}) for one in statuses]
+        return [core["node.etcd.quota.of"]({**one, "errors": [ALARM] if full else None}) for one in statuses]
 
     return made
 
@@ -36,8 +36,8 @@ def members(core):
     ],
 )
 def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
-    assert core["node.etcd.room.way"](members(*sizes), declared and declared * MIB) == way
-    assert core["node.etcd.room.way"](members(*sizes, full=False), declared and declared * MIB) == "none"
+    assert core["node.etcd.quota.way"](members(*sizes), declared and declared * MIB) == way
+    assert core["node.etcd.quota.way"](members(*sizes, full=False), declared and declared * MIB) == "none"
 
 
 @pytest.mark.parametrize(
@@ -46,14 +46,14 @@ def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
 )
 def test_a_quota_without_room_for_the_data_is_refused_while_etcd_takes_writes(node, rows, members, sizes, full, refused):
     row = rows({"etcd": {"settings": {"quota-backend-bytes": 18 * MIB + 1}}})["etcd"]
-    node.fake("node.etcd.room.ask", return_value=members(*sizes, full=full))
-    said = node.core["node.etcd.room.too_small"](row)
+    node.fake("node.etcd.quota.ask", return_value=members(*sizes, full=full))
+    said = node.core["node.etcd.quota.too_small"](row)
     assert len(said) == refused
     assert not refused or "18 MiB are declared, and etcd's data take 17 MiB (8 MiB in use)" in said[0]
 
 
 def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
-    assert [core["node.etcd.room.limit"](value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
+    assert [core["node.etcd.quota.limit"](value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
         0,
         16000000,
     ]
@@ -69,7 +69,7 @@ def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
 )
 def test_health_tells_of_the_room_before_there_is_none(core, members, sizes, full, ok, said):
     (room,) = members(sizes, full=full)
-    answer = core["node.etcd.room.judged"](room)
+    answer = core["node.etcd.quota.assess"](room)
     assert answer[0] is ok
     assert said in answer[1]
 
@@ -106,7 +106,7 @@ def etcdctl(node, rows, tmp_path_factory):
 def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
     row, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
     with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd has no room") as raised:
-        node.core["node.component.turn.take"](row)
+        node.core["node.component.restart_lock.acquire"](row)
     assert "`salt-run k8s_rollout.defragment`" in str(raised.value)
     assert '"ignore": ["turn"]' in str(raised.value)
 

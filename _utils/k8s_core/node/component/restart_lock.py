@@ -1,4 +1,4 @@
-"""The turn: the right to restart or reload something that serves. One holder per cluster, by a lock in etcd."""
+"""The restart lock: the right to interrupt something that serves. One holder per cluster, by a lock in etcd."""
 
 import contextlib
 import itertools
@@ -12,23 +12,23 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config.rows import ApiRow, Row
 from k8s_core.node.component import endpoint, process
-from k8s_core.node.etcd import etcdctl, members, room
+from k8s_core.node.etcd import etcdctl, members, quota
 from k8s_core.node.generation import disk
 from k8s_core.system import https, run
 from k8s_core.system.pki import founding
 
-PATIENCE_S = 5  # between two looks at who holds the turn
+POLL_S = 5  # between two looks at who holds the restart lock
 SILENCE_S = 45  # an etcd that elects a leader, or a member that starts, is back before
 
 
-class Held(FormulaError):
-    """Another node has the turn."""
+class LockHeld(FormulaError):
+    """Another node has the restart lock."""
 
 
 @contextlib.contextmanager
-def holding(row: Row, directory: str | None = None) -> Iterator[run.Companion | None]:
-    """Hold the turn in a context, unless the operator said to ignore it (it is None then); see ``take``."""
-    holder = None if "turn" in row["ignore"] else take(row, directory)
+def held(row: Row, directory: str | None = None) -> Iterator[run.Companion | None]:
+    """Hold the restart lock in a context, unless the operator said to ignore it (it is None then); see ``acquire``."""
+    holder = None if "turn" in row["ignore"] else acquire(row, directory)
     try:
         yield holder
     finally:
@@ -36,15 +36,15 @@ def holding(row: Row, directory: str | None = None) -> Iterator[run.Companion | 
             holder.end()
 
 
-def take(row: Row, directory: str | None = None) -> run.Companion:
+def acquire(row: Row, directory: str | None = None) -> run.Companion:
     """
-    Take the turn for a component of this node, waiting for it up to the pillar's deadline.
+    Take the restart lock for a component of this node, waiting for it up to the pillar's deadline.
 
     directory
         Where its generation is prepared, if nothing of it is live yet and something else is to be adopted.
 
-    Returns the program that holds the lock: the turn lasts until it ends, which it does if this node is cut off from etcd for so
-    long that the lock's lease runs out. While it waits, the master is told who holds the turn. Raises FormulaError if it
+    Returns the program that holds the lock until it ends, which it does if this node is cut off from etcd for so
+    long that the lock's lease runs out. While it waits, the master is told who holds the restart lock. Raises FormulaError if it
     does not get it: with the holder and the override, or with what etcd says and how to make it answer.
     """
     turn = row["turn"]
@@ -52,16 +52,16 @@ def take(row: Row, directory: str | None = None) -> run.Companion:
     access = etcdctl.whole(row, directory)
     holder = run.Companion(command, access, etcdctl.reader(access))
     try:
-        _wait_for_turn(row, holder, directory)
+        _wait_for_lock(row, holder, directory)
         etcdctl.put(row, f"{turn['key']}-holder", f"{row['minion']} for {row['name']}", directory)
     except BaseException as exc:
         holder.end()
         if not isinstance(exc, CommandExecutionError):
             raise
-        if isinstance(exc, Held | etcdctl.PermissionDenied):
+        if isinstance(exc, LockHeld | etcdctl.PermissionDenied):
             way = messages.override("turn")
-        elif any(one.full for one in room.ask(row)):
-            way = f"A full etcd has no room for a lock. {room.WAY} {messages.override('turn')}"
+        elif any(usage.full for usage in quota.ask(row)):
+            way = f"A full etcd has no room for a lock. {quota.ADVICE} {messages.override('turn')}"
         else:
             way = etcdctl.must_answer()
         raise FormulaError(f"{exc}; nothing was touched. {way}") from exc
@@ -76,8 +76,8 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
     flags = disk.staged_flags(row, directory) if directory else disk.flags(row["home"])
     if row["name"] == "etcd":
         pair = (flags["peer-cert-file"], flags["peer-key-file"])
-        found = _not_ready(row, row["probe"]["path"], [row["port"]], flags["trusted-ca-file"], pair)
-        return found + members.quorum_refusals(row, directory)
+        errors = _not_ready(row, row["probe"]["path"], [row["port"]], flags["trusted-ca-file"], pair)
+        return errors + members.quorum_refusals(row, directory)
     if not row["api"]:
         return []  # no API server is the formula's here
     client = endpoint.client(flags if directory and row["name"] == "kube-apiserver" else disk.flags(row["api"]["home"]))
@@ -86,7 +86,7 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
 
 def _not_ready(row: Row, path: str, ports: list[int], authority: str, pair: tuple[str, str] | None) -> list[str]:
     """Return a sentence for each neighbour that the cluster had before and that does not answer ``path`` with 200."""
-    found, newcomers = [], founding.newcomers(row)
+    errors, newcomers = [], founding.newcomers(row)
     for minion, address in row["neighbours"].items():
         if minion in newcomers:
             continue
@@ -103,8 +103,8 @@ def _not_ready(row: Row, path: str, ports: list[int], authority: str, pair: tupl
                 break
             faults.append(f"{path} said {answer['status']}")
         else:
-            found.append(f"{minion} is not ready ({'; '.join(dict.fromkeys(faults))})")
-    return found
+            errors.append(f"{minion} is not ready ({'; '.join(dict.fromkeys(faults))})")
+    return errors
 
 
 def neighbours_ready(row: Row, directory: str | None = None) -> None:
@@ -116,11 +116,11 @@ def neighbours_ready(row: Row, directory: str | None = None) -> None:
         return
     timeout_s = row["turn"]["neighbours_timeout_s"]
     deadline = time.monotonic() + timeout_s
-    while found := refusals(row, directory):
+    while errors := refusals(row, directory):
         if time.monotonic() > deadline:
             what = "A second etcd member would be down" if row["name"] == "etcd" else "A second API server would be down"
             raise FormulaError(
-                f"{'; '.join(found)}. {what}. Nothing was changed. Waited {timeout_s} s "
+                f"{'; '.join(errors)}. {what}. Nothing was changed. Waited {timeout_s} s "
                 f"(kubernetes_controller:rollout:turn:neighbours_timeout_s). Repair it first: `salt 'controller-*' "
                 f"k8s_health.status` says what is wrong. {messages.override('neighbours')}"
             )
@@ -134,29 +134,29 @@ def _ports(api: ApiRow) -> list[int]:
     return list(dict.fromkeys([api["port"], int(disk.flags(api["home"]).get("secure-port", api["port"]))]))
 
 
-def _wait_for_turn(row: Row, waiting: run.Companion, directory: str | None) -> None:
+def _wait_for_lock(row: Row, waiting: run.Companion, directory: str | None) -> None:
     """Wait until ``waiting`` holds the lock. After the deadline, raise FormulaError with the reason."""
     timeout_s, key = row["turn"]["timeout_s"], f"{row['turn']['key']}-holder"
-    deadline, heard, shown, who = time.monotonic() + timeout_s, time.monotonic(), "", "somebody"
+    deadline, answered, shown, who = time.monotonic() + timeout_s, time.monotonic(), "", "somebody"
     while True:
-        line = waiting.line(min(PATIENCE_S, max(0, deadline - time.monotonic())))
+        line = waiting.line(min(POLL_S, max(0, deadline - time.monotonic())))
         if line:
             return
         if line is not None or not waiting.runs():
             reason = waiting.end() or "no reason given"
             etcdctl.raise_if_denied(row, etcdctl.whole(row, directory), reason)
-            raise FormulaError(f"etcd does not give the turn: {reason}")
+            raise FormulaError(f"cannot acquire the restart lock: {reason}")
         try:
-            who, heard = etcdctl.get(row, key, directory).get(key) or "somebody", time.monotonic()
+            who, answered = etcdctl.get(row, key, directory).get(key) or "somebody", time.monotonic()
         except CommandExecutionError as exc:
             log_ignored(exc)
-            if time.monotonic() - heard > SILENCE_S:
-                raise FormulaError(f"etcd does not give the turn: {exc}") from exc
+            if time.monotonic() - answered > SILENCE_S:
+                raise FormulaError(f"cannot acquire the restart lock: {exc}") from exc
         if time.monotonic() >= deadline:
-            raise Held(
-                f"{who} still holds the turn after {timeout_s} s. Wait until that run has ended; a run that was killed releases "
-                f"the turn within {row['turn']['ttl_s']} s"
+            raise LockHeld(
+                f"{who} still holds the restart lock after {timeout_s} s. Wait until that run has ended; a run that was "
+                f"killed releases the lock within {row['turn']['ttl_s']} s"
             )
         if who != shown:
             shown = who
-            process.tell(row["name"], "turn", f"waits for the turn, which {who} holds")
+            process.tell(row["name"], "turn", f"waits for the restart lock, which {who} holds")

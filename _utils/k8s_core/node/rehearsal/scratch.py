@@ -50,8 +50,8 @@ def clear(units: str) -> bool:
     if not os.path.exists(path):
         return False
     run.program(["systemctl", "stop", UNIT])
-    if found := re.search("^What=(/.*)$", files.text(path), re.M):
-        shutil.rmtree(found[1], ignore_errors=True)
+    if match := re.search("^What=(/.*)$", files.text(path), re.M):
+        shutil.rmtree(match[1], ignore_errors=True)
     os.unlink(path)
     return True
 

@@ -18,16 +18,16 @@ NEARLY = 0.8  # of the quota: from here on the operator reads of it
 QUOTA = "quota-backend-bytes"
 KEY = f"kubernetes_controller:etcd:settings:{QUOTA}"
 MOST_S = 300  # for a compaction, and for one member's data
-WAY = (
+ADVICE = (
     "`salt-run k8s_rollout.defragment` frees unused space. If that is not enough, delete objects that you do not need, or "
     f"raise {KEY} and run `salt-run k8s_rollout.deploy`."
 )
 
 # What is to be done: nothing; the alarm can go; it can go when all members have the declared quota; there is no room.
-Way = Literal["none", "disarm", "wait", "full"]
+Remedy = Literal["none", "disarm", "wait", "full"]
 
 
-class Room(NamedTuple):
+class Usage(NamedTuple):
     """What one member says of its data."""
 
     size: int  # bytes of its file
@@ -49,11 +49,11 @@ class Room(NamedTuple):
         return f"{self}, {_mib(self.used)} MiB in use"
 
 
-def of(status: Mapping[str, Any]) -> Room:
+def of(status: Mapping[str, Any]) -> Usage:
     """Return the room of a member by what ``etcdctl endpoint status`` has of it."""
     full = any(etcdctl.NO_SPACE.search(error) for error in status.get("errors") or [])
     size = status.get("dbSize", 0)
-    return Room(size, status.get("dbSizeInUse", size), limit(status.get("dbSizeQuota", 0)), full)
+    return Usage(size, status.get("dbSizeInUse", size), limit(status.get("dbSizeQuota", 0)), full)
 
 
 def limit(quota: Any) -> int:
@@ -66,17 +66,17 @@ def limit(quota: Any) -> int:
 def too_small(row: Row) -> list[str]:
     """Return a sentence, as a list, if the quota that etcd's ``row`` declares has no room for the data that there are."""
     declared = limit(row["settings"].get(QUOTA))
-    short = [room for room in ask(row) if room.fits() and not room.fits(declared)]
+    short = [usage for usage in ask(row) if usage.fits() and not usage.fits(declared)]
     if not short:
         return []
-    fullest = max(short, key=lambda room: room.size)
+    fullest = max(short, key=lambda usage: usage.size)
     return [
         f"{KEY}: {_mib(declared)} MiB are declared, and etcd's data take {_mib(fullest.size)} MiB ({_mib(fullest.used)} MiB in "
         "use). etcd would take no writes any more as soon as the first member has this quota. Declare a larger one."
     ]
 
 
-def ask(row: Row, everybody: bool = True) -> list[Room]:
+def ask(row: Row, everybody: bool = True) -> list[Usage]:
     """
     Return the room of each member that answers; [] also if this node has no identity to ask with. ``row`` is etcd's or, if etcd
     is not managed, the API server's.
@@ -92,49 +92,49 @@ def ask(row: Row, everybody: bool = True) -> list[Room]:
     return [of(status) for status in survey.statuses(row, access).values()]
 
 
-def way(rooms: list[Room], declared: int | None) -> Way:
+def way(usages: list[Usage], declared: int | None) -> Remedy:
     """
     Return the next step out of an alarm.
 
     declared
         The quota that the pillar declares, in bytes (see ``limit``); None if etcd is not managed.
     """
-    if not any(room.full for room in rooms):
+    if not any(usage.full for usage in usages):
         return "none"
-    if all(room.fits() for room in rooms):
+    if all(usage.fits() for usage in usages):
         return "disarm"
-    return "wait" if all(room.fits() or room.fits(declared) for room in rooms) else "full"
+    return "wait" if all(usage.fits() or usage.fits(declared) for usage in usages) else "full"
 
 
-def outlook(row: Row) -> tuple[Way, str]:
+def outlook(row: Row) -> tuple[Remedy, str]:
     """Return what leads out of an alarm, and a sentence for the operator; see ``ask`` for ``row``."""
-    rooms, managed = ask(row), row["name"] == "etcd"
-    found = way(rooms, limit(row["settings"].get(QUOTA)) if managed else None)
-    if found == "none":
-        return found, "etcd accepts writes."
-    fullest = max(rooms, key=lambda room: room.size)
-    said = {
+    usages, managed = ask(row), row["name"] == "etcd"
+    remedy = way(usages, limit(row["settings"].get(QUOTA)) if managed else None)
+    if remedy == "none":
+        return remedy, "etcd accepts writes."
+    fullest = max(usages, key=lambda usage: usage.size)
+    advice = {
         "disarm": "Every member has free space again, so the alarm can be cleared.",
         "wait": "A larger quota is declared: the alarm is cleared when all members have it.",
-        "full": WAY if managed else "This etcd is external: free some space where it runs.",
+        "full": ADVICE if managed else "This etcd is external: free some space where it runs.",
     }
-    return found, f"etcd is full and accepts no writes (NOSPACE): {fullest.in_full()}. {said[found]}"
+    return remedy, f"etcd is full and accepts no writes (NOSPACE): {fullest.in_full()}. {advice[remedy]}"
 
 
 def state(row: Row) -> tuple[bool, str] | None:
     """Return whether this node's member takes writes, and what the operator reads of its data; None without an answer."""
-    for room in ask(row, everybody=False):
-        return judged(room)
+    for usage in ask(row, everybody=False):
+        return assess(usage)
     return None
 
 
-def judged(room: Room) -> tuple[bool, str]:
+def assess(usage: Usage) -> tuple[bool, str]:
     """Return whether a member takes writes, and what the operator reads of its data."""
-    if room.full:
-        return False, f"{room.in_full()}. etcd is full and accepts no writes (NOSPACE). {WAY}"
-    if room.quota and room.size >= NEARLY * room.quota:
-        return True, f"{room.in_full()}. WARNING: etcd is nearly full. {WAY}"
-    return True, str(room)
+    if usage.full:
+        return False, f"{usage.in_full()}. etcd is full and accepts no writes (NOSPACE). {ADVICE}"
+    if usage.quota and usage.size >= NEARLY * usage.quota:
+        return True, f"{usage.in_full()}. WARNING: etcd is nearly full. {ADVICE}"
+    return True, str(usage)
 
 
 def disarm(row: Row) -> None:
@@ -155,8 +155,8 @@ def with_its_alarms(row: Row) -> Row:
 def compact(row: Row) -> None:
     """Compact etcd, so that only present versions stay. API servers do this every five minutes, but not in a full etcd."""
     access = etcdctl.whole(row)
-    told = survey.statuses(row, access)
-    revision = max((one["header"]["revision"] for one in told.values()), default=0)
+    statuses = survey.statuses(row, access)
+    revision = max((status["header"]["revision"] for status in statuses.values()), default=0)
     try:
         etcdctl.ask(row, ["compact", "--physical", str(revision)], access, timeout_s=MOST_S)
     except CommandExecutionError as exc:
