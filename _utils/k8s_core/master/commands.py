@@ -1,7 +1,6 @@
 """The two ways into the engine: a command of ``salt-run``, and the state of an orchestration."""
 
 import collections
-import functools
 import logging
 from collections.abc import Callable
 from typing import Any
@@ -27,13 +26,13 @@ def run(
 
     ``answer`` makes another text for the end, which then has standard output for itself. ``what`` is another noun for the run.
     """
-    show = functools.partial(terminal.show, declaration.opts)
-    reporter = _execute(request, declaration, what, functools.partial(show, aside=answer is not None))
+    progress = terminal.printer(declaration.opts, aside=answer is not None)
+    reporter = _execute(request, declaration, what, progress)
     text = (answer or summary.summary)(reporter.record)
     reporter.append_to_log(text)
     if reporter.location:
-        show(reporter.location, aside=answer is not None)
-    show(text if answer or not reporter.location else f"\n{text}")
+        progress(reporter.location)
+    terminal.printer(declaration.opts)(text if answer or not reporter.location else f"\n{text}")
     return reporter.record
 
 

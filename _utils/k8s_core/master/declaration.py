@@ -38,7 +38,8 @@ class Declaration:
     @functools.cached_property
     def stored(self) -> Mapping[str, Any]:
         """The pillar of the master's own id. Raises ``Unrendered`` with file and line."""
-        grains = self.opts.get("grains") or salt.loader.grains(self.opts)
+        # The grain fqdns takes a reverse lookup of each address, and logs an error for each that has no name.
+        grains = self.opts.get("grains") or salt.loader.grains({**self.opts, "enable_fqdns_grains": False})
         return self._compile(self.opts["id"], grains)
 
     def reload(self) -> "Declaration":

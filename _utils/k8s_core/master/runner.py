@@ -92,7 +92,7 @@ class Runner:
             raise _Outdated
 
     def show(self, text: str, aside: bool = False) -> None:
-        terminal.show(self._opts, text, aside)
+        terminal.printer(self._opts, aside)(text)
 
     def failed(self, error: str) -> Record:
         """Show an error, and return it as a dictionary: Salt takes the exit status only from that."""

@@ -55,7 +55,7 @@ class NodeStatus(TypedDict, total=False):
     keys: InUse
     member: MemberStatus
     due: list[str]  # the components for which a run would find something to do
-    converged: bool  # a test run of the whole formula found nothing to do; missing if there was none
+    converged: bool  # a test run of all else found nothing to do; missing if there was none
     health: Health
 
 

@@ -2,17 +2,25 @@
 
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from k8s_core.errors import suppress
 
 
-def show(opts: Mapping[str, Any], text: str, aside: bool = False) -> None:
-    """Print on standard output; on standard error with ``aside``, and if Salt prints the result itself (``--out``)."""
-    with suppress(OSError, ValueError):  # the terminal may be gone
-        if not opts.get("quiet"):
-            print(printable(text), file=sys.stderr if aside or opts.get("output") else sys.stdout, flush=True)
+def printer(opts: Mapping[str, Any], aside: bool = False) -> Callable[[str], None]:
+    """
+    Return a function that prints on standard output; on standard error with ``aside``, and if Salt prints the result itself
+    (``--out``). It works in any thread, which the loader's options do not.
+    """
+    quiet, aside = bool(opts.get("quiet")), aside or bool(opts.get("output"))
+
+    def show(text: str) -> None:
+        with suppress(OSError, ValueError):  # the terminal may be gone
+            if not quiet:
+                print(printable(text), file=sys.stderr if aside else sys.stdout, flush=True)
+
+    return show
 
 
 def printable(text: str) -> str:

@@ -27,7 +27,7 @@ class Survey(Step):
     """Changes nothing but the formula's code on the controllers."""
 
     title: str = "Every controller answers and has a valid pillar"
-    compare: Options | None = None  # a controller whose components are up to date tests the whole formula with these
+    compare: Options | None = None  # a controller whose components are up to date tests all else with these
     required: bool = True  # False: controllers may be missing
     part = "controllers"
 
@@ -106,7 +106,7 @@ def apply(run: Run, nodes: Sequence[str], sls: Sequence[str], values: Mapping[st
                 run.health[node] = {"serving": True, "certificates": state["certificates"]}
     if changed := [node for node, response in responses.items() if result.changed(response)]:
         return Result(f"{'Would change' if run.test else 'Changed'} {', '.join(changed)}.", run.changed, responses=responses)
-    return Result("Nothing to change.", responses=responses)
+    return Result("Passed.", responses=responses)
 
 
 @dataclass(frozen=True)

@@ -41,9 +41,10 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
         raise FormulaError("This master has a single cluster, without a name: `salt-run k8s_rollout.deploy`.")
     for name in chosen:
         declaration.declared(name)
-    ended = roll(dict.fromkeys(chosen), at_once, deploy_cluster, lambda text: terminal.show(declaration.opts, text))
+    show = terminal.printer(declaration.opts)
+    ended = roll(dict.fromkeys(chosen), at_once, deploy_cluster, show)
     if left := [name for name in chosen if name not in ended]:
-        terminal.show(declaration.opts, f"Not begun: {', '.join(left)}")
+        show(f"Not begun: {', '.join(left)}")
     verdicts = {name: ended[name][1] if name in ended else "was not begun" for name in chosen}
     return {"retcode": int(bool(left) or not all(passed for passed, _ in ended.values())), "clusters": verdicts}
 

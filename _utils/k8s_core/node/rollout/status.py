@@ -21,6 +21,8 @@ from k8s_core.system import https, pillar, rendering, synced
 from k8s_core.system.loader import __opts__, __salt__
 from k8s_core.system.pki import expiry
 
+# What init.sls has beside the components, for which ``decision.due`` speaks. They include binaries, preflight and prepare.
+BESIDE_COMPONENTS = [f"kubernetes_controller.{name}" for name in ("prepare", "objects", "links", "endpoint", "backups", "health")]
 KUBELET_S, KUBELETS_AT_ONCE = 2, 64
 
 
@@ -48,7 +50,7 @@ def survey(known: transition.Known | None, lost: Collection[str], compare: Mappi
     if compare is not None and not status["due"]:
         # A test run cannot disturb another state run, so it need not wait for one.
         options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(compare), **pillar.named_environment()}
-        status["converged"] = result.converged(__salt__["state.sls"]("kubernetes_controller", **options))
+        status["converged"] = result.converged(__salt__["state.sls"](BESIDE_COMPONENTS, **options))
     return status
 
 
