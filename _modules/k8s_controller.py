@@ -23,7 +23,11 @@ CALLABLE = ("k8s_controller.", "k8s_csr.", "k8s_backup.step", "k8s_component.sta
 
 
 def survey(
-    known: dict[str, list[str]] | None = None, lost: Sequence[str] = (), compare: dict[str, Any] | None = None, test: bool = True
+    known: dict[str, list[str]] | None = None,
+    lost: Sequence[str] = (),
+    compare: dict[str, Any] | None = None,
+    test: bool = True,
+    wait: bool = False,
 ) -> NodeStatus:
     """
     Return what this controller finds in its present pillar, what it runs, and what a rollout would have to do here.
@@ -36,6 +40,8 @@ def survey(
         If all components are up to date: the pillar (dict) for a test run of all else (default: there is none).
     test
         False: also do what a rollout does where nothing changes, such as removing what interrupted runs left.
+    wait
+        True: unless ``test``, first let a state run end that is under way here (default False).
 
     CLI Example:
 
@@ -43,6 +49,8 @@ def survey(
 
         salt 'controller-1' k8s_controller.survey compare='{}'
     """
+    if wait and not test:
+        status.wait_for_state_runs()
     return status.survey(known, lost, compare, test)
 
 

@@ -14,7 +14,7 @@ from k8s_core.system.loader import __opts__, __pillar__, __salt__
 # The keys of the pillar that may have values for this run only. Other keys, with secrets, are not copied.
 HANDED_ON = (
     "kubernetes_controller", "kubernetes_controller_cluster", "kubernetes_controller_restore", "kubernetes_controller_worker",
-    request.OVERRIDES,
+    "kubernetes_controller_left", request.OVERRIDES,
 )  # fmt: skip
 
 
@@ -41,7 +41,7 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     mods, keys = mods or [name], (*HANDED_ON, *(request.ARGUMENTS if again else ()))
     pillar = {key: __pillar__.get(key) for key in keys if key in __pillar__}
     pillar["kubernetes_controller_synced"] = True  # a second round would be endless
-    environment = {"pillarenv": __opts__.get("pillarenv")}
+    environment = {"pillarenv": __opts__.get("pillarenv"), "orchestration_jid": globals().get("__orchestration_jid__")}
     if not __opts__.get("lock_saltenv"):
         environment["saltenv"] = globals().get("__env__", "base")  # which Salt gives each state
     response = __salt__["state.sls"](mods, concurrent=True, queue=False, test=__opts__["test"], pillar=pillar, **environment)

@@ -43,8 +43,8 @@ def run(name: str, workflow: str) -> dict[str, Any]:
         if __opts__.get("__role") != "master":
             raise FormulaError("A workflow runs on the master: use `salt-run state.orchestrate`.")
         typed = salt.utils.args.parse_input(__opts__.get("arg") or [], condition=False)
-        declaration = _declaration(typed[1])
-        return commands.run_as_state(name, _request(workflow, declaration, *typed), declaration)
+        declaration, jid = _declaration(typed[1]), globals().get("__orchestration_jid__")  # which Salt gives each state
+        return commands.run_as_state(name, _request(workflow, declaration, *typed), declaration, jid)
     except FormulaError as exc:
         return {"name": name, "result": False, "changes": {}, "comment": f"{exc}\nNothing was started."}
 

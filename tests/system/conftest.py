@@ -333,7 +333,9 @@ class States:
 
     def __init__(self, answer):
         self.answer = answer
-        self.states = list(answer.values()) if isinstance(answer, dict) else []
+        # Salt gives the steps of a workflow the ID of their parent. Only the key has their own.
+        states = answer.items() if isinstance(answer, dict) else ()
+        self.states = [{**state, "__id__": key.split("_|-")[1]} for key, state in states]
 
     @property
     def ok(self):

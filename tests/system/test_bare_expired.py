@@ -69,7 +69,7 @@ def test_a_cluster_whose_cas_have_all_ended_is_brought_back_as_the_docs_say(bare
     status, table = bare.health()
     assert status == 0, table
     done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
-    assert (done.returncode, "0 components changed" in done.stdout) == (0, True), done.stdout[-3000:]
+    assert (done.returncode, "Nothing to do" in done.stdout) == (0, True), done.stdout[-3000:]
 
 
 def test_a_cluster_whose_certificates_have_all_ended_is_brought_back_as_the_docs_say(bare, code_blocks):
@@ -88,4 +88,4 @@ def test_a_cluster_whose_certificates_have_all_ended_is_brought_back_as_the_docs
     assert "kube-system" in bare.kubectl("get", "namespaces", "-o", "name").stdout
     done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
     assert (done.returncode, "succeeded" in done.stdout) == (0, True), done.stdout[-3000:]
-    assert "0 components changed" in done.stdout
+    assert "Nothing to do" in done.stdout

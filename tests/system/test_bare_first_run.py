@@ -136,7 +136,7 @@ def test_what_the_formula_did_not_start_is_named_and_left_alone_until_the_operat
 
 def test_the_command_of_the_readme_leads_there_shows_it_and_can_be_repeated(bare):
     """``./lab/lab up``, whose first half, which boots nodes, is in test_lab.py."""
-    for count, end in ((1, "12 components changed"), (0, "0 components changed")):
+    for count, end in ((1, "12 components changed"), (0, "Nothing to do")):
         done = bare.lab_up()
         assert done.returncode == 0, done.stdout + done.stderr
         lines = done.stdout.splitlines()

@@ -55,7 +55,7 @@ def is_whole(cluster):
     status, table = cluster.health()
     assert status == 0, table
     said = runner(cluster, "k8s_rollout.deploy")
-    assert "0 components changed" in said, said[-3000:]
+    assert "Nothing to do" in said, said[-3000:]
 
 
 def move(cluster, first):

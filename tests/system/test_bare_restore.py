@@ -51,7 +51,7 @@ def is_whole(cluster, stored):
     status, table = cluster.health()
     assert status == 0, table
     said = runner(cluster, "k8s_rollout.deploy")
-    assert "0 components changed" in said, said[-3000:]
+    assert "Nothing to do" in said, said[-3000:]
 
 
 def restored(cluster, *words):
@@ -101,7 +101,7 @@ def test_a_new_master_takes_over_a_cluster_that_runs_as_the_docs_say(bare_shared
         done = bare_shared.lab.salt_run("k8s_rollout.plan", check=False, timeout=600)
         print(f"{done.stdout[-3000:]}\n{done.stderr[-3000:]}\nafter {time.monotonic() - began:.0f} s, away {poll.longest:.1f} s")
         assert done.returncode == 0
-        assert "0 components changed" in runner(bare_shared, "k8s_rollout.deploy")
+        assert "Nothing to do" in runner(bare_shared, "k8s_rollout.deploy")
     assert not bare_shared.renewed(running)
     new_master.wait_for_minions(bare_shared.lab)
 

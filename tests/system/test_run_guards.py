@@ -52,4 +52,4 @@ def test_runner_waits_for_state_orchestrate(cluster):
     """
     first, second, output = cluster.lab.master.exec(["bash", "-c", script], timeout=600).stdout.split("\n", 2)
     assert (first, second) == ("0", "0"), output
-    assert "waits for the orchestration of " in output
+    assert "waits for the rollout of " in output

@@ -42,7 +42,7 @@ def test_a_changed_flag_is_told_as_it_happens_and_in_a_table(cluster, pillar, de
             "gate",
         ]
         started.append(next(i for i, line in enumerate(lines) if f"scheduler of {node}: starts" in line))
-        ended = next(i for i, line in enumerate(lines) if f"scheduler of {node}: ended, changed {node}" in line)
+        ended = next(i for i, line in enumerate(lines) if f"scheduler of {node}: Changed {node}" in line)
         assert any("kube-scheduler" in line and node in line for line in lines[started[-1] : ended])
         assert re.search(rf"^{node} +kube-scheduler .* \d+\.\d s ", rest[rest.index("\nnode ") :], re.M)
     assert started == sorted(started)
@@ -67,8 +67,8 @@ def test_json_is_all_that_standard_output_has_where_it_is_asked_for(cluster, dep
     record = last(cluster)
     assert json.loads(done.stdout) == record
     assert (done.returncode, record["result"], record["rows"]) == (0, "ok", [])
-    assert len(lines_of(done.stderr)) > 10
-    assert f"unchanged: {', '.join(NODES)}" in done.stderr
+    assert done.stderr.splitlines()[-1].endswith("Nothing to do.")
+    assert len(done.stderr.splitlines()) <= 8
     # For Salt's own job cache and for reactors it was a success, too.
     jobs = json.loads(cluster.lab.salt_run("--out=json", "jobs.list_jobs", "search_function=runner.k8s_rollout.deploy").stdout)
     shown = json.loads(cluster.lab.salt_run("--out=json", "jobs.print_job", max(jobs)).stdout)
@@ -133,7 +133,8 @@ def test_a_one_run_pillar_reaches_the_orchestration(cluster, deploy):
     assert "kubernetes_controller:rollout:record_dri: no such key (nearest: record_dir)." in done.stdout
 
 
-def test_ctrl_c_stops_a_rollout_after_the_step_that_runs(cluster):
+def test_ctrl_c_stops_a_rollout_after_the_step_that_runs(cluster, pillar):
+    pillar({"scheduler": {"settings": {"v": 5}}})
     status, said = signalled(cluster, DEPLOY, "of controller-1: starts")
     assert status == 1
     before, _, after = said.partition("stopping: the current step finishes")
@@ -143,16 +144,20 @@ def test_ctrl_c_stops_a_rollout_after_the_step_that_runs(cluster):
     assert last(cluster)["result"] == "stopped"
 
 
-def test_a_closed_terminal_does_not_stop_a_rollout(cluster):
+def test_a_closed_terminal_does_not_stop_a_rollout(cluster, pillar):
+    pillar({"scheduler": {"settings": {"v": 5}}})
     status, _ = signalled(cluster, DEPLOY, "of controller-1: starts", "HUP")
     assert status == 0
     assert last(cluster)["result"] == "ok"
 
 
-def test_the_death_of_the_orchestration_is_told_and_nothing_hangs(cluster):
-    status, said = signalled(cluster, DEPLOY, "of controller-1: starts", "KILL", "$(pgrep -P $runner)")
-    assert status == 1
-    assert "The orchestration's process ended without an answer (status -9)" in said
+def test_killed_run_is_resumed(cluster, pillar, deploy):
+    before = cluster.processes()
+    pillar({"scheduler": {"settings": {"v": 5}}})
+    signalled(cluster, DEPLOY, "scheduler of controller-1: starts", "KILL")
+    assert "was cut off" in cluster.lab.salt_run("k8s_rollout.last", check=False).stdout
+    assert deploy().returncode == 0
+    assert cluster.renewed(before) == {(node, "kube-scheduler") for node in NODES}
 
 
 def test_without_a_salt_master_nothing_is_started(cluster, deploy):
@@ -164,7 +169,7 @@ def test_without_a_salt_master_nothing_is_started(cluster, deploy):
         master.exec(["systemctl", "start", "salt-master"])
         cluster.wait_for("the minions", lambda: len(cluster.lab.salt("*", "test.ping", check=False).stdout.split()) == 6)
     assert done.returncode == 1
-    assert "event bus does not answer, so nothing was started" in done.stdout
+    assert "Cannot reach the salt-master" in done.stdout
 
 
 def test_a_minion_that_does_not_answer_is_named(cluster, deploy):
@@ -176,6 +181,5 @@ def test_a_minion_that_does_not_answer_is_named(cluster, deploy):
         node.exec(["systemctl", "start", "salt-minion"])
         cluster.wait_for("the minion", lambda: "True" in cluster.lab.salt(node.name, "test.ping", check=False).stdout)
     assert done.returncode == 1
-    assert f"still preparing the steps; no answer yet from {node.name}\n" in done.stdout, done.stdout
     assert f"    kubernetes_controller:controllers:{node.name}: the minion did not answer" in done.stdout, done.stdout
     assert "    Nothing was changed on the master or on a node." in done.stdout

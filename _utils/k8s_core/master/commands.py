@@ -36,9 +36,9 @@ def run(
     return reporter.record
 
 
-def run_as_state(name: str, request: Request, declaration: Declaration) -> dict[str, Any]:
+def run_as_state(name: str, request: Request, declaration: Declaration, jid: str | None = None) -> dict[str, Any]:
     """Run a workflow for ``state.orchestrate``. Salt lists each step as a state of its own, after the one that is returned."""
-    reporter = _execute(request, declaration, None, log.info, log.warning)
+    reporter = _execute(request, declaration, None, log.info, log.warning, jid)
     record, text = reporter.record, summary.summary(reporter.record)
     reporter.append_to_log(text)
     steps, changes, repeats = [], {}, collections.Counter[str]()
@@ -67,8 +67,9 @@ def _execute(
     what: str | None,
     show: Callable[[str], None],
     alert: Callable[[str], None] | None = None,
+    jid: str | None = None,
 ) -> Reporter:
     workflow, opts = WORKFLOWS[request.workflow], declaration.opts
-    reporter = Reporter(salt.utils.jid.gen_jid(opts), what or workflow.noun, request, show, alert or show)
+    reporter = Reporter(jid or salt.utils.jid.gen_jid(opts), what or workflow.noun, request, show, alert or show)
     engine.run(workflow.steps, request, declaration, reporter)
     return reporter

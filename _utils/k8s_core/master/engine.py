@@ -2,13 +2,16 @@
 
 import collections
 import contextlib
+import itertools
 import logging
+import os
 import signal
 import threading
 import traceback
-from collections.abc import Callable, Iterable, Iterator
-from typing import Protocol
+from collections.abc import Callable, Iterable, Iterator, Mapping
+from typing import Any, Protocol
 
+import salt.utils.msgpack
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
@@ -43,9 +46,12 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
         return
     with reporter.recording(directory), stop_signals() as stop, contextlib.ExitStack() as stack:
 
+        def stop_requested() -> bool:
+            return stop.is_set() or _is_soft_killed(declaration.opts, reporter.record["jid"])
+
         def keep_waiting(holder: str) -> bool:
             reporter.waits_for_lock(holder)
-            return not stop.is_set()
+            return not stop_requested()
 
         if not request.test and not stack.enter_context(run_lock(directory, reporter.description, keep_waiting)):
             reporter.refused(refusal("This run has the lock", "Another run still changes this cluster. Nothing was started."))
@@ -58,9 +64,9 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
             reporter.refused(refusal(VALID_PILLAR, str(exc)))
             return
         transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
-        transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop.is_set())
+        transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested())
         stack.callback(transport.close)
-        context = Run(request, config, declaration, transport, stop.is_set)
+        context = Run(request, config, declaration, transport, stop_requested)
         outcome = execute([Plan("The workflow is planned", lambda _: workflow(config, request))], context, reporter)
         with suppress(CommandExecutionError, OSError):  # the run has ended, and its result is to be shown
             survey.complete_health(context)
@@ -77,9 +83,9 @@ def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
             queue.extendleft(reversed(_expand(step, run)))
         elif not (result := _execute_step(step, run, observer)).passed:
             outcome = result.outcome
-            for remedy in step.on_failure:
+            for remedy in itertools.takewhile(lambda _: not run.stop_requested(), step.on_failure):
                 _execute_step(remedy, run, observer)
-            queue = collections.deque(later for later in queue if later.title not in [done.title for done in step.on_failure])
+                queue = collections.deque(later for later in queue if later.title != remedy.title)
     while run.undo and outcome is not Outcome.OK:
         _execute_step(run.undo.pop(), run, observer)
     observer.skipped(queue)
@@ -113,6 +119,19 @@ def _internal_error(error: Exception) -> str:
     frame = traceback.extract_tb(error.__traceback__)[-1]
     place = f"{frame.filename.rpartition('/')[2]}, {frame.name}, line {frame.lineno}"
     return f"Internal error of the formula: {type(error).__name__} in {place}. Please report it, with the output of `-l debug`."
+
+
+def _is_soft_killed(opts: Mapping[str, Any], jid: str) -> bool:
+    """
+    Tell whether somebody ran ``salt-run state.soft_kill JID``: the way to stop a run of a schedule, a reactor or salt-api.
+
+    Salt looks for that request only between two states, and ``state.get_pauses`` deletes those of jobs that no minion runs.
+    """
+    path = os.path.join(opts["cachedir"], "state_pause", jid)
+    if os.path.exists(path):
+        with suppress(OSError, ValueError), open(path, "rb") as file:  # it may be half written
+            return any("kill" in request for request in salt.utils.msgpack.loads(file.read(), raw=False).values())
+    return False
 
 
 @contextlib.contextmanager

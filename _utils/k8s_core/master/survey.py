@@ -8,7 +8,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master import minion_keys
 from k8s_core.master.formula import Formula
 from k8s_core.master.pki import workers
-from k8s_core.master.step import Run
+from k8s_core.master.step import Run, Stopped
 from k8s_core.model import bootstrap, salt_settings
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.status import ClusterStatus, FormerController, Health, NodeStatus
@@ -16,16 +16,17 @@ from k8s_core.system import pillar, synced
 from k8s_core.system.run import last_line
 
 RETRIES, RETRY_S = 3, 2  # until a minion uses the code that it was just sent
+HEALTH_S = 20  # for what only completes the record
 FORMER_S = 5  # for a machine that may be gone for good
 
 
 def ask(run: Run, nodes: Sequence[str], **question: Any) -> dict[str, Any]:
     """Return the responses to ``k8s_controller.survey``: a NodeStatus, or a string from a minion that cannot run it."""
     pillar.forget(run.transport.opts, nodes)
-    responses = run.transport.call(nodes, "k8s_controller.survey", test=run.test, **question)
-    run.health |= {
-        node: status["health"] for node, status in responses.items() if isinstance(status, dict) and "health" in status
-    }
+    responses = run.transport.call(nodes, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
+    if run.stop_requested():
+        raise Stopped
+    _note_health(run, {node: status.get("health") for node, status in responses.items() if isinstance(status, dict)})
     return responses
 
 
@@ -90,8 +91,14 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
 def complete_health(run: Run) -> None:
     """Ask the controllers that have changed since they last reported their health."""
     nodes = [node for node in run.cluster.nodes if node not in run.health]
-    responses = run.transport.call(nodes, "k8s_controller.health")
-    run.health |= {node: cast(Health, response) for node, response in responses.items() if isinstance(response, dict)}
+    deadline = time.monotonic() + HEALTH_S
+    _note_health(run, run.transport.call(nodes, "k8s_controller.health", give_up=lambda: time.monotonic() > deadline))
+
+
+def _note_health(run: Run, responses: Mapping[str, Any]) -> None:
+    for node, health in responses.items():
+        if isinstance(health, dict) and "serving" in health and isinstance(health.get("certificates"), dict):
+            run.health[node] = cast(Health, health)
 
 
 def grouped(messages: Mapping[str, Sequence[str]]) -> list[str]:

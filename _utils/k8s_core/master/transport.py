@@ -60,17 +60,24 @@ class Transport:
         return {key: value for key, value in (("saltenv", self.saltenv), ("pillarenv", self.pillarenv)) if value}
 
     def call(
-        self, nodes: Iterable[str], function: str, *arguments: Any, activity: str = "", timeout_s: float = 0, **keywords: Any
+        self,
+        nodes: Iterable[str],
+        function: str,
+        *arguments: Any,
+        activity: str = "",
+        timeout_s: float = 0,
+        give_up: Callable[[], bool] = lambda: False,
+        **keywords: Any,
     ) -> dict[str, Any]:
         """
         Call an idempotent function, and return the responses by minion. A minion that does not respond is left out.
 
-        There is no limit to how long a job runs. ``timeout_s`` replaces the wait for a first sign of life.
+        A job is waited for as long as it runs, or until ``give_up``. ``timeout_s`` replaces the wait for a first sign of life.
         """
         if function.startswith("k8s_") and self.environment:
             arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **self.environment}
             function = "k8s_controller.call"
-        return self._job(nodes, function, arguments, keywords, activity, timeout_s, repeatable=True)
+        return self._job(nodes, function, arguments, keywords, activity, timeout_s, give_up, repeatable=True)
 
     def apply(self, nodes: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
         """Apply SLS, and return the response of each minion; None for one that does not respond."""
@@ -91,6 +98,7 @@ class Transport:
         keywords: Mapping[str, Any],
         activity: str = "",
         timeout_s: float = 0,
+        give_up: Callable[[], bool] = lambda: False,
         repeatable: bool = False,
     ) -> dict[str, Any]:
         targets = self._reachable(nodes)
@@ -100,7 +108,7 @@ class Transport:
         waits, responses = {node: _Wait() for node in targets}, dict[str, Any]()
         jid = self._publish(targets, function, arguments, keywords)
         jids, probes, clock = dict.fromkeys(targets, jid), set[str](), time.monotonic()
-        while waits:
+        while waits and not give_up():
             tag, data = self._next_event()
             node, job = str(data.get("id")), str(data.get("jid"))
             if node in waits:

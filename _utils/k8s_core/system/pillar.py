@@ -158,6 +158,8 @@ def environment(saltenv: str | None, pillarenv: str | None) -> Iterator[None]:
         yield
     finally:
         del __context__[ENVIRONMENT]
+        if not __opts__.get("multiprocessing", True):  # then the minion itself has the pillar of this call
+            refresh()
 
 
 def named_environment() -> dict[str, str]:

@@ -26,7 +26,7 @@ MAX_LINE_CHARS = 2000
 
 
 class Reporter:
-    """``show`` prints a line, and ``alert`` one that explains a long wait. Steps with nothing to do go only to the log."""
+    """``show`` prints a line, and ``alert`` one that explains a wait. Steps with nothing to do go only to the log."""
 
     def __init__(self, jid: str, what: str, request: Request, show: Printer, alert: Printer) -> None:
         self._recorder, self._show, self._alert = Recorder(jid, what, request.test, time.time()), show, alert
@@ -65,9 +65,7 @@ class Reporter:
     def waits_for_lock(self, holder: str) -> None:
         if not self._waited or holder != self.record["turn"]:
             self._waited, self.record["turn"] = True, holder
-            text = terminal.line("master", f"waits for {holder} to end. Ctrl-C gives up.")
-            self._printer.submit(self._alert, text)
-            self._write(text, shown=False)
+            self._warn(f"waits for {holder} to end. Ctrl-C gives up.")
 
     def has_lock(self) -> bool:
         """Note that the run may begin. Returns whether it had to wait."""
@@ -114,7 +112,7 @@ class Reporter:
     def waiting(self, nodes: Sequence[str], activity: str, stopping: bool) -> None:
         if stopping and not self._stopping:
             self._stopping = True
-            self._line("stopping: the current step finishes, and no other step starts")
+            self._warn("stopping: the current step finishes, and no other step starts")
         elif time.monotonic() - self._spoke > QUIET_S:
             what = f"{activity} on" if activity else "no answer yet from"
             self.record["awaits"] = f"{self._step} (since {terminal.time_of_day(self._began)}); {what} {', '.join(nodes)}"
@@ -138,6 +136,10 @@ class Reporter:
         if self._path:
             with suppress(OSError), open(f"{self._path}.log", "a", encoding="utf-8", opener=files.private) as file:
                 file.write(f"{terminal.printable(text)}\n")
+
+    def _warn(self, text: str) -> None:
+        self._printer.submit(self._alert, terminal.line("master", text))
+        self._line(text, shown=False)
 
     def _line(self, text: str, source: str = "master", shown: bool = True) -> None:
         self._write(terminal.line(source, text), shown)

@@ -172,9 +172,10 @@ def _result(record: Record) -> str:
     rows, own = _rows(record), record.get("summary", "")
     unknown = [row for row in rows if row["result"] == UNKNOWN]
     changed = [row for row in rows if row["result"] != UNKNOWN]
+    if record.get("what") in ("rollout", "renewal") and not rows and not record.get("others") and not record.get("unknown"):
+        return f"{own or '0 components changed.'} Nothing to do."
     if own and not rows:
-        idle = record.get("what") in ("rollout", "renewal", "plan") and not record.get("others")
-        return f"{own} Nothing to do." if idle else own
+        return own
     if record.get("what") == "defragmentation":
         return f"{count(changed, 'member')} {'would be ' * record['test']}defragmented." if changed else "no member needs it."
     more = f", {len(unknown)} {UNKNOWN}" if unknown else ""

@@ -37,7 +37,7 @@ class Survey(Step):
         config, directory = run.config, run.config["pki"]["directory"]
         state = cluster.read(directory)
         compare = {**self.compare.pillar(), synced.COMPARED: True} if self.compare else None
-        run.cluster = survey.gather(run, config["controllers"], state, bare=not state, compare=compare)
+        run.cluster = survey.gather(run, config["controllers"], state, bare=not state, compare=compare, wait=self.required)
         if not self.required:
             return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
         if not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):  # it decides what other members must do
@@ -102,7 +102,7 @@ def apply(run: Run, nodes: Sequence[str], sls: Sequence[str], values: Mapping[st
     for node, response in responses.items():
         states = list(result.states(response).values())
         for state in states if not run.test else ():
-            if "certificates" in state and len(states) == 1:  # health.sls, which ends a rollout
+            if isinstance(state.get("certificates"), dict) and len(states) == 1:  # health.sls, which ends a rollout
                 run.health[node] = {"serving": True, "certificates": state["certificates"]}
     if changed := [node for node, response in responses.items() if result.changed(response)]:
         return Result(f"{'Would change' if run.test else 'Changed'} {', '.join(changed)}.", run.changed, responses=responses)

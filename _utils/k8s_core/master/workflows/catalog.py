@@ -14,7 +14,7 @@ class Entry(NamedTuple):
 
 WORKFLOWS = {
     Workflow.DEPLOY: Entry(deploy.deploy, "rollout"),
-    Workflow.RENEW: Entry(deploy.deploy, "renewal"),
+    Workflow.RENEW: Entry(deploy.renew, "renewal"),
     Workflow.CONTROLLERS: Entry(deploy.controllers, "survey"),
     Workflow.PKI: Entry(deploy.pki, "preparation"),
     Workflow.ROTATE_CA: Entry(rotate.rotate_ca, "rotation"),

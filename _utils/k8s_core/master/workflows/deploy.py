@@ -23,8 +23,13 @@ HEALTH = "Every component of every controller serves"
 
 def deploy(config: Config, request: Request) -> Iterator[Step]:
     """Bring every controller to the declared configuration. Certificates that are due are renewed on the way."""
-    compare = None if request.force else options(config, mode=planning.mode(config, request.scheduled))
-    return _deploy(config, Survey(compare=compare), request.scheduled, request.force)
+    compare = options(config, mode=planning.mode(config, request.scheduled))
+    return _deploy(config, Survey(compare=compare), request.scheduled, force=False)
+
+
+def renew(config: Config, request: Request) -> Iterator[Step]:
+    """With ``force``, all leaf certificates are renewed."""
+    return _deploy(config, Survey(), request.scheduled, force=True) if request.force else deploy(config, request)
 
 
 def rollout(config: Config) -> Iterator[Step]:

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import json
+import time
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -23,6 +24,7 @@ from k8s_core.system.pki import expiry
 
 # What init.sls has beside the components, for which ``decision.due`` speaks. They include binaries, preflight and prepare.
 BESIDE_COMPONENTS = [f"kubernetes_controller.{name}" for name in ("prepare", "objects", "links", "endpoint", "backups", "health")]
+STATE_RUN_S = 600
 KUBELET_S, KUBELETS_AT_ONCE = 2, 64
 
 
@@ -52,6 +54,13 @@ def survey(known: transition.Known | None, lost: Collection[str], compare: Mappi
         options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(compare), **pillar.named_environment()}
         status["converged"] = result.converged(__salt__["state.sls"](BESIDE_COMPONENTS, **options))
     return status
+
+
+def wait_for_state_runs() -> None:
+    """A scheduled highstate, or the last step of a run that was killed, may be restarting what the survey is to report."""
+    deadline = time.monotonic() + STATE_RUN_S
+    while __salt__["saltutil.is_running"]("state.*") and time.monotonic() < deadline:
+        time.sleep(1)
 
 
 def _components(config: NodeConfig) -> NodeStatus:
