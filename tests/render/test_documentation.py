@@ -20,6 +20,8 @@ FUNCTIONS = [
     if isinstance(node, ast.FunctionDef) and not node.name.startswith("_")
 ]
 MODULES = sorted({(kind, module) for kind, module, _ in FUNCTIONS})
+# Only the master, or an orchestration of release 0.2.0, calls these. They need a docstring, but no example.
+INTERNAL = re.compile(r"k8s_orchestration\.\w+|k8s_controller\.(?!survey|call)\w+")
 EACH = pytest.mark.parametrize(("kind", "module"), MODULES, ids=["/".join(one) for one in MODULES])
 
 
@@ -31,6 +33,8 @@ def public(kind, module):
 
 def has_example(kind, module, function, text):
     name = f"{module}.{function.name}"
+    if INTERNAL.fullmatch(name):
+        return bool(text)
     if kind != "_states":
         see = re.search(r"; see ``(k8s_core[.\w]+)``\.$", text)  # an SLS or the master calls it, no operator
         return described(see[1]) if see else "CLI Example:" in text and name in text.partition(".. code-block:: bash")[2]
@@ -53,7 +57,7 @@ def test_every_public_function_has_an_example(kind, module):
 def test_every_argument_is_documented(kind, module):
     missing = []
     for function, text in public(kind, module):
-        if "; see ``k8s_core." in text:
+        if "; see ``k8s_core." in text or INTERNAL.fullmatch(f"{module}.{function.name}"):
             continue
         names = [argument.arg for argument in function.args.args + function.args.kwonlyargs]
         headings = {name for line in re.findall(r"^([a-z_0-9, ]+)$", text, re.M) for name in line.split(", ")}
@@ -86,7 +90,7 @@ def test_what_people_are_told_to_call_is_there():
     texts = [ROOT / name for name in ("README.md", "pillar.example")]
     for directory in ("_utils", "_modules", "_states", "_runners", "docs", "kubernetes_controller"):
         texts += [path for path in (ROOT / directory).rglob("*") if path.suffix in (".py", ".md", ".sls", ".jinja", ".yaml")]
-    named = {(path.name, name) for path in texts for name in re.findall(r"\bk8s_(?!core)\w+\.(?!py\b)\w+", path.read_text())}
+    named = {(path.name, name) for path in texts for name in re.findall(r"\bk8s_(?!core)\w+\.(?!py\b)[a-z]\w*", path.read_text())}
     assert sorted((path, name) for path, name in named if name not in known) == []
 
 

@@ -59,6 +59,14 @@ def test_each_link_leads_to_a_file_and_a_heading(document):
     assert broken == []
 
 
+@EACH
+def test_source_paths_exist(document):
+    roots = (ROOT, ROOT / "_utils/k8s_core", ROOT / "kubernetes_controller")
+    folders = "model|system|node|master|orchestrate|tests|lab|_utils|_modules|_states|_runners"
+    paths = [path for line in code(document) for path in re.findall(rf"(?:^| )((?:{folders})/[\w/.-]*)", line)]
+    assert [path for path in paths if not any((root / path).exists() for root in roots)] == []
+
+
 def test_each_place_in_the_docs_that_code_and_pillar_name_exists():
     texts = [ROOT / "pillar.example", ROOT / "CHANGELOG.md"]
     for directory in ("_utils", "_modules", "_states", "_runners", "kubernetes_controller", "monitoring", "lab", "tests"):
