@@ -8,12 +8,11 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model import messages
+from k8s_core.model.config.sections import Declared
 from k8s_core.node.compat import functions
 
 
-def over(
-    defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None
-) -> tuple[dict[str, Any], list[str]]:
+def over(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> tuple[Declared, list[str]]:
     """
     Return ``pillar`` merged over ``defaults``, and a list of errors. ``node`` is as for ``k8s_config.resolve``.
 

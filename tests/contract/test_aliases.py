@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 import yaml
 from cryptography.hazmat.primitives import hashes
-from salt.exceptions import CommandExecutionError, SaltInvocationError
+from salt.exceptions import CommandExecutionError
 
 from k8s_core.node.generation import disk
 
@@ -191,7 +191,7 @@ def test_encryption_plan_takes_both_forms(call, resolve):
 
 def test_snapshot_of_unknown_component(node, call, tmp_path):
     node.fake("system.pillar.valid", return_value={"components": {"kube-apiserver": {}}})
-    with pytest.raises(SaltInvocationError, match="kube-apisever.*kube-apiserver"):
+    with pytest.raises(CommandExecutionError, match="kube-apisever.*kube-apiserver"):
         call("k8s_snapshot.save", "kube-apisever", str(tmp_path / "etcd.db"))
 
 

@@ -243,7 +243,8 @@ def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in
     scheduler.minion.fake("service.status", return_value=True)
     scheduler.minion.fake("system.pillar.load", return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
     scheduler.minion.fake("system.pillar.refresh", hear)
-    assert scheduler.minion.core["node.rollout.inventory.holds"]()["due"] == [scheduler.name]
+    scheduler.minion.fake("k8s_salt.errors", return_value=[])
+    assert scheduler.minion.core["node.rollout.status.survey"](None, (), None, test=True)["due"] == [scheduler.name]
 
 
 def test_nothing_declared_anew_is_no_change_and_a_look_whether_it_serves(scheduler, testmode):
@@ -288,7 +289,7 @@ def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, t
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
 
 
-FIRST = {"refusal": None, "before": [], "passing": False}
+FIRST = {"refusal": None, "before": [], "transient": False}
 
 
 @pytest.mark.parametrize("sick", [None, "no leader"])
@@ -699,7 +700,7 @@ def test_a_first_start_that_misses_its_gate_tells_the_others_what_it_accepts(sch
     scheduler.systemd.published.assert_called_once()
 
 
-@pytest.mark.parametrize("step", ["promote", "remember_failure"])
+@pytest.mark.parametrize("step", ["promote", "record_failure"])
 def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     """As with no space left. What was tried, why it failed and what runs is said all the same, and a later run mends it."""
     scheduler.run()
@@ -707,12 +708,12 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     real = getattr(store, step)
 
     def full(home, name, *rest, **named):
-        if step == "remember_failure" or name == good:
+        if step == "record_failure" or name == good:
             raise OSError(28, "No space left on device", home)
         return real(home, name, *rest, **named)
 
     answer = Answer(True, "fine", 1.0)
-    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     fake = scheduler.minion.fake(f"node.generation.store.{step}", side_effect=full)
     ret = scheduler.run(changed)
     assert (ret.result, "did not pass its gate in 1.0 s: no answer." in ret.comment) == (False, True), ret.comment
@@ -723,7 +724,7 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     else:
         assert f"Generation {good} is back and serves: fine. The next run tries the failed one again" in ret.comment
     fake.side_effect = real
-    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     assert f"Generation {good} is back and serves: fine" in scheduler.run(changed).comment
     assert scheduler.links() == {"live": good, "good": good}
 
@@ -735,7 +736,7 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
     scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
     scheduler.gets_turn(True, held)
     answer = Answer(True, "fine", 1.0, 0.5)
-    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     ret = scheduler.run(changed)
     assert ret.result is False
     assert "is back and serves: fine" in ret.comment
@@ -750,7 +751,7 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
     apiserver.minion.fake("node.component.endpoint.serves", return_value=True)
     apiserver.gets_turn(True, True).return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
     answer = Answer(True, "fine", 1.0)
-    apiserver.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, said="no answer"), answer])
+    apiserver.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     apiserver.systemd.steps.clear()
     assert "is back and serves: fine" in apiserver.run(changed).comment

@@ -1,11 +1,14 @@
 """Controllers that leave: what goes from their machine, what is kept, and when that is refused."""
 
+import contextlib
 import json
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.model.etcd.transition import Change
+from k8s_core.node.etcd import members
 from k8s_core.system.processes import Process
 
 CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3)}}
@@ -143,3 +146,11 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
     assert node.state("k8s_etcd.settled", "settled", **arguments).changes == {}, "it answers, and its clients need it yet"
     assert node.state("k8s_etcd.settled", "settled", component=row, release=True).result is True
     assert made == ["remove", "release"]
+
+
+@pytest.mark.parametrize("how", ["remove", "relaese"])
+def test_only_a_known_change_removes_a_member(node, installed, how):
+    row, ask = installed("etcd"), node.fake("node.etcd.etcdctl.ask")
+    with contextlib.nullcontext() if how == "remove" else pytest.raises(KeyError):
+        node.modules.run(members.make, row, Change(how, "controller-2", "b2", "gone"), {"members": [], "asked": {}})
+    assert [call.args[1] for call in ask.call_args_list] == ([["member", "remove", "b2"]] if how == "remove" else [])

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.status import same_data
 from k8s_core.system.processes import Process
 
 KNOWN = {"kube_system": "uid-1", "etcd_cluster": "c1"}
@@ -68,10 +69,9 @@ def test_resources_that_move_to_another_etcd_are_left_behind(judged):
     assert judged(KNOWN, data(), {}, moved) == []
 
 
-def test_what_is_not_known_on_both_sides_is_no_difference(core):
-    same = core["node.component.identity.same"]
-    assert same({}, KNOWN) and same(KNOWN, {}) and same({"etcd_cluster": "c1"}, {"kube_system": "uid-1"})
-    assert not same(KNOWN, {"kube_system": "uid-2"})
+def test_what_is_not_known_on_both_sides_is_no_difference():
+    assert same_data({}, KNOWN) and same_data(KNOWN, {}) and same_data({"etcd_cluster": "c1"}, {"kube_system": "uid-1"})
+    assert not same_data(KNOWN, {"kube_system": "uid-2"})
 
 
 # -- an API server that is adopted -------------------------------------------------------------------------------------

@@ -830,7 +830,7 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
 def moving(node, rows):
     """A function: what the preflight has against a managed etcd with restored data, where an external one was good."""
     for name in ("host.ports", "host.free_space", "host.memory", "host.unfit", "units.refusals"):
-        node.fake(f"preflight.{name}", return_value=[])
+        node.fake(f"node.preflight.{name}", return_value=[])
     node.fake("node.preflight.accepted.problems", side_effect=lambda *_: {"errors": [], "warnings": []})
     node.fake("node.etcd.etcdctl.closed", return_value="Connection refused")
     mark = {"state": "founded", "since": "then", "at": 1, "kube_system": "uid"}

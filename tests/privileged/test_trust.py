@@ -389,19 +389,19 @@ def test_one_that_serves_without_a_record_is_not_known(cluster):
     assert "accepts the first key for secrets (secretbox encryption-key2)" in line
     assert "Apply the formula there first, or run `salt controller-3 k8s_preflight.publish`" in line
     assert cluster.refusals(keys("encryption-key2"), {"rollout": {"adopt": True}}, names=[A]) == []
-    silent = {**OTHERS, "controller-3": Neighbour(said="refused")}
+    silent = {**OTHERS, "controller-3": Neighbour(message="refused")}
     assert cluster.refusals(keys("encryption-key2"), names=[A], others=silent) == []
 
 
 def test_one_that_is_down_counts_by_its_record(cluster):
     cluster.live()
     cluster.all_published()
-    silent = {minion: Neighbour(said="refused") for minion in OTHERS}
+    silent = {minion: Neighbour(message="refused") for minion in OTHERS}
     assert len(cluster.refusals(keys("encryption-key2"), names=[A], others=silent)) == 1
 
 
 def test_a_first_install_asks_nobody_and_a_node_that_joins_does(cluster, monkeypatch):
-    silent = {minion: Neighbour(said="refused") for minion in OTHERS}
+    silent = {minion: Neighbour(message="refused") for minion in OTHERS}
     cluster.down = "no etcd"
     assert cluster.refusals(others=silent) == []
     cluster.down = None
@@ -417,7 +417,7 @@ def test_without_etcd_it_refuses_while_something_serves_and_never_otherwise(clus
     (line,) = cluster.refusals(keys("encryption-key2"), names=[A])
     assert "the other controllers accept: context deadline exceeded. This step needs an answer from etcd" in line
     assert "To override this" not in line
-    silent = {minion: Neighbour(said="refused") for minion in OTHERS}
+    silent = {minion: Neighbour(message="refused") for minion in OTHERS}
     assert len(cluster.refusals(keys("encryption-key2"), names=[A], others=silent)) == 1
     node.fake("node.component.endpoint.serves", return_value=False)
     assert cluster.refusals(keys("encryption-key2"), names=[A], others=silent) == []

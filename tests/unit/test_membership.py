@@ -348,7 +348,7 @@ def test_a_copy_of_a_cluster_does_not_join_the_one_that_runs_on(start):
 
 def test_no_member_is_added_while_the_quorum_is_at_risk(start):
     plan = start(heard([member(1), member(3)], answer(1), silent(3)), FOUNDED)
-    assert plan.passing is True
+    assert plan.transient is True
     assert "another change of its members must wait (controller-2 has to join (it is declared))" in plan.refusal
 
 

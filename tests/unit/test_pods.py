@@ -5,6 +5,7 @@ import base64
 import pytest
 import yaml
 
+from k8s_core.master.steps.rotation import pod_advice
 from k8s_core.node.component import discovery, pods
 
 BEFORE, SIGNED, AFTER = "2026-12-17T09:00:00Z", "2026-12-17T10:00:00Z", "2026-12-17T10:00:01Z"
@@ -75,7 +76,7 @@ def test_token_secret_blocks_until_it_and_its_pod_are_new(use):
 
 
 def test_advice_names_some_pods_and_counts_the_rest():
-    (advice,) = pods.advice(pods.dependents([pod(access())] * 50, [], {"kubernetes": SIGNED}, AFTER))
+    (advice,) = pod_advice(pods.dependents([pod(access())] * 50, [], {"kubernetes": SIGNED}, AFTER))
     assert (advice.count("apps/web"), advice.endswith("and 30 more.")) == (20, True)
 
 

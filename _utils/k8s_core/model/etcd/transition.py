@@ -5,10 +5,10 @@ A member that neither the pillar nor the mark of the cluster knows is a stranger
 """
 
 from collections.abc import Collection, Mapping
-from typing import Any, Literal, NamedTuple
+from typing import Literal, NamedTuple
 
 from k8s_core.model import net
-from k8s_core.model.etcd.types import Answers, Member, State, Survey
+from k8s_core.model.etcd.types import Answer, Answers, Member, State, Survey
 
 GONE = (State.REFUSES, State.SILENT)  # nobody listens there; whoever listens may be a member that is slow
 Known = Mapping[str, Collection[str]]  # the controllers that the cluster had: addresses, and ids of members, by minion
@@ -155,7 +155,7 @@ def addresses(member: Member) -> set[str | None]:
     return {net.host(url) for url in member["peer_urls"]}
 
 
-def heard_of(member: Member, responses: Answers) -> dict[str, Any] | None:
+def heard_of(member: Member, responses: Answers) -> Answer | None:
     """Return what was heard from a member, by its own id or at one of its URLs; None for nothing."""
     by_id = next((response for response in responses.values() if response.get("member") == member["id"]), None)
     places = {net.place(url) for url in member["client_urls"]}

@@ -20,8 +20,30 @@ class State(str, enum.Enum):
     __str__ = str.__str__
 
 
-Answers = dict[str, dict[str, Any]]  # by URL: what a member says of itself, or why it says nothing (see ``survey``)
-Look = dict[str, dict[str, Any]]  # by URL: where a voting member stood
+class Answer(TypedDict, total=False):
+    """What a member says of itself. One that does not answer has only ``state`` and ``said``."""
+
+    state: State
+    said: str  # why there is no answer, or why it is not healthy
+    cluster: str  # hex
+    member: str  # hex
+    leads: bool
+    healthy: bool
+    learner: bool
+    revision: int  # of the data
+    applied: int  # index in the log
+    hash: str | None
+    compacted: bool  # beyond what another member has
+
+
+class Position(TypedDict):
+    member: str
+    revision: int
+    applied: int
+
+
+Answers = dict[str, Answer]  # by URL
+Look = dict[str, Position]  # of the voting members, by URL
 
 
 class Member(TypedDict):
@@ -38,29 +60,29 @@ class Member(TypedDict):
 class Asked(TypedDict):
     """What was heard of the members."""
 
-    members: list[Member] | None
-    asked: Answers
+    members: list[Member] | None  # None if no member could be asked
+    asked: Answers  # of each declared controller, and of each member
 
 
 class Survey(Asked, total=False):
-    """What ``survey`` found, which describes each key."""
+    """What ``survey`` found."""
 
-    looks: list[Look]
+    looks: list[Look]  # one after another, while the data were compared
 
 
 class Me(TypedDict):
-    """What decides how this node's member may start; ``membership.first_start`` describes it."""
+    """What decides how this node's member may start."""
 
-    id: str
+    id: str  # of the minion
     address: str
-    name: str
-    controllers: dict[str, str]
+    name: str  # of the member
+    controllers: dict[str, str]  # addresses, by minion
     initial_cluster: str
     data_dir: str | None
-    peers: list[str]
-    known: Mapping[str, Collection[str]]
-    blank: bool
-    replace: list[str]
+    peers: list[str]  # its peer URLs
+    known: Mapping[str, Collection[str]]  # see ``transition.Known``
+    blank: bool  # no member was ever good here
+    replace: list[str]  # minions whose data the operator declared lost
     ignore: list[Override]
 
 
@@ -71,4 +93,4 @@ class FirstStart(NamedTuple):
     state: Literal["new", "existing"] | None = None
     initial_cluster: str = ""
     before: Sequence[Any] = ()  # of ``transition.Change``
-    passing: bool = False  # the refusal may pass by itself
+    transient: bool = False  # the refusal may pass by itself

@@ -14,7 +14,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config import schedule, schema
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.config.schema import API, ORDER
@@ -137,12 +137,13 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
             raise FormulaError(UNREADABLE.format(keys=", ".join(lacking)))
 
     try:
-        held = steps.on_snapshot(components, path, look, [API] * joins)
+        held = dict(steps.on_snapshot(components, path, look, [API] * joins))
     except steps.NoSandbox as exc:
         held = {"untried": str(exc)}
     try:
         present = objects.listed(etcd, etcdctl.environment(etcd))
-    except CommandExecutionError:
+    except CommandExecutionError as exc:
+        log_ignored(exc)
         present = None  # it does not run
     prefix = schema.prefix(disk.flags(api["home"]))
     known = bool(copied) and present is not None
@@ -264,24 +265,21 @@ def _peer_urls(flags: Settings) -> set[str]:
 
 def _last_backup(row: Row) -> dict[str, str]:
     """Return the key that tells of the last scheduled backup, and its value; {} if there is none, or etcd does not say."""
-    try:
+    with suppress(CommandExecutionError):
         return etcdctl.get(row, schedule.key(row["turn"]["key"]))
-    except CommandExecutionError:
-        return {}
+    return {}
 
 
 def _revision(row: Row) -> int:
     """Return the revision of this node's data, even if the member does not run; 0 for none."""
     if processes.of_unit("etcd").pid:
-        try:
+        with suppress(CommandExecutionError, ValueError):
             return int(etcdctl.status(row, etcdctl.environment(row))["header"].get("revision", 0))
-        except (CommandExecutionError, ValueError):
-            return 0
-    path = f"{row['settings']['data-dir']}/member/snap/db"
-    try:
-        return snapshot.facts(row, path).get("revision", 0) if os.path.exists(path) else 0
-    except run.Failed:
         return 0
+    path = f"{row['settings']['data-dir']}/member/snap/db"
+    with suppress(run.Failed):
+        return snapshot.facts(row, path).get("revision", 0) if os.path.exists(path) else 0
+    return 0
 
 
 def _save_own(row: Row, path: str) -> None:
@@ -295,7 +293,8 @@ def _save_own(row: Row, path: str) -> None:
         try:
             snapshot.save(row, path)
             return
-        except snapshot.Unanswered:
+        except snapshot.Unanswered as exc:
+            log_ignored(exc)
             processes.systemctl("stop", "etcd.service")
     try:
         if not os.path.exists(f"{directory}/snap/db"):

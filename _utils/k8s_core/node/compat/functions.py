@@ -8,11 +8,12 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from cryptography.hazmat.primitives.serialization import Encoding
-from salt.exceptions import SaltInvocationError
 
+from k8s_core.errors import FormulaError
 from k8s_core.model import messages
 from k8s_core.model.config import consistency, merge
 from k8s_core.model.config.rows import Row
+from k8s_core.model.config.sections import Declared
 from k8s_core.model.pki import pem
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import build, disk, store
@@ -27,7 +28,7 @@ def component(row: Row | str) -> Row:
         return row
     components = pillar.valid(fresh=True)["components"]
     if row not in components:
-        raise SaltInvocationError(f"No component {row} is declared on this node{messages.nearest(row, components)}.")
+        raise FormulaError(f"No component {row} is declared on this node{messages.nearest(row, components)}.")
     return components[row]
 
 
@@ -59,9 +60,7 @@ def process(name: str) -> dict[str, Any]:
     return {**processes.of_unit(name)._asdict(), "substate": substate or "unknown"}
 
 
-def merged_pillar(
-    defaults: dict[str, Any], declared: dict[str, Any], node: dict[str, Any] | None
-) -> tuple[dict[str, Any], list[str]]:
+def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict[str, Any] | None) -> tuple[Declared, list[str]]:
     config, errors = merge.over(defaults, declared)
     return config, errors or (consistency.of_node(config, node) if node else [])
 

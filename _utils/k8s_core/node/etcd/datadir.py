@@ -37,7 +37,7 @@ def unclaimed(row: Row) -> str | None:
     if disk.links(row["home"])["live"] or founding.mark(row).get("state") == founding.FOUNDED:
         return None
     present, (place, runs) = has_data(row), _foreign(row)
-    data = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(row)}
+    data: membership.LocalData = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(row)}
     return membership.unclaimed(row["settings"].get("data-dir", ""), data, row["adopt"])
 
 

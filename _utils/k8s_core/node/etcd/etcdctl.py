@@ -19,7 +19,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import net
 from k8s_core.model.config.rows import ApiRow, Row, Settings
-from k8s_core.model.etcd.types import State
+from k8s_core.model.etcd.types import Answer, State
 from k8s_core.model.pki import pem
 from k8s_core.node.generation import disk
 from k8s_core.system import files, https, run
@@ -213,7 +213,7 @@ def complaints(row: Row, directory: str | None = None) -> dict[str, str | None]:
         return dict(zip(urls, pool.map(lambda url: _trouble(row, url, access), urls), strict=True))
 
 
-def reach(server: str, timeout_s: float = TIMEOUT_S) -> dict[str, Any]:
+def reach(server: str, timeout_s: float = TIMEOUT_S) -> Answer:
     """Tell whether somebody listens at a URL, whether at least its machine answers, or neither: ``state``, and ``said`` (why)."""
     where = urllib.parse.urlsplit(server)
     try:

@@ -17,7 +17,7 @@ from k8s_core.model.config import components
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
-from k8s_core.model.etcd.types import FirstStart, Me, State, Survey
+from k8s_core.model.etcd.types import Answers, FirstStart, Me, State, Survey
 from k8s_core.model.status import MemberStatus
 from k8s_core.node.etcd import datadir, etcdctl, membership, quota, survey
 from k8s_core.node.generation import disk
@@ -66,7 +66,7 @@ def external_problems(row: Row) -> list[str]:
     urls = etcdctl.servers(access)
     reachable = [url for url in urls if len(urls) > 1 and etcdctl.reach(url)["state"] == State.ANSWERS]
     statuses = survey.statuses(row, access, reachable) if len(reachable) > 1 else {}
-    asked = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
+    asked: Answers = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
     return membership.data_faults({"members": None, "asked": asked})
 
 
@@ -185,7 +185,7 @@ def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str
     if unclaimed:
         raise FormulaError(unclaimed)
     plan, deadline = None, time.monotonic() + row["turn"]["neighbours_timeout_s"]
-    while plan is None or plan.before or plan.passing:
+    while plan is None or plan.before or plan.transient:
         cluster = None
         with suppress(CommandExecutionError):  # without an identity nobody can be asked, and then nothing is founded
             cluster = survey.survey(row, directory)
@@ -194,7 +194,7 @@ def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str
                 raise FormulaError(error)
             return "data"
         plan = _first_start(row, cluster)
-        if plan.passing and time.monotonic() < deadline:
+        if plan.transient and time.monotonic() < deadline:
             time.sleep(1)
             continue
         if plan.refusal:
@@ -229,7 +229,7 @@ def pending_change(row: Row, directory: str) -> How | None:
     if datadir.has_data(row):
         return next((change.how for change in _own(row, cluster)), None)
     plan = _first_start(row, cluster)
-    if plan.refusal and not plan.passing:
+    if plan.refusal and not plan.transient:
         raise FormulaError(plan.refusal)
     # One that was added with a vote counts already: without it there may be no quorum, and so no lock.
     waits = any(member["learner"] and not member["started"] for member in cluster["members"])

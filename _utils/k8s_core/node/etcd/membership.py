@@ -6,9 +6,10 @@ A controller is a member if a member has its peer address: etcd gives an added m
 
 import posixpath
 from collections.abc import Collection
-from typing import Any
+from typing import TypedDict
 
 from k8s_core.model import messages, net
+from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config.rows import Row, Settings
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, addresses
@@ -31,6 +32,15 @@ NOT_TOLD = (
     f"controllers at once: {messages.once({'found': True})}. If it exists, start etcd where the data are. If they are lost for "
     f"good, restore a snapshot ({RESTORE})."
 )
+
+
+class LocalData(TypedDict):
+    """The data of etcd on a node where the formula has not started a member."""
+
+    there: bool  # in the declared directory
+    foreign: str | None  # another directory with data, of an etcd that the formula did not start
+    runs: bool  # that etcd
+    beside: list[str]  # directories with data that nothing names
 
 
 def unwell(controllers: dict[str, str], cluster: Survey) -> list[str]:
@@ -107,8 +117,8 @@ def data_faults(survey: Survey) -> list[str]:
     for url, answer in survey["asked"].items():
         if answer.get("cluster"):
             clusters.setdefault(answer["cluster"], []).append(url)
-        if answer.get("hash"):
-            hashes.setdefault(answer["hash"], []).append(url)
+        if digest := answer.get("hash"):
+            hashes.setdefault(digest, []).append(url)
     if len(clusters) > 1:
         listed = "; ".join(f"{', '.join(urls)}: cluster {cluster}" for cluster, urls in clusters.items())
         return [f"etcd: the controllers run different clusters ({listed}): API servers answer with different data. {DIFFER}"]
@@ -159,13 +169,9 @@ def quorum_faults(cluster: Survey, mine: Collection[str]) -> list[str]:
     ]
 
 
-def unclaimed(declared: str, data: dict[str, Any], adopt: bool) -> str | None:
+def unclaimed(declared: str, data: LocalData, adopt: bool) -> str | None:
     """
     Return why no cluster is founded here (a sentence), or None. There may be data of a member that this formula did not create.
-
-    data
-        {"there": whether it has data, "foreign": another directory with data, which an etcd has that the formula did not start
-        (None for none), "runs": whether that etcd runs, "beside": directories with data that nothing names}.
     """
     if data["foreign"] and (data["runs"] or not data["there"]):
         places = [data["foreign"]]
@@ -183,15 +189,11 @@ def unclaimed(declared: str, data: dict[str, Any], adopt: bool) -> str | None:
 
 
 def first_start(
-    me: Me, mark: dict[str, Any], cluster: Survey | None, now: float, has_master: bool = True, told: bool = False
+    me: Me, mark: Mark, cluster: Survey | None, now: float, has_master: bool = True, told: bool = False
 ) -> FirstStart:
     """
     Decide how a member without data may start.
 
-    me
-        {"id": minion, "name": the member's name, "address": str, "controllers": {minion: address}, "peers": its peer URLs,
-        "initial_cluster": str, "data_dir": str, "known": see ``transition.changes``, "blank": whether no member was ever good
-        here, "replace": minions of which the operator said that their data are lost, "ignore": the pillar's ``rollout:ignore``}.
     mark
         What is known of the cluster (``founding.mark``); {} for nothing.
     cluster
@@ -204,8 +206,8 @@ def first_start(
         Whether the operator said that there is no cluster yet (``rollout:found``). This counts only without a master.
 
     Returns ``refusal`` (a sentence, or None), ``state`` (``new`` or ``existing``), ``initial_cluster``, and ``before``: the
-    changes of membership that must be made first. Make the first one, and ask again. ``passing`` is True if the refusal may pass
-    by itself.
+    changes of membership that must be made first. Make the first one, and ask again. ``transient`` is True if the refusal may
+    pass by itself.
     """
     if cluster is not None and cluster["members"] is not None:
         return _join(me, cluster)
@@ -291,7 +293,7 @@ def _strangers(cluster: Survey) -> list[str]:
     return errors
 
 
-def _exists(me: Me, mark: dict[str, Any], cluster: Survey | None) -> str | None:
+def _exists(me: Me, mark: Mark, cluster: Survey | None) -> str | None:
     """Return why nothing is founded in the place of a cluster that is known to exist, in words that go on after a comma."""
     if mark.get("state") != founding.FOUNDED:
         return None
@@ -303,7 +305,7 @@ def _exists(me: Me, mark: dict[str, Any], cluster: Survey | None) -> str | None:
     )
 
 
-def founding_forbidden(me: Me, mark: dict[str, Any], now: float) -> str | None:
+def founding_forbidden(me: Me, mark: Mark, now: float) -> str | None:
     """Return why the master does not allow this node to found a cluster at this moment, in words that go on after a comma."""
     founders = mark.get("controllers", [])
     if mark.get("state") != founding.FOUNDING:
@@ -384,7 +386,7 @@ def _join(me: Me, cluster: Survey) -> FirstStart:
     why = transition.hindrance(before[0], cluster)
     if why:
         error = f"{nothing}, but this cluster exists, and another change of its members must wait ({before[0]}): {why}. {HEAL}"
-        return FirstStart(error, passing=True)
+        return FirstStart(error, transient=True)
     return FirstStart(state="existing", before=before)
 
 

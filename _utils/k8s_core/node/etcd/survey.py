@@ -10,7 +10,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import net
 from k8s_core.model.config.rows import Row
-from k8s_core.model.etcd.types import Answers, Look, Member, State, Survey
+from k8s_core.model.etcd.types import Answer, Answers, Look, Member, Position, State, Survey
 from k8s_core.node.etcd import etcdctl, membership
 from k8s_core.node.etcd.etcdctl import Access
 
@@ -26,15 +26,6 @@ def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Surv
     hashes
         Let the members compare their data at one revision, too. It reads all keys once; if that decides nothing, it looks again,
         a second later, at most twice.
-
-    Returns a dictionary:
-
-    - ``members``: what etcd lists (list of dicts: ``id`` (hex), ``name``, ``peer_urls``, ``client_urls``, ``learner``,
-      ``started``), None if no member could be asked
-    - ``asked``: {URL: answer} of each declared controller and of each member. An answer has ``state`` (``State``), ``said`` (why
-      there is no answer), and of one that answers ``cluster`` and ``member`` (hex), ``leads``, ``healthy`` (bool), ``revision``
-      and ``applied`` (int: of the data, of the log), ``hash`` (str or None), ``compacted`` (bool: beyond what another has)
-    - ``looks``: where voting members stood, one look after another (list of {URL: ``member``, ``revision``, ``applied``})
 
     Raises FormulaError if this node has no identity to ask with.
     """
@@ -94,13 +85,14 @@ def _update_status(row: Row, access: Access, asked: Answers, urls: list[str]) ->
         }
 
 
-def _diagnose(url: str, access: Access) -> dict[str, Any]:
+def _diagnose(url: str, access: Access) -> Answer:
     """Return the state of one that listens and gave no answer, and why."""
     how, reason = etcdctl.greeting(url, access, etcdctl.TIMEOUT_S)
     if how == "refused":
         return {"state": State.STRANGER, "said": reason}
-    waits = {"state": State.WAITS, "said": "it is there, but has no answer yet"}
-    return waits if how == "none" else {"state": State.MUTE, "said": "it accepts this node's certificate, but answers no request"}
+    if how == "none":
+        return {"state": State.WAITS, "said": "it is there, but has no answer yet"}
+    return {"state": State.MUTE, "said": "it accepts this node's certificate, but answers no request"}
 
 
 def _members(row: Row, access: Access, asked: Answers) -> list[Member] | None:
@@ -134,15 +126,19 @@ def _member(listed: dict[str, Any]) -> Member:
 
 def _compare(row: Row, access: Access, asked: Answers) -> list[Look]:
     """Compare the data of the voting members, and look again while that decides nothing. Returns the looks (``survey``)."""
-    looks = []
+    looks: list[Look] = []
     while True:
         voters = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS and not answer["learner"]]
-        looks.append({url: {key: asked[url][key] for key in ("member", "revision", "applied")} for url in voters})
+        looks.append({url: _position(asked[url]) for url in voters})
         _hash(row, access, asked, voters)
         if len(looks) == LOOKS or not membership.is_open(asked, looks):
             return looks
         time.sleep(1)
         _update_status(row, access, asked, voters)
+
+
+def _position(answer: Answer) -> Position:
+    return {"member": answer["member"], "revision": answer["revision"], "applied": answer["applied"]}
 
 
 def _hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> None:

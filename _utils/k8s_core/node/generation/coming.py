@@ -43,7 +43,7 @@ def secret(row: Row, name: str) -> str | None:
     the preflight can judge another key.
     """
     file = row["pki"]["files"].get(name, name)
-    return base64.b64encode(hashlib.sha256(file.encode()).digest()).decode() if file in _forecast() else None
+    return base64.b64encode(hashlib.sha256(file.encode()).digest()).decode() if file in _forecast(row) else None
 
 
 def texts(row: Row, name: str, references: Iterable[str]) -> dict[str, str]:
@@ -71,7 +71,7 @@ def marked_if_pending(row: Row, references: Iterable[str], text: str) -> str:
 
 def _due(row: Row, references: Iterable[str]) -> list[dict[str, Any]]:
     """Return what the master tells of the material that is yet to come."""
-    forecast, known = _forecast(), (row["pki"]["files"].get(reference, reference) for reference in references)
+    forecast, known = _forecast(row), (row["pki"]["files"].get(reference, reference) for reference in references)
     return [forecast[file] for file in known if file in forecast]
 
 
@@ -79,9 +79,9 @@ def _names(due: list[dict[str, Any]]) -> list[str]:
     return next((entry["sans"] for entry in due if entry["sans"]), [])
 
 
-def _forecast() -> dict[str, Any]:
+def _forecast(row: Row) -> dict[str, Any]:
     """Return what the master tells a test run of this node's files; {} for a real run."""
-    return __pillar__.get(COMING, {}).get(__opts__["id"], {}) if __opts__.get("test") else {}
+    return __pillar__.get(COMING, {}).get(row["minion"], {}) if __opts__.get("test") else {}
 
 
 def _is_live(coming: dict[str, Any], live: dict[str, str]) -> bool:

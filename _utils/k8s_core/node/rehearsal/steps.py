@@ -5,7 +5,7 @@ import os
 import shutil
 import time
 from collections.abc import Callable
-from typing import Any
+from typing import TypedDict
 
 from salt.exceptions import CommandExecutionError
 
@@ -33,11 +33,16 @@ CORRECT = (
 SLOW_S = 12  # a copy of large data takes longer to be ready; until then it is looked why
 
 
+class Passed(TypedDict):
+    seconds: float
+    said: str  # for the operator
+
+
 class NoSandbox(FormulaError):
     """The rehearsal could not be held, and nothing was judged."""
 
 
-def alone(row: Row) -> dict[str, Any]:
+def alone(row: Row) -> Passed:
     """
     Rehearse the declared generation of one component, with the others as they are live.
 
@@ -46,7 +51,7 @@ def alone(row: Row) -> dict[str, Any]:
     return perform(stamps.with_neighbours(row), [row["name"]])
 
 
-def perform(components: Components, names: list[str]) -> dict[str, Any]:
+def perform(components: Components, names: list[str]) -> Passed:
     """
     Rehearse the declared generations of ``names`` together, the other components as they are live.
 
@@ -55,8 +60,7 @@ def perform(components: Components, names: list[str]) -> dict[str, Any]:
     names
         Components whose declared generation is rehearsed; it is prepared first.
 
-    Returns ``seconds`` and ``said``. Raises Failed if a component is at fault, NoSandbox if the machine could not hold it, and
-    CommandExecutionError with any other reason.
+    Raises Failed if a component is at fault, NoSandbox if the machine could not hold it, and FormulaError for any other reason.
     """
     generations = _taking_part(components, names)
     held, data = _rehearse(components, generations, names, lambda place: _data(components, generations, names, place))
@@ -64,7 +68,7 @@ def perform(components: Components, names: list[str]) -> dict[str, Any]:
     return held
 
 
-def on_snapshot(components: Components, path: str, look: Callable[[Access], None], names: list[str]) -> dict[str, Any]:
+def on_snapshot(components: Components, path: str, look: Callable[[Access], None], names: list[str]) -> Passed:
     """
     Rehearse the live generations of this node on a snapshot of etcd, before a cluster is restored from it.
 
@@ -87,7 +91,7 @@ def _rehearse(
     names: list[str],
     copy: Callable[[str], str | None],
     look: Callable[[Access], None] | None = None,
-) -> tuple[dict[str, Any], str | None]:
+) -> tuple[Passed, str | None]:
     """
     Hold a rehearsal on the data that ``copy`` puts into the sandbox's directory, and clear up. Returns what ``perform`` does, and
     the path of the data.

@@ -10,7 +10,7 @@ import enum
 import functools
 import time
 from collections.abc import Iterator
-from typing import Any, Literal, NamedTuple
+from typing import Any, Literal, NamedTuple, TypedDict
 
 from salt.exceptions import CommandExecutionError
 
@@ -52,24 +52,34 @@ class Step(str, enum.Enum):
 Result = Literal["new serving", "old serving", "not serving"]
 
 
+class Outcome(TypedDict, total=False):
+    """The keys of a state's return that differ from a success without changes."""
+
+    result: bool | None
+    changes: Changes
+    comment: str
+    warnings: list[str]
+    unknown: bool  # a test run lacks what a real one creates first
+
+
 class Lock(NamedTuple):
     """The restart lock, while something that serves is interrupted."""
 
     holder: Companion | None  # see ``turn.take``; None if the operator said to ignore it
 
 
-def run(row: Row, test: bool) -> dict[str, Any]:
-    """Bring one component to its declared generation. Returns ``result``, ``changes`` and ``comment`` as a state does."""
+def run(row: Row, test: bool) -> Outcome:
+    """Bring one component to its declared generation."""
     foreign = adoption.foreign(row)
     if foreign:
         return {"result": False, "comment": foreign}
     owned, fault = _fix_owners(row, test)
     if fault:
         return {"result": False, "comment": f"{row['name']}: {fault}"}
-    answer = {"result": True, "changes": {}, **_run(row, owned, test)}
+    answer: Outcome = {"result": True, "changes": {}, **_run(row, owned, test)}
     if owned and answer["result"] and test:
         answer["result"] = None
-    return answer | {"changes": {**owned, **answer["changes"]}}
+    return {**answer, "changes": {**owned, **answer["changes"]}}
 
 
 def _fix_owners(row: Row, test: bool) -> tuple[Changes, str]:
@@ -91,7 +101,7 @@ def _fix_owners(row: Row, test: bool) -> tuple[Changes, str]:
     return ({"owners": drift} if drift else {}), ""
 
 
-def _run(row: Row, owned: Changes, test: bool) -> dict[str, Any]:
+def _run(row: Row, owned: Changes, test: bool) -> Outcome:
     """Compare, refuse, change; return what is then known of a state's answer."""
     name = row["name"]
     try:
@@ -117,7 +127,7 @@ def _run(row: Row, owned: Changes, test: bool) -> dict[str, Any]:
         return {"result": False, "changes": changes if moved else {}, "comment": f"{name}: {exc}"}
 
 
-def _change(row: Row, plan: Plan, changes: Changes) -> dict[str, Any]:
+def _change(row: Row, plan: Plan, changes: Changes) -> Outcome:
     """Bring the declared generation to the process, under the restart lock; raise if it does not pass its gate."""
     before = _facts(row)
     generation = _prepare(row, plan)
@@ -182,7 +192,7 @@ def _revive(row: Row) -> Answer | None:
     return answer._replace(message=f"The component was down: generation {good} was started and {serves}: {answer.message}")
 
 
-def _still_serves(row: Row, test: bool) -> dict[str, Any]:
+def _still_serves(row: Row, test: bool) -> Outcome:
     """Answer for a component that is as declared: it must also pass a short gate. A test run asks for a moment only."""
     timeout_s = ELECTION_S if test else CATCH_UP_S
     answer = gate.wait(row, timeout_s=timeout_s, consecutive=1)
@@ -247,7 +257,7 @@ def _rehearse(row: Row, generation: str) -> None:
         raise FormulaError(f"the rehearsal failed: {steps.explain(exc)}") from exc
 
 
-def _await_manual_promotion(row: Row, plan: Plan, changes: Changes, test: bool) -> dict[str, Any]:
+def _await_manual_promotion(row: Row, plan: Plan, changes: Changes, test: bool) -> Outcome:
     """Answer for a generation that is ready, if only the operator promotes."""
     generation, verb = changes.get("generation", {}).get("new", "as live"), "would be" if test else "is"
     message = (

@@ -18,7 +18,7 @@ from k8s_core.model.bootstrap import (
 )
 from k8s_core.model.config.rows import Row
 from k8s_core.system import files
-from k8s_core.system.loader import __opts__, __pillar__
+from k8s_core.system.loader import __pillar__
 
 __all__ = [
     "FILE",
@@ -123,7 +123,7 @@ def renumber(row: Row) -> None:
 
 
 def _declared(row: Row) -> dict[str, str]:
-    return {__opts__["id"]: row["address"], **row["neighbours"]}
+    return {row["minion"]: row["address"], **row["neighbours"]}
 
 
 def _kept(row: Row) -> str:
