@@ -114,7 +114,7 @@ class Reporter:
             self._stopping = True
             self._warn("stopping: the current step finishes, and no other step starts")
         elif time.monotonic() - self._spoke > QUIET_S:
-            what = f"{activity} on" if activity else "no answer yet from"
+            what = f"{activity} on" if activity else "running on"
             self.record["awaits"] = f"{self._step} (since {terminal.time_of_day(self._began)}); {what} {', '.join(nodes)}"
             self._line(f"waiting for {self._step} (for {time.time() - self._began:.0f} s); {what} {', '.join(nodes)}")
 
