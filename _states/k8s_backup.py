@@ -2,6 +2,7 @@
 Backups on the master, and the way back from one.
 """
 
+from dataclasses import replace
 from typing import Any
 
 import k8s_core
@@ -10,8 +11,9 @@ k8s_core.renew(__file__)
 from k8s_core.master.standalone import Standalone
 from k8s_core.master.steps import backup
 from k8s_core.master.steps.nodes import Survey
+from k8s_core.model.config import clusters
 from k8s_core.model.config.rows import Config, Pki
-from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.loader import __context__, __opts__, __pillar__
 
 STANDALONE = Standalone(__opts__, __context__)
 
@@ -35,6 +37,7 @@ def made(name: str, cfg: Config) -> dict[str, Any]:
             - cfg: {{ cfg | json }}
     """
     with STANDALONE.run(cfg) as run:
+        run.request = replace(run.request, cluster=__pillar__.get(clusters.CLUSTER))  # whose pillar goes into the set
         survey = Survey(required=False).attempt(run)
         return (backup.WriteBackup().attempt(run) if survey.passed else survey).as_state(name)
 

@@ -54,7 +54,7 @@ def _declaration(typed: dict[str, Any]) -> Declaration:
     saltenv, pillarenv = __opts__.get("saltenv"), __opts__.get("pillarenv")
     if pillarenv and not typed.get("pillarenv") and pillarenv == salt.config.master_config(__opts__["conf_file"])["pillarenv"]:
         pillarenv = None
-    merged = {key: __pillar__.get(key) for key in pillar.KEYS if key in __pillar__}
+    merged = pillar.of_orchestration()
     return Declaration(__opts__, typed.get("saltenv") or (saltenv if saltenv != "base" else None), pillarenv, merged)
 
 

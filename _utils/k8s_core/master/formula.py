@@ -6,7 +6,7 @@ import logging
 import os
 import zipfile
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Any
 
 import salt.fileserver
@@ -24,6 +24,7 @@ class Formula:
     saltenv: str
     defaults: dict[str, Any]
     code: Mapping[str, bytes]  # by the path below extension_modules
+    runners: Mapping[str, bytes] = field(default_factory=dict)  # likewise
 
     @classmethod
     def read(cls, opts: Mapping[str, Any], saltenv: str) -> "Formula":
@@ -40,10 +41,11 @@ class Formula:
         defaults = content(pillar.DEFAULTS.removeprefix("salt://"))
         if not defaults:
             raise FormulaError(pillar.NOT_SERVED.format(saltenv=saltenv))
-        prefixes = tuple(f"_{kind}/k8s_" for kind in synced.KINDS)
+        prefixes = tuple(f"_{kind}/k8s_" for kind in (*synced.KINDS, "runners"))
         paths = [path for path in server.file_list({"saltenv": saltenv}) if path.startswith(prefixes) and path.endswith(".py")]
         code = {path.removeprefix("_"): data for path in paths if (data := content(path)) is not None}
-        return cls(saltenv, salt.utils.yaml.safe_load(defaults.decode()), code)
+        runners = {path: code.pop(path) for path in list(code) if path.startswith("runners/")}
+        return cls(saltenv, salt.utils.yaml.safe_load(defaults.decode()), code, runners)
 
     def matches(self, digests: Mapping[str, str], master: bool = False) -> bool:
         """Tell whether a machine with these files has this code. What else it has does not count."""

@@ -5,6 +5,7 @@ import inspect
 import logging
 import os
 from collections.abc import Callable, Mapping, MutableMapping, Sequence
+from dataclasses import replace
 from typing import Any
 
 import salt.loader
@@ -81,12 +82,15 @@ class Runner:
 
     def sync(self, declaration: Declaration) -> None:
         """Bring the master's modules up to date. If this code is among them, the command starts again."""
-        root = self._opts["extension_modules"]
-        if self._context.get(RESTARTED) or declaration.formula.matches(synced.installed(root), master=True):
+        if self._context.get(RESTARTED):
             return
+        root, formula = self._opts["extension_modules"], declaration.formula
         is_synced = os.path.realpath(__file__).startswith(os.path.realpath(root) + os.sep)
+        kinds, runners = (*synced.KINDS, *["runners"] * is_synced), formula.runners if is_synced else {}
+        if replace(formula, code={**formula.code, **runners}).matches(synced.installed(root, kinds), master=True):
+            return
         environments = [*dict.fromkeys(["base", declaration.environment])]  # a sync removes the modules of all others
-        for kind in (*synced.KINDS, *["runners"] * is_synced):
+        for kind in kinds:
             self._runners[f"saltutil.sync_{kind}"](saltenv=environments)
         if is_synced:
             raise _Outdated
@@ -114,10 +118,8 @@ class Runner:
         return bool(self._opts.get("fun"))
 
     def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any]) -> Any:
-        context = {RESTARTED: True}
-        result = salt.loader.runner(dict(self._opts), context=context)[f"{self._name}.{function}"](*positional, **keywords)
-        self._context["retcode"] = context.get("retcode", 0)
-        return result
+        runners = salt.loader.runner(dict(self._opts), context={RESTARTED: True})
+        return self.answer(runners[f"{self._name}.{function}"](*positional, **keywords))  # or Salt prints it again
 
 
 def _is_shown(record: logging.LogRecord) -> bool:

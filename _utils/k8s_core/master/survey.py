@@ -117,7 +117,7 @@ def _is_current(response: object, formula: Formula) -> bool:
 def _why_outdated(response: object) -> str:
     if isinstance(response, dict):
         return "has other modules than this master has just sent. Check module_dirs and utils_dirs in its configuration."
-    return last_line(str(response))
+    return last_line(str(response)).rpartition(" __virtual__ returned False: ")[2]  # without Salt's words before ours
 
 
 def _node_errors(run: Run, node: str, status: NodeStatus, controllers: Mapping[str, str]) -> list[str]:

@@ -22,7 +22,7 @@ from k8s_core.model.config.kinds import ARCHITECTURES
 from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.request import OVERRIDES, with_overrides
-from k8s_core.system import files
+from k8s_core.system import files, rendering
 from k8s_core.system.loader import __context__, __grains__, __opts__, __pillar__, __salt__
 
 VERSION = "0.2.0"  # of the formula
@@ -53,7 +53,9 @@ def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Ma
     The answer has a key ``errors`` instead of a configuration when the declaration is not in order, so that a
     rendering SLS can show the sentences without a traceback.
     """
-    if pillar is None:
+    if pillar is None and __opts__.get("__role") == "master":
+        pillar = of_orchestration()
+    elif pillar is None:
         pillar = present_pillar() if fresh and __opts__.get("file_client") == "remote" else __pillar__
     declared = json.dumps([pillar.get(key) for key in (*KEYS, OVERRIDES)], sort_keys=True, default=str)
     known = __context__.get("k8s_config", {})
@@ -64,6 +66,15 @@ def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Ma
         if is_outdated or "errors" not in cfg:  # the cache has the present one now, but this run does not
             __context__["k8s_config"] = known
     return cast(dict[str, Any], known["cfg"])
+
+
+def of_orchestration() -> dict[str, Any]:
+    """Return the formula's keys of an orchestration's pillar. ``pillar={...}`` is merged in, whatever Salt's strategy."""
+    values = {key: __pillar__.get(key) for key in (*KEYS, rendering.ERRORS) if key in __pillar__}
+    if __opts__.get("pillar_source_merging_strategy") != "overwrite" or rendering.ERRORS in values:
+        return values
+    stored = rendering.compile_pillar(dict(__opts__), __grains__, __opts__["id"], saltenv(), __opts__.get("pillarenv"))
+    return with_overrides({key: stored[key] for key in KEYS if key in stored}, values)
 
 
 def valid(fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> NodeConfig:

@@ -3,7 +3,7 @@
 import glob
 import hashlib
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from typing import Any
 
 import salt.fileclient
@@ -20,10 +20,10 @@ def digest(content: bytes) -> str:
     return hashlib.sha256(content).hexdigest()[:16]
 
 
-def installed(root: str) -> dict[str, str]:
+def installed(root: str, kinds: Iterable[str] = KINDS) -> dict[str, str]:
     """Return the digests of the formula's files in ``root``, Salt's extension_modules, by their paths below it."""
     digests = {}
-    for pattern in (f"{kind}/{part}" for kind in KINDS for part in ("k8s_*.py", "k8s_*/**/*.py")):
+    for pattern in (f"{kind}/{part}" for kind in kinds for part in ("k8s_*.py", "k8s_*/**/*.py")):
         for path in glob.glob(pattern, root_dir=root, recursive=True):
             with open(os.path.join(root, path), "rb") as file:
                 digests[path] = digest(file.read())

@@ -149,9 +149,10 @@ class AwaitCertificates(PkiStep):
         if not run.test:
             raise FormulaError(self._undelivered(run, shares, missing))
         # A test run cannot judge files that a real one would have made by now, nor controllers without the formula's code.
+        current = [node for node, status in statuses.items() if run.declaration.formula.matches(status["code"])]
         certain = {
             node: names
-            for node in missing.keys() & statuses.keys()
+            for node in missing.keys() & current
             if (names := [name for name in missing[node] if f"{shares[node]}/{name}" not in run.planned_paths])
         }
         if certain:
