@@ -277,6 +277,51 @@ def testmode(request):
     return request.param
 
 
+class Minions:
+    """
+    What the master's transport reaches. ``functions`` has a function of minion and arguments for each of Salt's, whose result is
+    the response; None for none. ``jobs`` has function and minions of each job.
+    """
+
+    def __init__(self):
+        self.functions, self.jobs, self.code = {}, [], {}
+        self.keys = {"minions": list(NODES)}
+
+    def status(self, **fields):
+        """Return the response to the survey of a controller that serves, with these fields."""
+        status = {"code": self.code, "saltenv": "base", "errors": [], "notes": [], "test": False, "controllers": NODES}
+        status |= {"files": {}, "runs": ["kube-apiserver", "etcd"], "live": {}, "good": [], "data": True, "member": {}, "due": []}
+        return status | {"keys": {"encryption": {}, "trusted": {}}} | fields
+
+    def respond(self, nodes, function, *arguments, activity="", timeout_s=0, **keywords):
+        if nodes := list(nodes):
+            self.jobs.append((function, nodes))
+        responses = {node: self.functions[function](node, *arguments, **keywords) for node in nodes}
+        return {node: response for node, response in responses.items() if response is not None}
+
+
+@pytest.fixture
+def minions(monkeypatch, defaults):
+    """Replace the master's jobs, its list of keys and its file server. By default, minions take the formula's code by a sync."""
+    from k8s_core.master import minion_keys, survey
+    from k8s_core.master.formula import Formula
+    from k8s_core.master.steps import certificates
+    from k8s_core.master.transport import Transport
+    from k8s_core.system import synced
+
+    minions, formula = Minions(), Formula("base", defaults, {"modules/k8s_controller.py": b"code"})
+    minions.code = {path: synced.digest(data) for path, data in formula.code.items()}
+    minions.functions["config.get"] = lambda node, key: ""
+    minions.functions |= {f"saltutil.sync_{kind}": lambda node, saltenv: [] for kind in synced.KINDS}
+    monkeypatch.setattr(Transport, "call", lambda _, *arguments, **keywords: minions.respond(*arguments, **keywords))
+    monkeypatch.setattr(Transport, "apply", lambda _, nodes, *rest, **more: minions.respond(nodes, "state.sls", *rest, **more))
+    monkeypatch.setattr(Formula, "read", lambda opts, saltenv: formula)
+    monkeypatch.setattr(minion_keys, "known", lambda opts: minions.keys)
+    for module, name in ((survey, "RETRY_S"), (certificates, "RETRY_S"), (certificates, "DELIVERY_S")):
+        monkeypatch.setattr(module, name, 0)
+    return minions
+
+
 # -- a declared cluster -----------------------------------------------------------------------------------------------
 
 

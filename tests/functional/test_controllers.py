@@ -6,141 +6,194 @@ from pathlib import Path
 import pytest
 
 import k8s_core
+from k8s_core.master import minion_keys
+from k8s_core.master.steps import certificates
+from k8s_core.model.status import file_fingerprint
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102"}
-GOOD = {"errors": [], "controllers": NODES, "files": {}}
-UNKNOWN = "Passed invalid function\n'k8s_controller.holds' is not available."
-NOTHING = "Nothing was changed on the master or on a node."
+KEY = "kubernetes_controller_pki"
+UNKNOWN = "Passed invalid function\n'k8s_controller.survey' is not available."
+SYNC = "saltutil.sync_states"
 
 
 @pytest.fixture
-def agreed(node, testmode):
-    """Return a function: the state's answer where the controllers answer this, and what could not be synced."""
+def responses(minions):
+    """The responses to the survey, by minion: the fields that are not those of a healthy controller, or what it says instead."""
+    responses = {node: {} for node in NODES}
 
-    def ask(answers, unsynced=()):
-        sync = node.fake("master.minions.sync", return_value=list(unsynced))
-        node.fake("master.minions.hear", return_value=answers)
-        ret = node.state("k8s_controllers.agreed", "agreed", test=testmode, controllers=NODES)
-        assert sync.called is not testmode
+    def survey(node, **_):
+        return (
+            minions.status(**{"controllers": NODES, **responses[node]}) if isinstance(responses[node], dict) else responses[node]
+        )
+
+    minions.functions["k8s_controller.survey"] = survey
+    return responses
+
+
+@pytest.fixture
+def agreed(node, responses):
+    def apply(test=False):
+        ret = node.state("k8s_controllers.agreed", "agreed", test=test, controllers=NODES)
         assert ret.changes == {}
         return ret
 
-    return ask
+    return apply
 
 
-def test_controllers_that_answer_and_agree_are_named(agreed):
-    ret = agreed(dict.fromkeys(NODES, GOOD))
-    assert (ret.result, ret.comment) == (True, "controller-1, controller-2: answered, and the pillar is valid.")
+def test_current_controllers_get_one_job(agreed, minions, testmode):
+    ret = agreed(testmode)
+    assert (ret.result, ret.comment.partition(":")[0]) == (True, "controller-1, controller-2")
+    assert minions.jobs == [("k8s_controller.survey", list(NODES))]
 
 
-def test_one_that_has_the_masters_modules_is_not_synced(node):
-    sync = node.fake("master.minions.sync")
-    ours = {**GOOD, "formula": node.core["node.rollout.inventory.formula"]()}
-    node.fake("master.minions.hear", return_value=dict.fromkeys(NODES, ours))
-    assert node.state("k8s_controllers.agreed", "agreed", controllers=NODES).result is True
-    assert not sync.called
+def test_notes_are_grouped_warnings(agreed, responses):
+    responses |= dict.fromkeys(NODES, {"notes": ["a note"]})
+    ret = agreed()
+    assert (ret.result, ret.warnings) == (True, ["controller-1, controller-2: a note"])
 
 
-def test_what_controllers_note_is_a_warning_with_their_names(node):
-    node.fake("master.minions.hear", return_value=dict.fromkeys(NODES, {**GOOD, "notes": ["a: is not declared."]}))
-    node.fake("master.minions.behind", return_value=[])
-    assert node.core["master.minions.notes"](node.core["master.minions.hear"](list(NODES))) == [
-        f"{', '.join(NODES)}: a: is not declared."
-    ]
-    ret = node.state("k8s_controllers.agreed", "agreed", controllers=NODES)
-    assert (ret.result, ret.changes) == (True, {})
+def test_silent_controller_fails(agreed, responses, testmode):
+    responses["controller-2"] = None
+    ret = agreed(testmode)
+    assert (ret.result, ret.comment.partition(": ")[0]) == (False, "kubernetes_controller:controllers:controller-2")
 
 
-def test_one_that_is_silent_is_a_failure_in_a_test_run_too(agreed):
-    ret = agreed({"controller-1": GOOD, "controller-2": None})
-    assert ret.result is False
-    assert ret.comment.startswith("kubernetes_controller:controllers:controller-2: the minion did not answer")
-    assert ret.comment.endswith(f"\n{NOTHING}")
+def test_all_errors_are_reported_at_once(agreed, responses, testmode):
+    responses |= {"controller-1": {"errors": ["a: no such key."]}, "controller-2": {"controllers": {}}}
+    ret = agreed(testmode)
+    first, second, _ = ret.comment.splitlines()
+    assert (ret.result, first) == (False, "controller-1: a: no such key.")
+    assert second.startswith("controller-2: kubernetes_controller:controllers ")
 
 
-def test_all_that_is_wrong_is_told_at_once(agreed):
-    ret = agreed({"controller-1": {"errors": ["a: no such key."]}, "controller-2": {**GOOD, "controllers": {}}})
-    assert ret.result is False
-    first, second, last = ret.comment.splitlines()
-    assert first == "controller-1: a: no such key."
-    assert second.startswith("controller-2: kubernetes_controller:controllers differs from that of the master's own id ")
-    assert last == NOTHING
+def test_minion_in_test_mode_fails_a_real_run(agreed, responses, testmode):
+    responses["controller-2"] = {"test": True}
+    ret = agreed(testmode)
+    assert (ret.result, "controller-2: Salt's setting `test: True`" in ret.comment) == (testmode, not testmode)
 
 
-def test_one_without_the_modules_gets_them_and_a_test_run_says_so(agreed, testmode):
-    ret = agreed({"controller-1": GOOD, "controller-2": UNKNOWN})
-    assert ret.result is (None if testmode else False)  # of a real run it has them by now
-    if testmode:
-        assert ret.comment == "Not known yet: controller-2 would get the formula's modules first."
-    else:
-        assert ret.comment == f"controller-2: 'k8s_controller.holds' is not available.\n{NOTHING}"
+@pytest.mark.parametrize("response", [UNKNOWN, {"code": {}}], ids=["no modules", "other modules"])
+def test_only_a_real_run_sends_code(agreed, responses, minions, testmode, response):
+    responses["controller-2"] = response
+    minions.functions[SYNC] = lambda node, saltenv: responses.update({node: {}}) or []
+    ret = agreed(testmode)
+    assert (ret.result, "controller-2" in ret.comment) == (None if testmode else True, True)
+    assert [nodes for function, nodes in minions.jobs if function == SYNC] == ([] if testmode else [["controller-2"]])
 
 
-@pytest.mark.parametrize("testmode", [False], indirect=True)
-def test_one_that_cannot_take_the_modules_tells_why(agreed):
-    ret = agreed({"controller-1": GOOD, "controller-2": UNKNOWN}, unsynced=["controller-2: saltutil.sync_states failed: full"])
-    assert ret.comment == f"controller-2: saltutil.sync_states failed: full\n{NOTHING}"
+def test_code_that_does_not_load_fails(agreed, responses):
+    responses["controller-2"] = UNKNOWN
+    ret = agreed()
+    assert (ret.result, ret.comment.splitlines()[:-1]) == (False, ["controller-2: 'k8s_controller.survey' is not available."])
 
 
-@pytest.mark.parametrize("lacking", [{}, {"controller-2": [f"{number}.crt" for number in range(7)]}])
-def test_what_did_not_arrive_is_a_failure_with_a_way_out(node, testmode, lacking):
-    node.fake("master.minions.undelivered", return_value=lacking)
-    node.fake("master.minions.known", return_value=[])
-    ret = node.state("k8s_controllers.delivered", "/srv/pki", test=testmode, controllers=list(NODES), key="pki")
-    assert ret.changes == {}
-    some = "0.crt, 1.crt, 2.crt, 3.crt, 4.crt and 2 more"
-    if not lacking:
-        assert (ret.result, ret.comment) == (True, "controller-1, controller-2: have their files from the master.")
-    elif testmode:
-        assert (ret.result, ret.comment) == (None, f"These files from the master are still missing: controller-2 ({some}).")
-    else:
-        assert ret.result is False
-        assert ret.comment.startswith(f"controller-2: pillar pki lacks {some} of /srv/pki/hosts/controller-2/pki.\n")
-        assert "needs `file_tree` with root_dir /srv/pki (README.md)" in ret.comment
-        assert ret.comment.endswith("Then run this again.")
+def test_failed_sync_is_the_only_error(agreed, responses, minions):
+    responses["controller-2"] = UNKNOWN
+    minions.functions[SYNC] = lambda node, saltenv: "Traceback\nfull"
+    assert agreed().comment.splitlines()[:-1] == [f"controller-2: {SYNC} failed: full"]
 
 
-def test_only_a_real_run_waits_for_late_files(node, testmode, tmp_path, monkeypatch):
-    share = tmp_path / "hosts/controller-1/pki"
-    share.mkdir(parents=True)
-    (share / "ca.crt").write_text("certificate")
-    responses = [{**GOOD, "files": files} for files in ({}, {"ca.crt": node.core["node.rollout.inventory.mark"]("certificate")})]
-    node.fake("master.minions.hear", side_effect=[{"controller-1": response} for response in responses])
-    node.fake("master.minions.known", return_value=[])
-    monkeypatch.setitem(node.core.names("master.minions"), "PAUSE_S", 0)
-    ret = node.state("k8s_controllers.delivered", str(tmp_path), test=testmode, controllers=["controller-1"], key="pki")
-    assert ret.result is (None if testmode else True)
-    assert ("ca.crt" in ret.comment) is testmode
+def test_old_python_is_named(agreed, responses, monkeypatch):
+    with monkeypatch.context() as old, pytest.raises(ImportError) as refused:  # noqa: PT012
+        old.setattr(sys, "version_info", (3, 9, 18, "final", 0))
+        exec(Path(k8s_core.__file__).read_text(), {})  # as Salt imports it there
+    responses["controller-2"] = f"'k8s_controller' __virtual__ returned False: {refused.value}"  # Salt's words for it
+    assert "3.9" in str(refused.value)
+    assert agreed().comment.splitlines()[:-1] == [f"controller-2: {refused.value}"]
 
 
-@pytest.mark.parametrize("known", [True, False])
-def test_what_is_handed_out_already_and_did_not_arrive_fails_a_test_run_too(node, testmode, pki, known):
-    node.fake("saltutil.cmd", return_value={})
-    node.fake("master.minions.undelivered").side_effect = lambda shares, patience_s=0: missing(shares, held)
-    missing, ours = node.core["master.minions.missing"], node.core["node.rollout.inventory.formula"]()
-    held = {minion: {**GOOD, "formula": ours if known else "another"} for minion in NODES}
-    node.compiler.state_con["k8s_controllers_heard"] = held
-    arguments = {"controllers": list(NODES), "key": "kubernetes_controller_pki"}
-    directory = pki()["name"]
-    ret = node.state("k8s_controllers.delivered", directory, test=testmode, **arguments)
-    assert (ret.result, ret.changes) == (None if testmode and not known else False, {})
-    assert ("The new files did not reach these nodes" in ret.comment) is (ret.result is False)
+class BrokenKeys:
+    """A store of keys that fails in one way."""
+
+    def __init__(self, listed, rejects):
+        self.list_keys, self.reject = listed, rejects
+
+    def __enter__(self):
+        return self
+
+    def __exit__(self, *_):
+        pass
 
 
-@pytest.mark.parametrize("testmode", [True], indirect=True)
-def test_what_this_run_would_exchange_first_is_not_known_to_arrive(node, testmode, pki):
-    directory, share = pki()["name"], "hosts/controller-1/kubernetes_controller_pki"
-    other = {"endpoint": {"host": "k8s.example.com"}}
-    assert node.state("k8s_pki.managed", test=True, **pki(other)).changes
-    lacking = {"controller-1": ["apiserver.crt", "apiserver.key"]}
-    node.fake("master.minions.undelivered", return_value=lacking)
-    node.fake("master.minions.known", return_value=["controller-1"])
-    deliver = {"controllers": list(NODES), "key": "kubernetes_controller_pki"}
-    assert node.state("k8s_controllers.delivered", directory, test=True, **deliver).result is None
-    lacking["controller-1"].append("scheduler.crt")
-    ret = node.state("k8s_controllers.delivered", directory, test=True, **deliver)
-    assert ret.result is False
-    assert ret.comment.startswith(f"controller-1: pillar kubernetes_controller_pki lacks scheduler.crt of {directory}/{share}.")
+def deny(**_):
+    raise PermissionError("minions")
+
+
+@pytest.mark.parametrize(
+    "keys",
+    [
+        BrokenKeys(deny, deny),
+        BrokenKeys(lambda: {"minions": []}, deny),
+        BrokenKeys(lambda: {"minions": ["controller-2"]}, deny),
+        BrokenKeys(lambda: {"minions": ["controller-2"]}, lambda **_: None),
+    ],
+    ids=["cannot list", "lists nothing", "cannot reject", "rejects nothing"],
+)
+def test_key_that_is_not_rejected_fails_the_eviction(node, monkeypatch, keys):
+    monkeypatch.setattr(minion_keys.salt.key, "get_key", lambda opts: keys)
+    assert node.state("k8s_controllers.rejected", "controller-2").result is False
+
+
+# -- k8s_controllers.delivered ----------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def delivered(node, responses, tmp_path):
+    return lambda test: node.state("k8s_controllers.delivered", str(tmp_path / "pki"), test=test, controllers=[*NODES], key=KEY)
+
+
+def hand_out(responses, tmp_path):
+    for minion in NODES:
+        share = tmp_path / f"pki/hosts/{minion}/{KEY}"
+        responses[minion] = {"files": {path.name: file_fingerprint(path.read_text()) for path in share.iterdir()}}
+
+
+def test_delivered_files_need_no_second_job(agreed, delivered, responses, minions, pki, tmp_path, testmode):
+    hand_out(responses, tmp_path)
+    agreed(testmode)
+    ret = delivered(testmode)
+    assert (ret.result, ret.changes, len(minions.jobs)) == (True, {}, 1)
+
+
+def test_undelivered_files_fail(agreed, delivered, responses, pki, tmp_path, testmode):
+    hand_out(responses, tmp_path)
+    lost = sorted(responses["controller-2"]["files"])[:7]
+    responses["controller-2"]["files"] |= dict.fromkeys(lost, "another")
+    agreed(testmode)
+    ret = delivered(testmode)
+    error, advice = ret.comment.splitlines()
+    assert (ret.result, ret.changes) == (False, {})
+    assert error.startswith("controller-2: ") and f"{', '.join(lost[:5])} and 2 more" in error
+    assert "file_tree" in advice and str(tmp_path / "pki") in advice
+
+
+def test_only_a_real_run_waits_for_late_files(delivered, responses, minions, pki, tmp_path, monkeypatch, testmode):
+    def survey(node, **_):
+        return minions.status(**(responses[node] if len(minions.jobs) > 1 else {}))
+
+    hand_out(responses, tmp_path)
+    minions.functions["k8s_controller.survey"] = survey
+    monkeypatch.setattr(certificates, "DELIVERY_S", 30)
+    assert (delivered(testmode).result, len(minions.jobs)) == ((False, 1) if testmode else (True, 2))
+
+
+@pytest.mark.parametrize("surveyed", [True, False])
+def test_dry_run_does_not_judge_other_code(agreed, delivered, responses, pki, surveyed):
+    responses |= dict.fromkeys(NODES, {"code": {}})
+    if surveyed:
+        agreed(test=True)
+    assert delivered(test=True).result is None
+
+
+def test_dry_run_does_not_judge_planned_files(node, delivered, responses, pki, tmp_path):
+    hand_out(responses, tmp_path)
+    files = responses["controller-1"]["files"]
+    assert node.state("k8s_pki.managed", test=True, **pki({"endpoint": {"host": "k8s.example.com"}})).changes
+    del files["apiserver.crt"], files["apiserver.key"]
+    assert delivered(test=True).result is None
+    del files["scheduler.crt"]
+    ret = delivered(test=True)
+    assert (ret.result, "scheduler.crt" in ret.comment, "apiserver.crt" in ret.comment) == (False, True, False)
 
 
 # -- what a wrong pillar did to the master's files, the right one finds undone -----------------------------------------
@@ -225,9 +278,12 @@ def test_a_run_that_was_cut_off_while_it_took_a_pair_back_is_finished(node, pki,
     ],
     ids=["nothing changes", "something else", "one of them", "more than components", "silent"],
 )
-def test_only_a_controller_that_says_that_nothing_changes_is_left_out(node, testmode, said, sls, left_out, monkeypatch):
+def test_only_a_controller_that_says_that_nothing_changes_is_left_out(
+    node, agreed, responses, testmode, said, sls, left_out, monkeypatch
+):
+    responses["controller-1"] = said if said is None else {"due": said}
+    agreed(testmode)
     monkeypatch.setitem(node.compiler.states.opts, "file_client", "remote")  # as on a master
-    node.compiler.state_con["k8s_controllers_heard"] = {"controller-1": said if said is None else {**GOOD, "due": said}}
     ret = node.state("k8s_controllers.compared", "compared", controllers=["controller-1"])
     assert (ret.result, ret.changes) == (True, {})
     names = [f"kubernetes_controller.{one}" for one in sls]
@@ -236,7 +292,6 @@ def test_only_a_controller_that_says_that_nothing_changes_is_left_out(node, test
     ret = node.state("k8s_controllers.rolled", "rolled", test=testmode, node="controller-1", sls=names, pillar={"a": 1})
     assert minions.called is (testmode or not left_out)
     assert ret.result is True
-    assert (ret.comment == "nothing to change, so it was left out") is not minions.called
     if minions.called:
         (target, function), told = minions.call_args
         assert (target, function, told["arg"], told["kwarg"]["pillar"]) == (
@@ -246,16 +301,3 @@ def test_only_a_controller_that_says_that_nothing_changes_is_left_out(node, test
             {"a": 1},
         )
         assert type(told["kwarg"]["queue"]) is int  # it waits for what else Salt applies there; True would not wait for an answer
-
-
-@pytest.mark.parametrize("testmode", [False], indirect=True)
-def test_one_whose_python_is_too_old_says_so_in_a_sentence(agreed, monkeypatch):
-    monkeypatch.setattr(sys, "version_info", (3, 9, 18, "final", 0))
-    with pytest.raises(ImportError) as refused:
-        exec(Path(k8s_core.__file__).read_text(), {})  # as Salt imports it there
-    monkeypatch.undo()
-    said = f"'k8s_controller' __virtual__ returned False: {refused.value}"  # Salt's words for it
-    ret = agreed({"controller-1": GOOD, "controller-2": said})
-    first, last = ret.comment.splitlines()
-    assert first.startswith("controller-2: Salt runs with Python 3.9 there, and this formula needs 3.10 or newer. Upgrade Salt")
-    assert last == NOTHING

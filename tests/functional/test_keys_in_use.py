@@ -9,9 +9,11 @@ from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
-from salt.exceptions import CommandExecutionError
+import yaml
 
+from k8s_core.errors import FormulaError
 from k8s_core.master.backup import restoring
+from k8s_core.master.declaration import Declaration
 
 PKI = "kubernetes_controller_pki"
 KEY2 = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2"]}}, {"identity": {}}]}]}
@@ -19,22 +21,21 @@ WRONG = base64.b64encode(bytes(32)).decode()
 
 
 @pytest.fixture
-def cluster(node, resolve, rows, tmp_path):
+def cluster(node, minions, resolve, rows, tmp_path):
     """A master, and controllers whose live generations are real. Only Salt's transport and etcd are replaced."""
     root, directory = tmp_path / "pki", tmp_path / "sets"
     this = SimpleNamespace(root=root, layers=[], keys=None, answers={}, faults={}, steps=[])
     this.config = lambda: resolve({"pki": {"directory": str(root)}, "backups": {"sets": str(directory)}}, *this.layers, node=None)
 
-    def holds(nodes, function, *_, **__):
-        answer = {"errors": [], "controllers": this.config()["controllers"], "runs": ["etcd"], "member": {}}
-        answer |= {"formula": node.core["node.rollout.inventory.formula"](), **({"keys": this.keys} if this.keys else {})}
-        changes = {name: this.answers.get(name, {}) for name in nodes}
-        return {name: None if change is None else answer | change for name, change in changes.items()}
+    def survey(name, **_):
+        fields = this.answers.get(name, {})
+        keys = {"keys": this.keys} if this.keys else {}
+        return None if fields is None else minions.status(**{"controllers": this.config()["controllers"], **keys, **fields})
 
-    def step(nodes, what, order):
+    def step(_, nodes, what, order):
         this.steps.append((what, nodes))
         if (what, *nodes) in this.faults:
-            raise CommandExecutionError(this.faults[(what, *nodes)])
+            raise FormulaError(this.faults[(what, *nodes)])
         facts = {"revision": 7, "totalKey": 5, "hash": 1, "binaries": {}, "encryption": this.config()["encryption"]}
         return dict.fromkeys(nodes, facts | {"whole": True, "joins": False, "keys": this.keys, "seconds": 1, "step": None})
 
@@ -58,10 +59,10 @@ def cluster(node, resolve, rows, tmp_path):
         shutil.rmtree(root)
         shutil.copytree(copy, root)
 
-    node.fake("master.minions.ask", side_effect=holds)
+    minions.functions |= {"k8s_controller.survey": survey, "k8s_controller.holds": survey}
     node.fake("master.backup.transfer.ask", side_effect=step)
-    node.fake("master.backup.transfer.fetch", side_effect=lambda _, __, target: Path(target).write_bytes(b"\x1f\x8bdata"))
-    node.fake("master.backup.transfer.deliver", side_effect=lambda _, __, source: bool(Path(source).read_bytes()))
+    node.fake("master.backup.transfer.fetch", side_effect=lambda *arguments: Path(arguments[-1]).write_bytes(b"\x1f\x8bdata"))
+    node.fake("master.backup.transfer.deliver", side_effect=lambda *arguments: bool(Path(arguments[-1]).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")
     this.backup = lambda test=False: node.state("k8s_backup.made", str(directory), test=test, cfg=this.config())
@@ -254,6 +255,16 @@ def test_backup_has_the_keys_behind_links(cluster, tmp_path):
     with tarfile.open(cluster.sets()[0]) as archive:
         assert archive.getmember("pki/shared/encryption-key1").isreg()
         assert archive.extractfile("pki/shared/encryption-key1").read() == secret
+
+
+def test_backup_has_the_pillar_of_its_named_cluster(cluster, node, monkeypatch):
+    named = {name: {"kubernetes_controller": {"controllers": {name: f"10.8.1.{ord(name)}"}}} for name in "ab"}
+    monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller_clusters": named})
+    node.opts["pillar"]["kubernetes_controller_cluster"] = "b"
+    ret = cluster.backup()
+    assert ret.result is True, ret.comment
+    with tarfile.open(cluster.sets()[0]) as archive:
+        assert yaml.safe_load(archive.extractfile("pillar.sls"))["kubernetes_controller"]["controllers"] == {"b": "10.8.1.98"}
 
 
 def test_backup_fails_if_nobody_answers(cluster, testmode):

@@ -5,6 +5,7 @@ import runpy
 import pytest
 
 from k8s_core.master import pins
+from k8s_core.master.declaration import Declaration
 
 
 @pytest.fixture
@@ -32,18 +33,17 @@ def run(node, helpers):
     ],
 )
 def test_wrong_argument(node, run, command, positional, keywords, name):
-    choose = node.fake("system.pillar.choose")
+    compile_pillar = node.fake("system.rendering.compile_pillar")
     result = run(command, *positional, **keywords)
     assert (result["retcode"], result["error"].partition(":")[0]) == (1, name)
-    choose.assert_not_called()
+    compile_pillar.assert_not_called()
 
 
 @pytest.mark.parametrize(("keywords", "cosign"), [({}, "/usr/bin/cosign"), ({"verify": False}, None), ({"verify": "no"}, None)])
-def test_verify_decides_on_cosign(node, run, resolve, monkeypatch, keywords, cosign):
+def test_verify_decides_on_cosign(node, run, minions, declared, monkeypatch, keywords, cosign):
     monkeypatch.setattr("shutil.which", lambda name: f"/usr/bin/{name}")
-    node.fake("system.pillar.declared", return_value={})
-    node.fake("system.pillar.cluster", return_value=resolve(node=None))
-    monkeypatch.setitem(node.modules.pack["__salt__"]._dict, "salt.execute", lambda *_, **__: {"controller-1": "x86_64"})
+    monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller": declared})
+    minions.functions["grains.get"] = lambda node, grain: "x86_64"
     found = node.fake("master.pins.found", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])
     assert "amd64: sha256:00" in run("k8s_release.pin", "1.37.2", **keywords)
-    assert found.call_args.args[2] == cosign
+    assert found.call_args.args[1:] == ({"amd64"}, cosign)

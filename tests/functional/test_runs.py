@@ -1,133 +1,98 @@
-"""The run lock and a stop, in real state runs of Salt."""
+"""A workflow as a state of a real state run of Salt: the run lock, a stop, and what Salt is told. Its steps are the test's."""
 
-import fcntl
+import dataclasses
+import json
+import signal
 import threading
 import time
+from collections.abc import Callable
 
 import pytest
 
-from k8s_core.master import minions, runs
+from k8s_core.master.lock import run_lock
+from k8s_core.master.step import Step
+from k8s_core.master.workflows.catalog import WORKFLOWS
+from k8s_core.model.request import Workflow
+from k8s_core.model.result import Outcome, Result
 
-JID = "20261125040000000000"
-LOCKED = """
-{%- set run = salt["k8s_orchestration.begin"]({"rollout": {"record_dir": "DIRECTORY"}}) %}
-The lock is taken:
-  cmd.run:
-    - name: flock --nonblock --conflict-exit-code 7 DIRECTORY/running true
+SLS = """
+The workflow:
+  k8s_workflow.run:
+    - workflow: pki
     - failhard: True
+What follows:
+  test.nop
 """
-STAGES = """
-The first stage:
-  k8s_sls.applied:
-    - name: stage
-The second stage:
-  file.touch:
-    - name: DIRECTORY/second stage
-    - require:
-      - k8s_sls: The first stage
-"""
-STAGE = """
-The first step:
-  module.run:
-    - REQUEST
-The second step:
-  file.touch:
-    - name: DIRECTORY/second step
-"""
+
+
+@dataclasses.dataclass(frozen=True)
+class Call(Step):
+    function: Callable
+
+    def execute(self, run):
+        return self.function() or Result()
 
 
 @pytest.fixture
-def orchestrate(minion, tmp_path):
-    """Return a function that applies the first of some SLS as an orchestration. It returns the states by their IDs."""
+def orchestrate(minion, minions, declared, tmp_path, monkeypatch):
+    """Return a function that runs a workflow of these functions. It returns the states by their IDs."""
 
-    def run(sls, pillar=None, test=False):
-        for name, text in sls.items():
-            (tmp_path / f"{name}.sls").write_text(text.replace("DIRECTORY", str(tmp_path)))
-        master = minion(file_roots=[tmp_path], grains={"shell": "/bin/sh"})
+    def run(*functions, test=False):
+        steps = [Call(f"Step {number}", function) for number, function in enumerate(functions, 1)]
+        monkeypatch.setitem(WORKFLOWS, Workflow.PKI, WORKFLOWS[Workflow.PKI]._replace(steps=lambda *_: steps))
+        (tmp_path / "site.sls").write_text(SLS)
+        own = {"rollout": {"record_dir": str(tmp_path)}, "pki": {"directory": str(tmp_path / "pki")}}
         (tmp_path / "salt/cachedir").mkdir(parents=True, exist_ok=True)
-        job = {"__pub_jid": JID, "orchestration_jid": JID}
-        states = master.modules["state.sls"](next(iter(sls)), test=test, pillar=pillar, concurrent=True, **job)
+        apply = minion(file_roots=[tmp_path], master=True).modules["state.sls"]
+        states = apply("site", test=test, pillar={"kubernetes_controller": declared | own}, concurrent=True)
         assert isinstance(states, dict), states
-        return {state["__id__"]: state for state in states.values()}
+        return {tag.split("_|-")[1]: state["result"] for tag, state in states.items()}
 
     return run
 
 
-def test_lock_is_held_until_the_state_run_ends_even_by_failhard(orchestrate, tmp_path):
-    assert orchestrate({"locked": LOCKED})["The lock is taken"]["changes"]["retcode"] == 7
-    deadline = time.monotonic() + 30
-    handle = runs.lock(str(tmp_path), "the next run", lambda holder: time.monotonic() < deadline)
-    assert handle
-    handle.close()
+def is_locked(directory):
+    with run_lock(str(directory), "the test", lambda holder: False) as acquired:
+        return not acquired
 
 
-def test_orchestration_waits_for_the_lock_but_a_test_run_does_not(orchestrate, tmp_path, caplog):
-    handle = runs.lock(str(tmp_path), "the restore", lambda holder: False)
-    assert orchestrate({"locked": LOCKED}, test=True)["The lock is taken"]["result"] is None
+def record(directory):
+    return json.loads((directory / "last.json").read_text())
 
-    def release_once_it_waits():
+
+def test_lock_is_held_until_the_workflow_ends_even_by_failhard(orchestrate, tmp_path):
+    locked = []
+    results = orchestrate(lambda: locked.append(is_locked(tmp_path)), lambda: Result("no", Outcome.FAILED), pytest.fail)
+    assert results == {"The workflow": False, "Step 1": True, "Step 2": False}
+    assert (locked, is_locked(tmp_path)) == ([True], False)
+
+
+def test_dry_run_does_not_wait_for_the_lock(orchestrate, tmp_path):
+    with run_lock(str(tmp_path), "the restore", lambda holder: False):
+        assert orchestrate(lambda: Result("would", Outcome.PLANNED), test=True)["The workflow"] is None
+
+
+def test_orchestration_waits_for_the_lock(orchestrate, tmp_path, caplog):
+    events = []
+
+    def hold_until_it_waits():
         deadline = time.monotonic() + 120
-        while "Waiting for the restore" not in caplog.text and time.monotonic() < deadline:
-            time.sleep(0.05)
-        fcntl.flock(handle, fcntl.LOCK_UN)
+        with run_lock(str(tmp_path), "the restore", lambda holder: False):
+            holding.set()
+            while "the restore" not in caplog.text and time.monotonic() < deadline:
+                time.sleep(0.05)
+            events.append("released")
 
-    with handle:
-        threading.Thread(target=release_once_it_waits, daemon=True).start()
-        orchestrate({"locked": LOCKED})
-    assert "Waiting for the restore" in caplog.text
-
-
-def test_run_within_an_orchestration_shares_its_lock(orchestrate, tmp_path, monkeypatch):
-    waits = []
-    monkeypatch.setattr(runs, "current", lambda: runs.lock(str(tmp_path), "the inner run", waits.append) or {})
-    assert orchestrate({"locked": LOCKED})["The lock is taken"]["changes"]["retcode"] == 7
-    assert waits == []
+    holding = threading.Event()
+    threading.Thread(target=hold_until_it_waits, daemon=True).start()
+    holding.wait()
+    assert orchestrate(lambda: events.append("step"))["The workflow"] is True
+    assert (events, "the restore" in caplog.text) == (["released", "step"], True)
 
 
-def test_soft_kill_within_a_stage_stops_the_later_stages(orchestrate, tmp_path):
-    stage = STAGE.replace("REQUEST", f"state.soft_kill: [{{jid: '{JID}'}}]")
-    first = orchestrate({"stages": STAGES, "stage": stage})["The first stage"]
-    assert (first["result"], first["halt"]) == (False, "stopped")
-    assert [*tmp_path.glob("second *")] == []
-
-
-@pytest.mark.parametrize("stop", [False, True])
-def test_stop_that_comes_as_a_stage_ends_is_not_lost(orchestrate, tmp_path, stop):
-    if stop:
-        (tmp_path / "salt/cachedir/kubernetes_controller").mkdir(parents=True)
-        (tmp_path / f"salt/cachedir/kubernetes_controller/stop-{JID}").touch()
-    states = orchestrate({"stages": STAGES, "stage": STAGE.replace("REQUEST", "test.ping: []")}, {runs.RUN: {"jid": JID}})
-    assert states["The first stage"]["result"] is not stop
-    assert (tmp_path / "second stage").exists() is not stop
-
-
-class BrokenKeys:
-    """A store of keys that fails in one way."""
-
-    def __init__(self, listed, rejects):
-        self.list_keys, self.reject = listed, rejects
-
-    def __enter__(self):
-        return self
-
-    def __exit__(self, *_):
-        pass
-
-
-def deny(**_):
-    raise PermissionError("minions")
-
-
-@pytest.mark.parametrize(
-    "keys",
-    [
-        BrokenKeys(deny, deny),
-        BrokenKeys(lambda: {"minions": []}, deny),
-        BrokenKeys(lambda: {"minions": ["controller-2"]}, deny),
-        BrokenKeys(lambda: {"minions": ["controller-2"]}, lambda **_: None),
-    ],
-    ids=["cannot list", "lists nothing", "cannot reject", "rejects nothing"],
-)
-def test_key_that_is_not_rejected_fails_the_eviction(node, monkeypatch, keys):
-    monkeypatch.setattr(minions.salt.key, "get_key", lambda opts: keys)
-    assert node.state("k8s_controllers.rejected", "controller-2").result is False
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_signal_ends_the_run_after_its_step(orchestrate, tmp_path, number):
+    handler = signal.getsignal(number)
+    assert orchestrate(lambda: signal.raise_signal(number), pytest.fail) == {"The workflow": False, "Step 1": True}
+    assert (record(tmp_path)["result"], record(tmp_path)["not_started"]) == ("stopped", ["Step 2"])
+    assert signal.getsignal(number) is handler

@@ -1022,7 +1022,7 @@ def test_workers_that_are_no_minions_are_named_once_while_both_cas_are_trusted(n
     ret = apply(testmode, node, "k8s_pki.waiting", authorities=["kubernetes"], workers=["worker-2"], **pki())
     assert (ret.result, ret.changes) == (True, {})
     assert "This master cannot update worker-2" in ret.warnings[0]
-    assert ret.pending == ("" if testmode else "is not complete: it waits for the workers above")
+    assert bool(ret.pending) is not testmode
     assert node.core["master.pki.rotation.plan"](pki()["pki"], "kubernetes")["waited"] is not testmode
 
 
@@ -1055,15 +1055,6 @@ def test_the_state_of_the_certificates_says_that_a_rotation_is_under_way(node, a
 
 
 # -- k8s_sls.applied --------------------------------------------------------------------------------------------------
-
-
-def test_ignore_reaches_only_the_inner_sls(minion, tmp_path):
-    inner = "inner:\n  test.fail_without_changes:\n    - comment: {{ pillar.kubernetes_controller.rollout | json | json }}\n"
-    (tmp_path / "inner.sls").write_text(inner)
-    master = minion({"kubernetes_controller": {"rollout": {"adopt": True}}}, file_roots=[tmp_path])
-    ret = master.state("k8s_sls.applied", "inner", ignore=["holders"])
-    assert '{"adopt": true, "ignore": ["holders"]}' in ret.comment
-    assert master.opts["pillar"]["kubernetes_controller"] == {"rollout": {"adopt": True}}
 
 
 INNER = """\
@@ -1109,16 +1100,14 @@ def test_an_inner_sls_that_does_not_render_is_a_failure(minion, tmp_path):
 
 
 @pytest.mark.parametrize("result", [True, False])
-def test_of_an_orchestration_inside_only_names_are_told_and_the_reasons_of_failures(minion, result):
-    state = {"__id__": "What changed", "result": result, "comment": "why", "changes": {"diff": "long text"}}
-    step = {"__id__": "On the nodes", "name": "x", "result": result, "comment": "Run on minions"}
-    step["changes"] = {"out": "highstate", "ret": {"controller-1": {"a_|-b_|-c_|-d": state}, "controller-2": False}}
-    one = minion({"kubernetes_controller": {}})
-    one.fake("state.sls", return_value={"salt_|-x_|-x_|-state": step})
-    ret = one.state("k8s_sls.applied", "inner")
-    assert ret.result is result
-    assert ret.changes == {"On the nodes": {"controller-1": ["What changed"], "controller-2": False}}
-    assert ("controller-1: why" in ret.comment) is not result
+def test_orchestration_lists_the_states_of_an_inner_sls(minion, result):
+    changes = {"out": "highstate", "ret": {"controller-1": {}, "controller-2": False}}
+    step = {"name": "x", "result": result, "comment": "why", "changes": changes}
+    master = minion({"kubernetes_controller": {}}, master=True)
+    master.fake("state.sls", return_value={"salt_|-On the nodes_|-x_|-state": step})
+    ret = master.compiler.states["k8s_sls.applied"]("inner")
+    low = {"state": "salt", "fun": "state", "__id__": "On the nodes", "name": "x"}
+    assert (ret["result"], list(ret["changes"]), ret["sub_state_run"]) == (result, ["On the nodes"], [{**step, "low": low}])
 
 
 def declared_no_more(tmp_path, pattern):
@@ -1267,5 +1256,5 @@ def test_what_a_run_was_asked_for_is_handed_on_to_the_inner_sls(minion, again):
     one = minion({"kubernetes_controller": {}, "of_another_formula": "yes", **asked})
     sls = one.fake("state.sls", return_value={})
     one.state("k8s_sls.applied", "inner", **({"again": True} if again else {}))
-    handed = asked if again else {"kubernetes_controller_run": {"jid": "", "test": None}}
+    handed = asked if again else {}
     assert sls.call_args.kwargs["pillar"] == {"kubernetes_controller": {}, "kubernetes_controller_synced": True, **handed}

@@ -18,8 +18,14 @@ FILES = [
 
 
 @pytest.fixture(scope="module")
-def master(new_minion):
+def _master(new_minion):
     return new_minion()
+
+
+@pytest.fixture
+def master(_master):
+    _master.compiler.state_con.clear()  # each test is a state run of its own
+    return _master
 
 
 @pytest.fixture
@@ -177,7 +183,7 @@ def test_kubelets_tell_pods_the_declared_address_of_dns(master, config, made):
 
 
 @pytest.fixture
-def kubelet(master, config, made, https_server, authorities):
+def kubelet(master, minions, config, made, https_server, authorities):
     """
     A worker on the loopback, whose certificate the master has renewed since. Returns a function that lets it serve a pair, by
     default the master's present one, as Salt does if it is a minion.
@@ -190,17 +196,15 @@ def kubelet(master, config, made, https_server, authorities):
         handler = type("Kubelet", (http.server.BaseHTTPRequestHandler,), {})
         (share / "kubelet.yaml").write_text(f"port: {https_server(handler, pair, authorities['kubernetes'], required=False)}")
 
-    def ask(nodes, function, *arguments, **_):
-        return {nodes[0]: serve() if function == "state.apply" else master.modules[function](*arguments)}
-
-    master.fake("master.minions.ask", ask)
+    minions.functions["state.sls"] = lambda *_, **__: serve()
+    minions.functions["k8s_controller.kubelets"] = lambda _, places: master.modules["k8s_controller.kubelets"](places)
     serve()
     assert master.state("k8s_pki.managed", name="pki", pki=config()["pki"], force=True).result
     return serve
 
 
-def test_a_renewed_certificate_reaches_a_worker_that_is_a_minion(master, apply, config, kubelet, testmode):
-    master.fake("master.minions._keys", return_value={"minions": ["worker-1"]})
+def test_a_renewed_certificate_reaches_a_worker_that_is_a_minion(master, minions, apply, config, kubelet, testmode):
+    minions.keys["minions"].append("worker-1")
     ret = apply(testmode, master, "k8s_workers.renewed", name="workers", cfg=config())
     assert (ret.result, ret.warnings) == (None if testmode else True, [])
     assert ret.changes == {"worker-1": {"old": "former certificate", "new": "renewed certificate"}}

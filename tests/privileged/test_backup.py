@@ -15,9 +15,11 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.master.backup import restoring
+from k8s_core.master.backup import restoring, sets, transfer
+from k8s_core.master.step import Run, Stopped
 from k8s_core.model import sealed
 from k8s_core.model.config import schedule
+from k8s_core.model.request import Request, Workflow
 from k8s_core.node.backup import objects
 from k8s_core.node.etcd import backups
 
@@ -196,12 +198,12 @@ def test_pieces_of_a_snapshot_can_be_read_by_those_they_are_for_alone():
 )  # fmt: skip
 def test_a_controller_that_sends_no_snapshot_ends_its_part_of_a_backup_in_a_sentence(node, tmp_path, monkeypatch, answer):
     monkeypatch.setattr(sealed, "BITS", 1024)  # which is made at once
-    node.fake("master.backup.transfer.ask", side_effect=lambda nodes, step, order: {nodes[0]: answer(order["public"])})
+    node.fake("master.backup.transfer.ask", side_effect=lambda _, nodes, step, order: {nodes[0]: answer(order["public"])})
     offered = {"path": "/x", "size": 9, "sha256": ""}
     with pytest.raises(CommandExecutionError, match=r"^controller-2 sent no snapshot: .*\. Run this again\.$"):
-        node.core["master.backup.transfer.fetch"]("controller-2", offered, str(tmp_path / "a"))
+        transfer.fetch(None, "controller-2", offered, str(tmp_path / "a"))
     with pytest.raises(CommandExecutionError, match="controller-2 sent no snapshot: 'size'"):
-        node.core["master.backup.transfer.fetch"]("controller-2", {}, str(tmp_path / "a"))
+        transfer.fetch(None, "controller-2", {}, str(tmp_path / "a"))
 
 
 def test_the_question_says_what_would_be_lost():
@@ -224,7 +226,7 @@ def test_the_question_says_what_would_be_lost():
 def test_the_question_names_what_controllers_cannot_make_again():
     present = {f"/registry/pods/shop/web-{number}": 1 for number in range(20)}
     present |= dict.fromkeys(["/registry/example.com/orders/shop/one", "/registry/services/specs/shop/web"], 1)
-    said = objects.told(objects.compared({**present, "/registry/namespaces/shop": 1}, {}, "/registry"))
+    said = restoring.describe_differences(objects.compared({**present, "/registry/namespaces/shop": 1}, {}, "/registry"))
     assert "Lost would be: namespaces/shop, orders/shop/one, services/shop/web, pods/shop/web-0, " in said
     assert said.endswith(" and 15 more.")
 
@@ -256,7 +258,7 @@ def cluster(node, resolve, tmp_path):
     (tmp_path / restoring.PLAN).write_text(json.dumps({**plan, "path": str(snapshot)}))
     done, faults, whole, joins = [], {}, list(cfg["controllers"]), []
 
-    def ask(nodes, step, order):
+    def ask(_, nodes, step, order):
         done.append((step, nodes))
         if step in faults:
             raise CommandExecutionError(faults[step])
@@ -265,7 +267,10 @@ def cluster(node, resolve, tmp_path):
 
     node.fake("master.backup.transfer.ask", side_effect=ask)
     node.fake("master.backup.transfer.deliver", return_value=True)
-    run = lambda: node.core["master.backup.restoring.carry_out"](cfg, {"file": "/f"}, NAME)  # noqa: E731
+
+    def run(stop=False):
+        return restoring.carry_out(Run(Request(Workflow.RESTORE), cfg, None, None, lambda: stop), {"file": "/f"}, NAME)
+
     return SimpleNamespace(
         run=run, done=done, faults=faults, whole=whole, steps=lambda: [step for step, _ in done if step != "known"],
         directory=tmp_path, joins=joins,
@@ -279,6 +284,13 @@ def test_all_have_stopped_before_one_gets_other_data_and_what_has_ended_is_not_d
     assert made["bump"] > 1_000_000_000
     assert cluster.run()["state"] == restoring.DONE
     assert len(cluster.steps()) == 3
+
+
+def test_stop_request_ends_a_restore_before_it_stops_anything(cluster):
+    with pytest.raises(Stopped):
+        cluster.run(stop=True)
+    assert cluster.steps() == ["prepare"]
+    assert cluster.run()["state"] == restoring.DONE
 
 
 def test_a_copy_on_other_machines_is_a_cluster_of_its_own(cluster):
@@ -422,7 +434,7 @@ def test_without_prepared_data_the_present_ones_stay(node, member):
 
 
 def test_data_without_a_key_are_no_snapshot(node, rows, tmp_path):
-    node.fake("master.backup.transfer.received", return_value="/snapshot.db")
+    node.fake("node.backup.transfer.received", return_value="/snapshot.db")
     facts = node.fake("node.etcd.snapshot.facts", return_value={"revision": 0, "totalKey": 0})
     components = rows({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
     with pytest.raises(CommandExecutionError, match="nothing in these data"):
@@ -474,7 +486,7 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
         "node.rehearsal.steps._rehearse": hold,
         "node.backup.objects.listed": lambda row, access: {"/registry/secrets/a/b": 1},
         "system.run.program": lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
-        "master.backup.transfer.received": lambda path: path,
+        "node.backup.transfer.received": lambda path: path,
         "node.backup.node._revision": lambda row: 7,
     }.items():
         node.fake(name, side_effect=told)
@@ -507,7 +519,6 @@ def test_a_snapshot_of_files_is_one_as_etcd_makes_it(node, member, tmp_path):
 @pytest.mark.parametrize("fails", ["fetch", "_write", None])
 def test_a_backup_that_fails_leaves_the_masters_disk_as_it_was(node, resolve, tmp_path, monkeypatch, fails):
     cfg = resolve({"backups": {"sets": str(tmp_path)}}, node=None)
-    names = node.core.names("master.backup.sets")
     others = {"restore-20261217T201500Z.db.gz", "kubernetes-20261217T201500Z.tar", "kubernetes-20261217T201501Z.tar.part"}
     killed = {"kubernetes-20261216T201500Z.tar.part", ".20261216T201500Z.db.gz", ".20261216T201500Z.db.gz.part"}
     for name in others | killed:
@@ -517,7 +528,7 @@ def test_a_backup_that_fails_leaves_the_masters_disk_as_it_was(node, resolve, tm
 
     def writes(step):
         def write(*arguments):
-            target = arguments[2] if step == "fetch" else arguments[1]
+            target = arguments[3] if step == "fetch" else arguments[2]
             Path(f"{target}.part").touch()
             if step == fails:
                 raise OSError(28, "No space left on device")
@@ -525,12 +536,12 @@ def test_a_backup_that_fails_leaves_the_masters_disk_as_it_was(node, resolve, tm
 
         return write
 
-    node.fake("master.backup.sets.survey", return_value=(list(cfg["controllers"]), {}, []))
-    monkeypatch.setattr(names["transfer"], "ask", lambda nodes, *_: dict.fromkeys(nodes, {}))
-    monkeypatch.setattr(names["transfer"], "fetch", writes("fetch"))
-    monkeypatch.setitem(names, "_write", writes("_write"))
+    node.fake("master.backup.sets.sources", return_value=(list(cfg["controllers"]), []))
+    monkeypatch.setattr(transfer, "ask", lambda _, nodes, *__: dict.fromkeys(nodes, {}))
+    monkeypatch.setattr(transfer, "fetch", writes("fetch"))
+    monkeypatch.setattr(sets, "_write", writes("_write"))
     with contextlib.nullcontext() if fails is None else pytest.raises(OSError, match="No space left"):
-        node.core["master.backup.sets.make"](cfg)
+        sets.make(Run(Request(Workflow.BACKUP), cfg, SimpleNamespace(stored={}), None))
     left = {path.name for path in tmp_path.iterdir()}
     assert others <= left
     assert len(left - others) == (fails is None)
@@ -552,20 +563,20 @@ def test_a_new_master_gets_the_certificates_of_a_set_and_one_that_has_some_keeps
     snapshot.write_bytes(b"\x1f\x8bdata")
     facts = {"made": "2026-12-17", "node": "controller-1", "revision": 7, "totalKey": 5, "hash": 1, "binaries": {}}
     facts["encryption"] = cfg["encryption"]
-    node.core["master.backup.sets._write"](cfg, str(target), str(snapshot), facts)
+    sets._write(cfg, {}, str(target), str(snapshot), facts)
     assert target.stat().st_mode & 0o777 == 0o600
-    assert node.core["master.backup.sets.certificates"](str(target), cfg["pki"]) == 0
-    assert node.core["master.backup.sets.lost_keys"](str(target), cfg["pki"]) == []
+    assert sets.certificates(str(target), cfg["pki"]) == 0
+    assert sets.lost_keys(str(target), cfg["pki"]) == []
     (tmp_path / "pki/shared/encryption-key1").write_text("another")
-    assert node.core["master.backup.sets.lost_keys"](str(target), cfg["pki"]) == ["encryption-key1"]
+    assert sets.lost_keys(str(target), cfg["pki"]) == ["encryption-key1"]
     default = cfg["encryption"][0]["providers"][0]["secretbox"]["keys"]
     for declared, lacking in {(*default, "new"): [], ("new", *default): [], ("new",): [f"secretbox {default[0]}"]}.items():
-        assert node.core["master.backup.sets.undeclared_keys"](str(target), keys(*declared)["encryption"]) == lacking
+        assert sets.undeclared_keys(str(target), keys(*declared)["encryption"]) == lacking
     shutil.rmtree(tmp_path / "pki")
-    assert node.core["master.backup.sets.certificates"](str(target), cfg["pki"]) == 3
+    assert sets.certificates(str(target), cfg["pki"]) == 3
     assert (authorities / "kubernetes-ca.key").read_text() == "key"
     assert (authorities / "kubernetes-ca.key").stat().st_mode & 0o777 == 0o600
-    assert node.core["master.backup.sets.snapshot"](str(target), str(tmp_path / "out.gz")) == {"taken": "a set of 2026-12-17"}
+    assert sets.snapshot(str(target), str(tmp_path / "out.gz")) == {"taken": "a set of 2026-12-17"}
     assert (tmp_path / "out.gz").read_bytes() == b"\x1f\x8bdata"
     with tarfile.open(target) as archive:
         assert {"facts.json", "pillar.sls", "etcd.db.gz", "pki"} <= set(archive.getnames())
@@ -592,5 +603,5 @@ def test_a_master_without_certificates_gets_no_new_ones_for_a_file_that_has_none
         os.truncate(file, 9999)
     (tmp_path / "pki").mkdir()
     with pytest.raises(CommandExecutionError, match=re.escape(said)):
-        node.core["master.backup.sets.certificates"]("" if content == "" else str(file), cfg["pki"])
+        sets.certificates("" if content == "" else str(file), cfg["pki"])
     assert not list((tmp_path / "pki").iterdir())

@@ -1,6 +1,79 @@
 """A salt-master and minions of it, on the loopback (pytest-salt-factories)."""
 
+import json
+
 import pytest
+import salt.utils.network
+import yaml
+
+MINION = "controller-1"
+# A controller is declared with an address that leads to it. Nobody connects to this machine's one here.
+INTERFACE, ADDRESS = next(
+    (name, inet["address"])
+    for name, facts in salt.utils.network.interfaces().items()
+    for inet in facts.get("inet", ())
+    if not inet["address"].startswith("127.")
+)
+
+
+class Salted:
+    """A master, its minion, and what an operator does with them."""
+
+    def __init__(self, master, directory):
+        self.directory, self.pki = directory, directory / "pki"
+        self._salt, self._run = master.salt_cli(timeout=120), master.salt_run_cli(timeout=120)
+        self.declared = {
+            "controllers": {MINION: ADDRESS},
+            "interface": INTERFACE,
+            "etcd": {"managed": True, "conf_dir": f"{directory}/node/etcd", "data_dir": f"{directory}/node/data"},
+            "pki": {"directory": str(self.pki)},
+            "conf_dir": f"{directory}/node/kubernetes",
+            "admin": {"kubeconfig": f"{directory}/admin/config"},
+            "rollout": {"record_dir": f"{directory}/records"},
+        }
+
+    def pillar(self, declared):
+        """Give master and minion this below kubernetes_controller; None: a pillar without that."""
+        text = yaml.safe_dump({} if declared is None else {"kubernetes_controller": declared})
+        (self.directory / "pillar/declared.sls").write_text(f"#!yaml\n{text}")
+
+    def apply(self, sls, *args):
+        """Apply an SLS on the minion; return its states, {ID: state}."""
+        return self._states(self.call("state.apply", sls, *args))
+
+    def orchestrate(self, sls, *args):
+        """Run an orchestration on the master; return its states, {ID: state}, and its exit status."""
+        done = self._run.run("state.orchestrate", sls, *args)
+        found = done.data if isinstance(done.data, dict) else json.loads(done.stdout[done.stdout.index("{") :])
+        (answer,) = found["data"].values()
+        return self._states(answer), done.returncode
+
+    def run(self, *words):
+        """Run a runner as an operator does; return exit status and output."""
+        return self._run.run(*words)
+
+    def call(self, *words, minion=MINION):
+        return self._salt.run(*words, minion_tgt=minion).data
+
+    def records(self, name="records"):
+        """Return the records in a directory, oldest first."""
+        paths = sorted((self.directory / name).glob("rollout-*.json"), key=lambda path: path.stem)
+        return [json.loads(text) for path in paths if (text := path.read_text())]
+
+    def functions(self):
+        """Return the functions of the formula that the minion has."""
+        return self.call("sys.list_functions", "k8s_config")
+
+    @staticmethod
+    def _states(answer):
+        assert isinstance(answer, dict), answer
+        assert "Traceback" not in json.dumps(answer), answer
+        return {key.split("_|-")[1]: state for key, state in sorted(answer.items(), key=lambda item: item[1]["__run_num__"])}
+
+
+@pytest.fixture(scope="session")
+def new_salted():
+    return Salted
 
 
 @pytest.fixture(scope="session")

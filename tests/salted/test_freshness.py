@@ -15,9 +15,9 @@ import salt.utils.event
 import yaml
 
 EDITED = {  # what an edition adds to modules of the core
-    "system/messages": "EDITION = {number}",
-    "rollout/output": 'record_dir = "/edition {number}".format',
-    "pki/rotation": """
+    "model/messages": "EDITION = {number}",
+    "master/declaration": 'RECORD_DIR = "/edition {number}"',
+    "master/pki/rotation": """
 import os, time
 from k8s_core.model import messages
 

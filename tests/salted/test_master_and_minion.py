@@ -13,69 +13,14 @@ import subprocess
 from pathlib import Path
 
 import pytest
-import salt.utils.event
-import salt.utils.network
 import yaml
 from cryptography import x509
 
 MINION = "controller-1"
-# A controller is declared with an address that leads to it. Nobody connects to this machine's one here.
-INTERFACE, ADDRESS = next(
-    (name, inet["address"])
-    for name, facts in salt.utils.network.interfaces().items()
-    for inet in facts.get("inet", ())
-    if not inet["address"].startswith("127.")
-)
 DEPLOY, PKI = ("kubernetes_controller.orchestrate.deploy", "kubernetes_controller.orchestrate.pki")
 UNKNOWABLE = "no modules of this version of the formula. They are synced by the first real run, or now by"
+SURVEY = "Every controller answers and has a valid pillar"
 pytestmark = pytest.mark.xdist_group("master and minion")  # one master for all of them
-
-
-class Salted:
-    """A master, its minion, and what an operator does with them."""
-
-    def __init__(self, master, directory):
-        self.directory, self.pki = directory, directory / "pki"
-        self._salt, self._run = master.salt_cli(timeout=120), master.salt_run_cli(timeout=120)
-        self.declared = {
-            "controllers": {MINION: ADDRESS},
-            "interface": INTERFACE,
-            "etcd": {"managed": True, "conf_dir": f"{directory}/node/etcd", "data_dir": f"{directory}/node/data"},
-            "pki": {"directory": str(self.pki)},
-            "conf_dir": f"{directory}/node/kubernetes",
-            "admin": {"kubeconfig": f"{directory}/admin/config"},
-            "rollout": {"record_dir": f"{directory}/records"},
-        }
-
-    def pillar(self, declared):
-        """Give master and minion this below kubernetes_controller; None: a pillar without that."""
-        text = yaml.safe_dump({} if declared is None else {"kubernetes_controller": declared})
-        (self.directory / "pillar/declared.sls").write_text(f"#!yaml\n{text}")
-
-    def apply(self, sls, *args):
-        """Apply an SLS on the minion; return its states, {ID: state}."""
-        return self._states(self._salt.run("state.apply", sls, *args, minion_tgt=MINION).data)
-
-    def orchestrate(self, sls, *args):
-        """Run an orchestration on the master; return its states, {ID: state}, and its exit status."""
-        done = self._run.run("state.orchestrate", sls, *args)
-        found = done.data if isinstance(done.data, dict) else json.loads(done.stdout[done.stdout.index("{") :])
-        (answer,) = found["data"].values()
-        return self._states(answer), done.returncode
-
-    def run(self, *words):
-        """Run a runner as an operator does; return exit status and output."""
-        return self._run.run(*words)
-
-    def functions(self):
-        """Return the functions of the formula that the minion has."""
-        return self._salt.run("sys.list_functions", "k8s_config", minion_tgt=MINION).data
-
-    @staticmethod
-    def _states(answer):
-        assert isinstance(answer, dict), answer
-        assert "Traceback" not in json.dumps(answer), answer
-        return {state["__id__"]: state for state in answer.values()}
 
 
 @pytest.fixture(scope="module")
@@ -104,12 +49,12 @@ def master(salt_factories, directory):
 
 
 @pytest.fixture(scope="module")
-def _salted(master, directory):
+def _salted(master, directory, new_salted):
     """A minion that was never synced: it may not do so by itself when it starts."""
     (directory / "pillar/declared.sls").write_text("#!yaml\n{}\n")
     minion = master.salt_minion_daemon(MINION, overrides={"enable_fqdns_grains": False, "enable_gpu_grains": False})
     with minion.started():
-        yield Salted(master, directory)
+        yield new_salted(master, directory)
 
 
 @pytest.fixture
@@ -125,6 +70,17 @@ def said(states):
 
 # -- nothing is made, and nothing is synced yet ------------------------------------------------------------------------
 
+
+def test_first_orchestration_syncs_the_master_and_lists_its_steps(salted):
+    salted.pillar({**salted.declared, "controllers": {"controller-9": "10.8.0.109"}})
+    states, status = salted.orchestrate("kubernetes_controller.orchestrate.controllers")
+    assert any(state["changes"] for name, state in states.items() if name.startswith("The core of"))
+    assert (status, states[SURVEY]["result"]) == (1, False)
+    assert "controllers:controller-9" in states[SURVEY]["comment"]
+    (record,) = salted.records()
+    assert (record["result"], [step["name"] for step in record["steps"]]) == ("failed", [SURVEY])
+
+
 BAD = {
     "no pillar": (
         None,
@@ -135,7 +91,7 @@ BAD = {
         "kubernetes_controller:controllers: empty. List each controller as `minion-id: address`.",
     ),
     "an unknown key": (
-        {"controllers": {MINION: ADDRESS}, "interfase": INTERFACE},
+        {"controllers": {MINION: "10.8.0.101"}, "interfase": "lo"},
         "kubernetes_controller:interfase: no such key (nearest: interface).",
     ),
 }
@@ -148,7 +104,7 @@ def test_a_master_whose_pillar_lacks_something_is_told_in_one_sentence(salted, h
     declared, sentence = BAD[kind]
     salted.pillar(declared)
     states, status = salted.orchestrate(sls, *mode)
-    if mode and UNKNOWABLE in said(states):  # the first run of all: the master was not synced either
+    if mode and UNKNOWABLE in said(states):  # the master was not synced either
         assert not any(state["changes"] for state in states.values())
     else:
         assert status != 0
@@ -159,7 +115,8 @@ def test_a_master_whose_pillar_lacks_something_is_told_in_one_sentence(salted, h
 def test_a_test_run_of_the_rollout_changes_nothing_and_names_the_minion_that_was_never_synced(salted, helpers):
     salted.orchestrate(PKI, "test=True")
     states, _ = salted.orchestrate(DEPLOY, "test=True")
-    assert f"{MINION}: {UNKNOWABLE} `salt -L {MINION} saltutil.sync_all`" in said(states)
+    assert states[SURVEY]["result"] is None
+    assert f"`salt -L {MINION} saltutil.sync_all`" in states[SURVEY]["comment"]
     assert helpers.tree(salted.pki) == {}
     assert salted.functions() == []
 
@@ -184,7 +141,6 @@ def test_a_minion_that_was_never_synced_gets_the_modules_by_state_apply_and_the_
 
 # -- certificates -------------------------------------------------------------------------------------------------------
 
-FORCED = "All leaf certificates are renewed"
 CERTIFICATES = "The certificates of the cluster are as declared"
 
 
@@ -215,26 +171,6 @@ def test_certificates_are_made_once(synced, helpers):
         assert helpers.tree(synced.pki) == made
 
 
-def test_a_rollout_that_the_nodes_refuse_leaves_the_certificates_of_before(synced, helpers):
-    """Something of the formula is live there. The minion finds no binaries, and the same pillar asks for other names."""
-    synced.orchestrate(PKI)
-    before = helpers.tree(synced.pki / "hosts")
-    live = synced.directory / "node/kubernetes/live"
-    live.parent.mkdir(parents=True)
-    live.symlink_to("nowhere")
-    nowhere = {"release_dir": f"{synced.directory}/node/opt", "binaries": {"mirror": "https://127.0.0.1:9"}}
-    names = {"pki": {**synced.declared["pki"], "certificates": {"apiserver": {"sans": ["{address}", "typo.example.org"]}}}}
-    synced.pillar({**synced.declared, **nowhere, **names})
-    try:
-        states, status = synced.orchestrate(DEPLOY)
-    finally:
-        shutil.rmtree(live.parent)
-    assert status != 0 and "cannot fetch https://127.0.0.1:9" in json.dumps(states), said(states)
-    assert "2 files were made" in states[CERTIFICATES]["comment"]
-    assert states["A refused pillar leaves no certificates"]["comment"] == "2 files are as before this run."
-    assert helpers.tree(synced.pki / "hosts") == before
-
-
 def test_a_cluster_with_a_name_has_files_of_its_own_and_its_minion_gets_them_by_a_link(synced):
     """The other one names a controller that does not exist, and has a fault."""
     own = {**synced.declared, "pki": {"directory": f"{synced.directory}/a", "file_tree": str(synced.pki)}}
@@ -254,9 +190,8 @@ def test_a_cluster_with_a_name_has_files_of_its_own_and_its_minion_gets_them_by_
         refused = synced.run("k8s_rollout.plan", *words)
         assert refused.returncode == 1
         assert sentence in refused.stdout
-    assert synced.run("k8s_rollout.last", "a").returncode == 1  # nothing was rolled out
     synced.run("k8s_rollout.plan", "a")
-    assert len(list((synced.directory / "records-a").glob("rollout-*.json"))) == 1
+    assert [record["test"] for record in synced.records("records-a")] == [False, True]
 
 
 # -- the runner's answers, as the shell sees them ------------------------------------------------------------------------
@@ -278,23 +213,6 @@ def test_a_refused_plan_and_a_page_have_the_exit_status_that_their_docs_name(syn
     assert refused.returncode == 1
     assert "kubernetes_controller:interfase: no such key (nearest: interface)." in refused.stdout
     assert helpers.tree(synced.pki) == made
-
-
-def test_a_run_announces_each_of_its_jobs_before_the_master_tells_of_it(synced, master):
-    """Others have jobs on the same minions, and Salt's own events do not tell whose a job is."""
-    told = []
-    synced.pillar({**synced.declared, "rollout": {"record_dir": str(synced.directory / "records")}})
-    with salt.utils.event.get_master_event(master.config, master.config["sock_dir"], listen=True) as bus:
-        synced.run("k8s_rollout.plan")
-        while event := bus.get_event(wait=1, full=True):
-            data = event["data"]
-            if data.get("fun") == "k8s_certificate.expiry":  # which is asked when the run has ended
-                break
-            if data.get("type") == "job" or event["tag"] == f"salt/job/{data.get('jid')}/new":
-                told.append((data["jid"], data.get("type", "new")))
-    jobs = dict(told)
-    assert jobs
-    assert told == [(jid, kind) for jid in jobs for kind in ("job", "new")]
 
 
 def test_a_release_is_pinned_in_a_file_of_the_pillar_and_refused_pins_leave_it(synced, mirror):
@@ -349,8 +267,8 @@ def test_stored_pillar_keys_steer_nothing_but_passed_ones_do(synced, helpers):
     synced.orchestrate(PKI)
     stored = {"kubernetes_controller": synced.declared, "force": True, "confirm": True, "overlap": "never", "rollout": {}}
     (synced.directory / "pillar/declared.sls").write_text(f"#!yaml\n{yaml.safe_dump(stored)}")
-    assert FORCED not in synced.orchestrate(*renew)[0]
-    assert FORCED in synced.orchestrate(*renew, "pillar={force: true}")[0]
+    assert not synced.orchestrate(*renew)[0][CERTIFICATES]["changes"]
+    assert synced.orchestrate(*renew, "pillar={force: true}")[0][CERTIFICATES]["changes"]
     before = helpers.tree(synced.pki)
     states, status = synced.orchestrate("kubernetes_controller.orchestrate.rotate_ca", "pillar={authority: etcd, overlap: false}")
     assert (status, "confirm=True" in said(states)) == (1, True)

@@ -1,0 +1,267 @@
+"""
+The master's workflows on a real salt-master, by each way that Salt has to start them.
+
+The master has ``failhard``, lets pillars overwrite each other, and has two environments. No run gets as far as a service.
+"""
+
+import contextlib
+import json
+import shutil
+import subprocess
+import time
+from pathlib import Path
+
+import pytest
+import salt.utils.event
+import yaml
+
+from k8s_core.master.lock import run_lock
+from k8s_core.system import synced
+
+MINION, NO_ARCHIVE = "controller-1", "controller-2"
+CONTROLLERS, PKI, DEPLOY = (f"kubernetes_controller.orchestrate.{name}" for name in ("controllers", "pki", "deploy"))
+SURVEY = "Every controller answers and has a valid pillar"
+CERTIFICATES = "The certificates of the cluster are as declared"
+STEPS = {CONTROLLERS: [SURVEY], PKI: [SURVEY, CERTIFICATES, "Every controller has its files from the master"]}
+PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")
+SETTINGS = {"enable_fqdns_grains": False, "enable_gpu_grains": False, "pillarenv": "base"}
+REACTION = """
+react:
+  runner.{{ data["runner"] }}:
+    - args: {{ data["args"] | json }}
+"""
+# Appended to a module of the environment staging.
+STAGING = """
+
+def errors(only_unsafe=False):
+    from k8s_core.system import pillar
+
+    return [f"code of staging, saltenv {pillar.saltenv()}"]
+"""
+pytestmark = pytest.mark.xdist_group("workflows")  # one master for all of them
+
+
+def append(path, text):
+    path.write_text(path.read_text() + text)
+
+
+def wait_for(condition):
+    deadline = time.monotonic() + 180
+    while not (value := condition()):
+        assert time.monotonic() < deadline
+        time.sleep(0.2)
+    return value
+
+
+def ended(salted, name="records"):
+    return [record for record in salted.records(name) if record["result"] != "running"]
+
+
+def lock_is_free(directory):
+    with run_lock(str(directory), "the test", lambda holder: False) as acquired:
+        return acquired
+
+
+def outline(record):
+    return record["result"], [step["name"] for step in record["steps"]]
+
+
+@pytest.fixture(scope="module")
+def directory(tmp_path_factory, helpers):
+    directory = tmp_path_factory.mktemp("workflows")
+    for saltenv, pillar in (("base", "pillar"), ("staging", "pillar-staging")):
+        for part in PARTS:
+            shutil.copytree(helpers.root / part, directory / saltenv / part, ignore=shutil.ignore_patterns("__pycache__"))
+        (directory / pillar).mkdir()
+        (directory / pillar / "top.sls").write_text(yaml.safe_dump({saltenv: {"*": ["declared"]}}))
+    append(directory / "staging/_modules/k8s_salt.py", STAGING)
+    (directory / "pki").mkdir()
+    (directory / "reaction.sls").write_text(REACTION)
+    return directory
+
+
+@pytest.fixture(scope="module")
+def master(salt_factories, directory):
+    overrides = {
+        "file_roots": {saltenv: [f"{directory}/{saltenv}"] for saltenv in ("base", "staging")},
+        "pillar_roots": {"base": [f"{directory}/pillar"], "staging": [f"{directory}/pillar-staging"]},
+        "pillarenv": "base",
+        "runner_dirs": [f"{directory}/base/_runners"],
+        "ext_pillar": [{"file_tree": {"root_dir": f"{directory}/pki", "keep_newline": True}}],
+        "failhard": True,
+        "pillar_source_merging_strategy": "overwrite",
+        "reactor": [{"react": [f"{directory}/reaction.sls"]}],
+        "schedule": {"at the start": {"function": "state.orchestrate", "args": [PKI], "days": 1, "run_on_start": True}},
+    }
+    return salt_factories.salt_master_daemon("workflows", overrides=overrides)
+
+
+@pytest.fixture(scope="module")
+def started(master, directory, new_salted):
+    """The master's schedule begins a run at once, which waits for the run lock until the minion is up. Neither was synced."""
+    salted = new_salted(master, directory)
+    salted.pillar({**salted.declared, "rollout": {"record_dir": f"{directory}/scheduled"}})
+    with contextlib.ExitStack() as stack:
+        with run_lock(f"{directory}/scheduled", "the test", lambda holder: False):
+            stack.enter_context(master.started())
+            salted.daemon = stack.enter_context(master.salt_minion_daemon(MINION, overrides=SETTINGS).started())
+            wait_for(lambda: any("the test" in record["turn"] for record in salted.records("scheduled")))
+            assert not list(salted.pki.iterdir())
+        wait_for(lambda: ended(salted, "scheduled"))
+        yield salted
+
+
+@pytest.fixture
+def salted(started):
+    started.pillar(started.declared)
+    shutil.rmtree(started.directory / "records", ignore_errors=True)
+    return started
+
+
+def test_schedule(salted):
+    (record,) = salted.records("scheduled")
+    assert outline(record) == ("ok", STEPS[PKI]), record["failures"]
+    assert (salted.pki / "authorities/kubernetes-ca.key").exists()
+    wait_for(lambda: lock_is_free(salted.directory / "scheduled"))
+
+
+@pytest.mark.parametrize("sls", STEPS)
+def test_orchestration_lists_its_steps(salted, sls):
+    states, status = salted.orchestrate(sls)
+    assert (status, list(states)[1:]) == (0, STEPS[sls]), states
+    assert [(state["result"], state["changes"]) for state in states.values()] == [(True, {})] * len(states)
+    assert [*map(outline, salted.records())] == [("ok", STEPS[sls])]
+
+
+@pytest.mark.parametrize(
+    ("runner", "arguments", "steps"),
+    [("state.orchestrate", {"mods": PKI}, STEPS[PKI]), ("k8s_rollout.rotate_ca", {"authority": "etcd", "overlap": False}, None)],
+    ids=["orchestration", "runner"],
+)
+def test_reactor(salted, master, runner, arguments, steps):
+    """The reactor's process lives on, so a lock that is not released would stay."""
+    with salt.utils.event.get_master_event(master.config, master.config["sock_dir"], listen=False) as bus:
+        bus.fire_event({"runner": runner, "args": [{key: value} for key, value in arguments.items()]}, "react")
+    (record,) = wait_for(lambda: ended(salted))
+    if steps:
+        assert outline(record) == ("ok", steps), record["failures"]
+    else:
+        assert [failure.get("kind") for failure in record["failures"]] == ["question"], record["failures"]
+    wait_for(lambda: lock_is_free(salted.directory / "records"))
+
+
+# -- a site's settings ------------------------------------------------------------------------------------------------
+
+
+def test_refused_rollout_takes_certificates_back_despite_failhard(salted, helpers):
+    """Something of the formula is live there. The minion finds no binaries, and the same pillar asks for other names."""
+    before = helpers.tree(salted.pki / "hosts")
+    live = salted.directory / "node/kubernetes/live"
+    live.parent.mkdir(parents=True)
+    live.symlink_to("nowhere")
+    nowhere = {"release_dir": f"{salted.directory}/node/opt", "binaries": {"mirror": "https://127.0.0.1:9"}}
+    names = {"pki": {**salted.declared["pki"], "certificates": {"apiserver": {"sans": ["{address}", "typo.example.org"]}}}}
+    salted.pillar({**salted.declared, **nowhere, **names})
+    try:
+        states, status = salted.orchestrate(DEPLOY)
+    finally:
+        shutil.rmtree(live.parent)
+    assert (status, "https://127.0.0.1:9" in json.dumps(states)) == (1, True), states
+    assert {Path(path).name for path in states[CERTIFICATES]["changes"]} == {"apiserver.crt", "apiserver.key"}
+    assert states["A refused pillar leaves no certificates"]["changes"].keys() == states[CERTIFICATES]["changes"].keys()
+    assert helpers.tree(salted.pki / "hosts") == before
+
+
+def test_override_keeps_the_rest_of_the_pillar_despite_overwrite(salted):
+    override = {"kubernetes_controller": {"rollout": {"record_dir": f"{salted.directory}/overridden"}}}
+    states, status = salted.orchestrate(CONTROLLERS, f"pillar={json.dumps(override)}")
+    assert status == 0, states
+    assert [*map(outline, salted.records("overridden"))] == [("ok", [SURVEY])]
+
+
+@pytest.mark.parametrize("command", [["k8s_rollout.deploy"], ["state.orchestrate", CONTROLLERS]], ids=["runner", "orchestration"])
+def test_pillarenv(salted, command):
+    """Both pillars of the minion have a mistake, so the survey tells which one it got."""
+    for name, pillarenv in (("pillar", "base"), ("pillar-staging", "staging")):
+        declared = {**salted.declared, "rollout": {"record_dir": f"{salted.directory}/records/{pillarenv}"}}
+        mistake = f"{{% if grains.get('id') == '{MINION}' %}}\n  only_in_{pillarenv}: 1\n{{% endif %}}\n"
+        (salted.directory / name / "declared.sls").write_text(yaml.safe_dump({"kubernetes_controller": declared}) + mistake)
+    done = salted.run(*command, "pillarenv=staging")
+    assert (done.returncode, salted.records("records/base")) == (1, []), done
+    (record,) = salted.records("records/staging")
+    assert f"{MINION}: kubernetes_controller:only_in_staging" in record["failures"][0]["said"]
+
+
+@pytest.mark.parametrize("command", [["k8s_rollout.deploy"], ["state.orchestrate", CONTROLLERS]], ids=["runner", "orchestration"])
+def test_saltenv(salted, command):
+    salted.pillar({**salted.declared, "interface": "absent0"})  # which ends the run also if the environment is ignored
+    done = salted.run(*command, "saltenv=staging")
+    (record,) = salted.records()
+    assert (done.returncode, f"{MINION}: code of staging, saltenv staging" in record["failures"][0]["said"]) == (1, True), done
+
+
+# -- how code gets to where it runs -----------------------------------------------------------------------------------
+
+
+def node_code(directory):
+    return {path for path in synced.installed(directory) if not path.startswith(synced.MASTER_ONLY)}
+
+
+def test_archive_replaces_the_former_layout(salted, master):
+    root = Path(salted.daemon.config["extension_modules"])
+    assert not (root / synced.MASTER_ONLY).exists()  # a sync would have brought it
+    shutil.rmtree(root / synced.CORE)
+    former = {
+        "utils/k8s_core/__init__.py": "",
+        "utils/k8s_core/rollout/inventory.py": "def holds():\n    return {}\n",
+        "utils/k8s_core/system/messages.py": "",
+        "modules/k8s_controller.py": "def holds():\n    return {}\n",
+        "modules/site.py": "",
+    }
+    for path, text in former.items():
+        (root / path).parent.mkdir(parents=True, exist_ok=True)
+        (root / path).write_text(text)
+    salted.call("saltutil.refresh_modules")
+    states, status = salted.orchestrate(CONTROLLERS)
+    assert status == 0, states
+    assert set(synced.installed(root)) == node_code(master.config["extension_modules"])
+    assert (root / "modules/site.py").exists()
+
+
+def test_minion_that_cannot_unpack_is_synced(salted, master):
+    salted.pillar({**salted.declared, "controllers": {NO_ARCHIVE: salted.declared["controllers"][MINION]}})
+    with master.salt_minion_daemon(NO_ARCHIVE, overrides={**SETTINGS, "disable_modules": ["archive"]}).started() as daemon:
+        states, _ = salted.orchestrate(CONTROLLERS)
+    assert states[SURVEY]["result"] is True, states
+    assert synced.installed(daemon.config["extension_modules"]) == synced.installed(master.config["extension_modules"])
+
+
+@pytest.fixture(scope="module")
+def synced_runner(started, master, tmp_path_factory):
+    """Return a function that calls salt-run with a configuration without ``runner_dirs``."""
+    home = tmp_path_factory.mktemp("synced")
+    own = {"runner_dirs": [], "extension_modules": f"{home}/extmods"}
+    (home / "master").write_text(yaml.safe_dump({**yaml.safe_load(Path(master.config_file).read_text()), **own}))
+
+    def run(*words):
+        return subprocess.run(["salt-run", "-c", home, *words], capture_output=True, text=True, timeout=180, check=False)
+
+    for kind in ("utils", "runners"):
+        assert run(f"saltutil.sync_{kind}").returncode == 0
+    return run
+
+
+@pytest.mark.parametrize(
+    ("path", "text"),
+    [
+        ("_utils/k8s_core/master/engine.py", '\nVALID_PILLAR = "edited core"\n'),
+        ("_runners/k8s_rollout.py", '\nfrom k8s_core.master import engine\n\nengine.VALID_PILLAR = "edited runner"\n'),
+    ],
+    ids=["core", "runner"],
+)
+def test_synced_runner_starts_again_with_new_code(salted, synced_runner, path, text):
+    salted.pillar({**salted.declared, "interfase": "lo"})
+    append(salted.directory / "base" / path, text)
+    done = synced_runner("k8s_rollout.deploy")
+    assert (done.returncode, done.stdout.count("interfase: no such key")) == (1, 1), done
+    assert [*map(outline, salted.records())] == [("failed", [text.split('"')[1]])]
