@@ -28,10 +28,19 @@ HEADER = "# Written by tests/contract/interface.py. A release does not change: n
 JSON_SOURCES = {
     "record": [f"{CORE}/model/record.py:Record", f"{CORE}/rollout/record.py:Data", "_runners/k8s_rollout.py:_Record.__init__"],
     "record.rows": [f"{CORE}/rollout/record.py:{name}" for name in ("FACTS", "Record._row")]
-    + ["_runners/k8s_rollout.py:FACTS", "_runners/k8s_rollout.py:_Record._row"],
-    "record.steps": [f"{CORE}/rollout/record.py:Step", "_runners/k8s_rollout.py:_Record.step_ended"],
-    "record.failures": [f"{CORE}/rollout/record.py:Told", "_runners/k8s_rollout.py:_Record._failed"],
-    "record.progress": [f"{CORE}/rollout/record.py:Progress"],
+    + ["_runners/k8s_rollout.py:FACTS", "_runners/k8s_rollout.py:_Record._row"]
+    + [f"{CORE}/model/record.py:FACTS", f"{CORE}/master/report/record.py:Recorder._row"],
+    "record.steps": [
+        f"{CORE}/model/record.py:Step",
+        f"{CORE}/rollout/record.py:Step",
+        "_runners/k8s_rollout.py:_Record.step_ended",
+    ],
+    "record.failures": [
+        f"{CORE}/model/record.py:Message",
+        f"{CORE}/rollout/record.py:Told",
+        "_runners/k8s_rollout.py:_Record._failed",
+    ],
+    "record.progress": [f"{CORE}/model/record.py:Progress", f"{CORE}/rollout/record.py:Progress"],
     "progress event": [f"{CORE}/component/process.py:tell", "_modules/k8s_component.py:tell"],
     "k8s_certificate.expiry": [f"{CORE}/pki/expiry.py:End"],
     "k8s_config.endpoint": ["_modules/k8s_config.py:endpoint"],
@@ -42,7 +51,11 @@ JSON_SOURCES = {
     "k8s_etcd.members.members": [f"{CORE}/etcd/types.py:Member"],
     "k8s_health.status": [f"{CORE}/component/health.py:{name}" for name in ("status", "answers", "_own")]
     + ["_modules/k8s_health.py:status"],
-    "k8s_rollout.fleet": [f"{CORE}/rollout/fleet.py:deploy"],
+    "k8s_rollout.fleet": [
+        f"{CORE}/master/workflows/fleet.py:deploy",
+        f"{CORE}/master/runner.py:Runner.failed",
+        f"{CORE}/rollout/fleet.py:deploy",
+    ],
 }
 
 
@@ -159,7 +172,8 @@ def alerts(root: Path) -> list[str]:
 def command_line_pillar(root: Path) -> list[str]:
     """Return the top-level keys that orchestrations take from ``pillar={...}``."""
     text = "".join(path.read_text() for path in (root / "kubernetes_controller/orchestrate").iterdir())
-    declared = [name for table in definitions(root, f"{CORE}/rollout/runs.py:ARGUMENTS") for name in field_names(table)]
+    sources = (f"{CORE}/model/request.py:ARGUMENTS", f"{CORE}/rollout/runs.py:ARGUMENTS")
+    declared = [name for source in sources for table in definitions(root, source) for name in field_names(table)]
     return sorted({*re.findall(r'\bpillar\.get\("(\w+)"', text), *declared})
 
 

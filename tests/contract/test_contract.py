@@ -13,9 +13,12 @@ import salt.config
 import salt.loader
 import salt.minion
 
-from k8s_core.master import orchestration
-from k8s_core.master.report import output, summary
-from k8s_core.master.report.record import PROGRESS, Record
+from k8s_core.master import commands
+from k8s_core.master.declaration import Declaration
+from k8s_core.master.report import summary
+from k8s_core.master.report.record import Recorder
+from k8s_core.master.runner import Runner
+from k8s_core.model.result import Outcome, Result
 
 sys.path.append(str(Path(__file__).parent))
 import interface  # noqa: E402
@@ -75,6 +78,10 @@ def incompatibilities(signature, function, check_order=True):
     return errors
 
 
+def new_record():
+    return Recorder("1", "rollout", False, 1).record
+
+
 def key_paths(tree, prefix=""):
     items = tree.items() if isinstance(tree, dict) else ()
     return {path for key, value in items for path in (f"{prefix}:{key}", *key_paths(value, f"{prefix}:{key}"))}
@@ -102,8 +109,9 @@ def loaders(node, runners):
 
 
 @pytest.fixture
-def salt_run(runners):
+def salt_run(runners, monkeypatch):
     """Call a runner with the arguments that Salt makes of a command line."""
+    monkeypatch.setattr(Runner, "sync", lambda self, declaration: None)
 
     def call(name, *args, **kwargs):
         args, kwargs = salt.minion.load_args_and_kwargs(runners[name], [*args, {"__kwarg__": True, **kwargs}])
@@ -151,9 +159,9 @@ def test_positional_runner_arguments(version, name, salt_run, monkeypatch):
     """Each call by position starts the same run as the call by keywords, and each argument changes the run."""
     runs = []
 
-    def run(*args, **kwargs):
-        runs.append(json.dumps([args, kwargs], sort_keys=True, default=lambda _: "function"))
-        return Record("1").data
+    def run(request, *_):
+        runs.append(repr(request))
+        return new_record()
 
     def started(*args, **kwargs):
         runs.clear()
@@ -161,7 +169,7 @@ def test_positional_runner_arguments(version, name, salt_run, monkeypatch):
         assert len(runs) == 1, (args, kwargs, result)
         return runs[0]
 
-    monkeypatch.setattr(orchestration, "run", run)
+    monkeypatch.setattr(commands, "run", run)
     defaults = parameters(RELEASES[version]["runners"][name])[0]
     choices = [[SAMPLES[key]] if default is REQUIRED else [default, SAMPLES[key]] for key, default in defaults.items()]
     distinct_runs = set()
@@ -189,14 +197,12 @@ def test_json_fields(release, current):
 
 def test_record_has_the_released_fields(release):
     """The declarations that test_json_fields reads are not the record itself."""
-    record = Record("1", now=1)
-    record.note("salt/run/1/args", {"name": "roll", "tgt": ["controller-1"], "type": "state"}, 2)
-    record.note(PROGRESS, {"id": "controller-1", "data": {"component": "etcd", "step": "promote", "said": "begins"}}, 3)
-    record.end({"retcode": 1, "states": {"roll": {"__id__": "roll", "result": False, "comment": "it failed"}}}, now=4)
-    optional = {"awaits", "behind", "certificates", "clusters", "error", "pending", "turn", "changes"}
-    documents = {"record": record.data} | {
-        f"record.{key}": record.data[key][0] for key in ("rows", "steps", "failures", "progress")
-    }
+    recorder = Recorder("1", "rollout", False, 1)
+    recorder.progress("controller-1", {"component": "etcd", "step": "promote", "said": "begins"}, 3)
+    recorder.step("roll", "", Result("it failed", Outcome.FAILED), 2, 4)
+    recorder.end(Outcome.FAILED, 4)
+    record, optional = recorder.record, {"awaits", "behind", "certificates", "clusters", "error", "pending", "turn", "changes"}
+    documents = {"record": record} | {f"record.{key}": record[key][0] for key in ("rows", "steps", "failures", "progress")}
     for name, document in documents.items():
         assert set(release["json"].get(name, ())) - set(document) <= optional, name
 
@@ -216,14 +222,13 @@ def test_top_level_pillar(release):
 
 @pytest.mark.parametrize(("fields", "status"), [({}, 0), ({"rows": [{}]}, 2), ({"others": [{}]}, 2), ({"retcode": 1}, 1)])
 def test_exit_status_of_plan(salt_run, runners, monkeypatch, fields, status):
-    monkeypatch.setattr(orchestration, "run", lambda *_, **__: {**Record("1").data, "result": "ok", "retcode": 0, **fields})
+    monkeypatch.setattr(commands, "run", lambda *_: {**new_record(), "result": "ok", "retcode": 0, **fields})
     assert salt_run("k8s_rollout.plan")["retcode"] == runners.pack["__context__"]["retcode"] == status
 
 
 @pytest.fixture
 def record_dir(tmp_path, monkeypatch):
-    monkeypatch.setattr(output, "record_dir", lambda: str(tmp_path))
-    monkeypatch.setattr("k8s_core.system.pillar.choose", lambda cluster: None)
+    monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller": {"rollout": {"record_dir": str(tmp_path)}}})
     return tmp_path
 
 

@@ -1,41 +1,32 @@
 """The arguments of the runner: each is checked before anything begins, in the positional form of either release."""
 
-import importlib.util
 import inspect
+import json
 import shlex
 
 import pytest
 import salt.minion
 import salt.utils.args
 
-from k8s_core.master import command, orchestration, runs
-from k8s_core.master.report import output
-from k8s_core.model import arguments
+from k8s_core.errors import ConfigError
+from k8s_core.master import commands
+from k8s_core.model import arguments, request
+
+WITH_PILLAR = ("deploy", "renew", "rotate_service_account", "rotate_issuer", "rotate_encryption")
 
 
 class Started(Exception):
-    """The runner got as far as its orchestration."""
-
-
-@pytest.fixture
-def runner(helpers, monkeypatch):
-    spec = importlib.util.spec_from_file_location("k8s_rollout", helpers.root / "_runners/k8s_rollout.py")
-    module = importlib.util.module_from_spec(spec)
-    spec.loader.exec_module(module)
-    for part in (command, output):
-        monkeypatch.setattr(part, "__opts__", {})
-    monkeypatch.setattr(command, "__context__", {})
-    return module
+    """The runner got as far as its workflow."""
 
 
 @pytest.fixture
 def salt_run(runner, monkeypatch):
-    """Call the runner as salt-run parses a command line. Returns its error, or what it would start."""
+    """Call the runner as salt-run parses a command line. Returns its error, or the fields of its request."""
 
-    def start(sls, what, pillar, test, answer_of=None, **options):
-        raise Started({**(pillar or {}), "test": test, **options})
+    def start(wanted, declaration, what=None, answer=None):
+        raise Started(vars(wanted))
 
-    monkeypatch.setattr(orchestration, "run", start)
+    monkeypatch.setattr(commands, "run", start)
 
     def call(line):
         name, *words = shlex.split(line)
@@ -65,7 +56,7 @@ def salt_run(runner, monkeypatch):
         ("renew force=n", "force"),
         ("deploy tset=True", "tset"),
         ("deploy test=ture", "test"),
-        ("deploy pillar=rollout", "pillar"),
+        *((f"{name} pillar={value}", "pillar") for name in WITH_PILLAR for value in ("rollout", "[a]", """'{"a": 1'""")),
         ("""deploy pillar='{"rollout": {"adopt": true}}'""", "pillar"),
         ("""deploy pillar='{"kubernetes_controler": {}}'""", "pillar"),
         ("restore etcd.db test=True", "test"),
@@ -90,9 +81,9 @@ def test_wrong_number_of_arguments_exits_with_1(salt_run, line):
     assert salt_run(line)["retcode"] == 1
 
 
-ADOPT = {"kubernetes_controller": {"rollout": {"adopt": True}}}
+ADOPT = {"pillar": {"kubernetes_controller": {"rollout": {"adopt": True}}}}
 PILLAR = """'{"kubernetes_controller": {"rollout": {"adopt": true}}}'"""
-PROD = {"kubernetes_controller_cluster": "prod"}
+PROD = {"cluster": "prod"}
 
 
 @pytest.mark.parametrize(
@@ -100,7 +91,9 @@ PROD = {"kubernetes_controller_cluster": "prod"}
     [
         ("evict controller-4 confirm=yes", {"confirm": True}),
         ("evict controller-4 confirm=no", {"confirm": False}),
-        ("deploy test=0", {"test": False}),
+        ("deploy", {"test": False, "overrule_test": False}),
+        ("deploy test=0", {"test": False, "overrule_test": True}),
+        ("""deploy pillar='{"kubernetes_controller_cluster": "prod"}'""", PROD),
         ("deploy test=1", {"test": True}),
         ("rotate_ca etcd,signer", {"authority": ["etcd", "signer"]}),
         # 0.1.0
@@ -115,23 +108,23 @@ PROD = {"kubernetes_controller_cluster": "prod"}
         (f"deploy prod {PILLAR} True", {**PROD, **ADOPT, "test": True}),
         ("renew prod True", {**PROD, "force": True}),
         ("renew None True", {"force": True}),
-        ("restore /etcd.db confirm=False", {"kubernetes_controller_restore": {"source": {"file": "/etcd.db"}, "confirm": None}}),
-        ("restore /etcd.db confirm=T1", {"kubernetes_controller_restore": {"source": {"file": "/etcd.db"}, "confirm": "T1"}}),
-        ("renew 1", {"kubernetes_controller_cluster": "1", "force": False}),
+        ("restore /etcd.db confirm=False", {"source": {"file": "/etcd.db"}, "token": None}),
+        ("restore /etcd.db confirm=T1", {"source": {"file": "/etcd.db"}, "token": "T1"}),
+        ("renew 1", {"cluster": "1", "force": False}),
         ("rotate_ca etcd None False True prod", {"overlap": False, "confirm": True, **PROD}),
         ("rotate_service_account prod sign", {**PROD, "until": "sign"}),
     ],
 )
-def test_arguments_reach_the_orchestration(salt_run, line, expected):
+def test_arguments_reach_the_request(salt_run, line, expected):
     assert salt_run(line).items() >= expected.items()
 
 
 def test_every_command_is_checked(runner):
-    commands = [
+    functions = [
         f for name, f in vars(runner).items() if inspect.isfunction(f) and f.__module__ == runner.__name__ and name[0] != "_"
     ]
-    assert len(commands) > 10
-    assert {function(no_such=1)["retcode"] for function in commands} == {1}
+    assert len(functions) > 10
+    assert {function(no_such=1)["retcode"] for function in functions} == {1}
 
 
 @pytest.mark.parametrize(
@@ -153,19 +146,34 @@ def test_sections_are_those_of_the_defaults(defaults):
 
 def test_stored_pillar_passes_no_argument():
     stored = {"force": True, "until": "2030", "confirm": False}
-    assert runs.passed(stored, stored, {}) == {}
-    assert runs.passed({**stored, "confirm": True, "overlap": False}, stored, {}) == {"confirm": True, "overlap": False}
-    assert runs.passed(stored, stored, {"force": True}) == {"force": True}
-    assert runs.passed(stored, stored, {"confirm": True}) == {}  # typed for the site's orchestration that calls this one
+    assert request.passed(stored, stored, {}) == {}
+    assert request.passed({**stored, "confirm": True, "overlap": False}, stored, {}) == {"confirm": True, "overlap": False}
+    assert request.passed(stored, stored, {"force": True}) == {"force": True}
+    assert request.passed(stored, stored, {"confirm": True}) == {}  # typed for the site's orchestration that calls this one
 
 
 def test_argument_in_the_pillar_is_not_dropped():
-    assert runs.parse({"scheduled": "yes", "until": "sign"}, until="sign") == {"scheduled": True, "until": "sign"}
-    with pytest.raises(arguments.ConfigError, match="until"):
-        runs.parse({"until": "trust"}, until=None)
+    assert request.parse_arguments({"scheduled": "yes", "until": "sign"}, until="sign") == {"scheduled": True, "until": "sign"}
+    with pytest.raises(ConfigError, match="until"):
+        request.parse_arguments({"until": "trust"}, until=None)
 
 
-def test_keywords_of_salt_api_are_refused_only_if_typed(salt_run, monkeypatch):
-    assert salt_run("deploy timeout=60 tgt=controller-1") == {"test": None}
-    monkeypatch.setattr(command, "__opts__", {"fun": "k8s_rollout.deploy"})
+def test_keywords_of_salt_api_are_refused_only_if_typed(salt_run, master_opts):
+    assert salt_run("deploy timeout=60 tgt=controller-1") == salt_run("deploy")
+    master_opts["fun"] = "k8s_rollout.deploy"
     assert salt_run("deploy tgt=controller-1")["retcode"] == 1
+
+
+def test_override_that_reaches_no_controller_is_refused(salt_run, runner):
+    """The plan of another release said that there was nothing to do."""
+    sections = {"rollout": {"ignore": ["skew"]}, "pki": {"days_valid": 30}}
+    refused = salt_run(f"plan pillar='{json.dumps({'kubernetes_controller': {**sections, 'release': '1.37.3'}})}'")
+    assert refused["retcode"] == runner.context["retcode"] == 1
+    assert "kubernetes_controller:release" in refused["error"]
+    assert salt_run(f"plan pillar='{json.dumps({'kubernetes_controller': sections})}'")["test"] is True
+
+
+def test_every_command_takes_the_environments(runner):
+    functions = [f for f in vars(runner).values() if inspect.isfunction(f) and "__signature__" in vars(f)]
+    assert len(functions) > 10
+    assert [f.__name__ for f in functions if not {"saltenv", "pillarenv"} <= {*inspect.signature(f).parameters}] == []

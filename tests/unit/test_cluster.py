@@ -5,45 +5,43 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.master import cluster
+from k8s_core.master.steps.nodes import RecordCluster
+from k8s_core.system import pillar
+
 NOW = 1_800_000_000
 NODES = ["controller-1", "controller-2"]
 FOUNDED = {"state": "founded", "at": 5, "since": "then", "kube_system": "uid"}
 
 
-@pytest.fixture
-def judged(core):
-    def decide(present, etcd, api):
-        good = {"etcd": dict(zip(NODES, etcd, strict=True)), "kube-apiserver": dict(zip(NODES, api, strict=True))}
-        return core["master.cluster.judged"](present, good, NOW)
-
-    return decide
+def before_bootstrap(state, *good):
+    return cluster.before_bootstrap(state, NODES, good, NOW)
 
 
-def test_nodes_without_anything_may_found_a_cluster(judged):
-    found = judged({}, (False, False), (False, False))
-    assert (found["state"], found["at"], found["controllers"]) == ("founding", NOW, NODES)
+def test_empty_nodes_may_bootstrap():
+    state = before_bootstrap({}, False, False)
+    assert (state["state"], state["at"], state["controllers"]) == ("founding", NOW, NODES)
 
 
-@pytest.mark.parametrize("present", [{}, {"state": "founding", "at": NOW - 9, "controllers": NODES}], ids=["none", "founding"])
-@pytest.mark.parametrize(("etcd", "api"), [((True, False), (False, False)), ((False, None), (False, True))])
-def test_what_passed_its_gate_anywhere_is_a_cluster_that_exists(judged, present, etcd, api):
-    assert judged(present, etcd, api)["state"] == "founded"
+@pytest.mark.parametrize("state", [{}, {"state": "founding", "at": NOW - 9, "controllers": NODES}], ids=["none", "founding"])
+@pytest.mark.parametrize("good", [(True, False), (False, None, True)])
+def test_one_good_generation_means_that_the_cluster_exists(state, good):
+    assert before_bootstrap(state, *good)["state"] == "founded"
 
 
-def test_a_cluster_that_exists_is_never_founding_again(judged):
-    assert judged(FOUNDED, (False, False), (False, False)) == FOUNDED
-    assert judged(FOUNDED, (None, None), (None, None)) == FOUNDED
+def test_existing_cluster_never_bootstraps_again():
+    assert before_bootstrap(FOUNDED, False, False) == before_bootstrap(FOUNDED, None, None) == FOUNDED
 
 
-def test_a_node_that_does_not_answer_may_be_of_a_cluster(judged):
-    assert judged({}, (False, None), (False, None)) == {}
+def test_silent_node_prevents_a_bootstrap():
+    assert before_bootstrap({}, False, None) == {}
 
 
-def test_a_permission_to_found_is_given_again_while_nobody_used_it(judged):
+def test_unused_permission_to_bootstrap_is_renewed():
     fresh = {"state": "founding", "at": NOW - 60, "since": "then", "controllers": NODES}
-    assert judged(fresh, (False, False), (False, False)) == fresh
+    assert before_bootstrap(fresh, False, False) == fresh
     for other in ({**fresh, "at": NOW - 700}, {**fresh, "controllers": ["controller-1"]}):
-        assert judged(other, (False, False), (False, False))["at"] == NOW
+        assert before_bootstrap(other, False, False)["at"] == NOW
 
 
 @pytest.fixture
@@ -93,26 +91,35 @@ def test_a_node_keeps_that_its_cluster_exists_and_whose_data_it_has(node, rows, 
     assert node.core["system.pki.founding.keep"](row, kube_system="uid") is False
 
 
-def test_a_master_that_lost_its_directory_is_told_what_shows_that_the_cluster_is_there(core):
-    there = core["master.cluster.there"]
-    assert there({"a": False, "b": False}, "/live") == ""
-    assert there({"a": True, "b": None}, "/live") == "kube-apiserver of this formula is live on a (/live), and b did not answer"
-    assert there({"a": False, "b": None}, "/live").startswith("b did not answer whether kube-apiserver is live there")
+def test_evidence_of_a_cluster_names_live_and_silent_nodes():
+    assert cluster.evidence({"node-a": False, "node-b": False}, "/live") == ""
+    assert all(fact in cluster.evidence({"node-a": True, "node-b": None}, "/live") for fact in ("node-a", "node-b", "/live"))
+    silent = cluster.evidence({"node-a": False, "node-b": None}, "/live")
+    assert ("node-a" in silent, "node-b" in silent) == (False, True)
 
 
-@pytest.mark.parametrize("written", [["/pki/cluster.json"], []], ids=["new", "as it was"])
-def test_who_is_told_that_the_cluster_exists_gets_it_from_no_cache(node, written):
-    cfg = {"pki": {"directory": "/pki"}, "controllers": dict.fromkeys(NODES, "10.8.0.1")}
-    node.fake("master.cluster.settled", return_value=False)
-    node.fake("master.cluster.learned", return_value=FOUNDED)
-    node.fake("master.cluster.write", return_value=written)
-    forget = node.fake("system.pillar.forget", return_value=True)
-    assert node.state("k8s_cluster.known", "/pki", cfg=cfg).result is True
-    assert [call.args for call in forget.call_args_list] == [(NODES,)] * bool(written)
+@pytest.fixture
+def record_cluster(new_run, minions, tmp_path):
+    """Return a function: the result of the step for these reports of the controllers."""
+
+    def execute(*reports):
+        minions.functions["k8s_controller.report"] = dict(zip(NODES, reports, strict=True)).get
+        return RecordCluster().attempt(new_run({"controllers": {"controller-3": None}}))
+
+    (tmp_path / "pki").mkdir()
+    return execute
+
+
+def test_new_state_empties_the_pillar_cache(record_cluster, monkeypatch):
+    forgotten = []
+    monkeypatch.setattr(pillar, "forget", lambda opts, nodes: forgotten.extend(nodes))
+    assert record_cluster({"kube_system": "a"}, None).changes
+    assert not record_cluster({"kube_system": "a"}, None).changes
+    assert forgotten == NODES
 
 
 @pytest.mark.parametrize(
-    ("told", "words"),
+    ("reports", "words"),
     [
         (
             [{"kube_system": "a"}, {"kube_system": "b"}],
@@ -126,15 +133,12 @@ def test_who_is_told_that_the_cluster_exists_gets_it_from_no_cache(node, written
     ],
     ids=["two UIDs", "two ids", "an id beside a UID", "restored under another id", "not comparable", "one is silent"],
 )
-def test_controllers_that_serve_different_data_get_no_mark(node, tmp_path, told, words):
+def test_controllers_that_serve_different_data_get_no_mark(record_cluster, tmp_path, reports, words):
     """Three etcds were founded, and the mark of one of them was handed out to all."""
-    cfg = {"pki": {"directory": str(tmp_path), "deliveries": []}, "controllers": dict.fromkeys(NODES), "etcd": {"managed": True}}
-    cfg["rollout"] = {"ignore": []}
-    node.fake("master.minions.ask", return_value=dict(zip(NODES, told, strict=True)))
-    ret = node.state("k8s_cluster.known", str(tmp_path), cfg=cfg)
-    assert ret.result is (words is None)
-    assert (tmp_path / "cluster.json").exists() is (words is None)
-    assert all(word in ret.comment for word in words or ())
+    result = record_cluster(*reports)
+    assert result.passed is (words is None)
+    assert (tmp_path / "pki/cluster.json").exists() is (words is None)
+    assert all(word in result.message for word in words or ())
 
 
 # -- controllers that come and go -------------------------------------------------------------------------------------

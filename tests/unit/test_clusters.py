@@ -7,8 +7,8 @@ import pytest
 import yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.master import fleet
 from k8s_core.master.pki import links
+from k8s_core.master.workflows import fleet
 from k8s_core.model.config import clusters
 
 ONE, KEY = "kubernetes_controller", "kubernetes_controller_clusters"
@@ -232,14 +232,9 @@ def deploy(name):
     return name != "bad", f"{name} ended"
 
 
-@pytest.fixture(autouse=True)
-def _no_salt(monkeypatch):
-    monkeypatch.setattr(fleet.output, "__opts__", {})
-
-
 def test_no_cluster_is_begun_after_a_failure_and_those_that_run_go_on(capfd):
-    assert fleet.roll(["a", "bad", "c"], 1, deploy) == {"a": (True, "a ended"), "bad": (False, "bad ended")}
-    assert set(fleet.roll(["bad", "b", "c"], 2, deploy)) == {"bad", "b"}
+    assert fleet.roll(["a", "bad", "c"], 1, deploy, print) == {"a": (True, "a ended"), "bad": (False, "bad ended")}
+    assert set(fleet.roll(["bad", "b", "c"], 2, deploy, print)) == {"bad", "b"}
     said = capfd.readouterr().out
     assert "nobody" not in said
     assert [line.split()[1:] for line in said.splitlines()[:2]] == [["a", "starts"], ["a", "a", "ended"]]
@@ -247,9 +242,9 @@ def test_no_cluster_is_begun_after_a_failure_and_those_that_run_go_on(capfd):
 
 def test_clusters_are_rolled_out_at_the_same_time_as_many_as_asked():
     began = time.monotonic()
-    assert len(fleet.roll("abcd", 4, deploy)) == 4
+    assert len(fleet.roll("abcd", 4, deploy, print)) == 4
     assert time.monotonic() - began < 1.1
 
 
 def test_a_process_that_dies_is_a_failure():
-    assert fleet.roll(["killed", "b"], 1, deploy) == {"killed": (False, "its process ended without an answer (status 3)")}
+    assert fleet.roll(["killed", "b"], 1, deploy, print) == {"killed": (False, "its process ended without an answer (status 3)")}

@@ -1,95 +1,265 @@
-"""The plan that a test run's record adds up to, and its exit status."""
+"""How a rollout goes over the controllers, from what they report to the survey."""
+
+from pathlib import Path
 
 import pytest
 
-from k8s_core.master.report import plan
-from k8s_core.master.report.record import UNKNOWN
+from k8s_core.master import cluster, plan
+from k8s_core.master.pki import workers
+from k8s_core.master.steps.nodes import Apply, Survey
+from k8s_core.master.workflows import deploy
+from k8s_core.model.config.schema import ORDER
 
-FLAG = {"flags": {"v": {"old": "2", "new": "3"}}, "process": "restart (flag v)"}
-
-
-def row(node, component="kube-scheduler", process="restart (flag v)", result="would restart (flag v)", changes=FLAG):
-    return {"node": node, "component": component, "process": process, "result": result, "changes": changes}
-
-
-def record(rows=(), retcode=0, **more):
-    told = {"others": [], "unknown": [], "failures": []}
-    return {"rows": list(rows), "retcode": retcode, "result": "failed" if retcode else "ok", **told, **more}
-
-
-def told(node, state, said):
-    return {"node": node, "state": state, "said": said}
+NODES = ["controller-1", "controller-2", "controller-3"]
+ADDRESSES = {name: f"10.8.0.10{number}" for number, name in enumerate(NODES, 1)}
+STATE = {"state": "founded", "nodes": ADDRESSES, "members": {name: name[-1] * 4 for name in NODES}}
+SHARED = {"managed": True, "address": "10.8.0.100"}
+EXTERNAL = {"managed": False, "servers": ["https://10.8.0.9:2379"]}
+REMOVE = {"how": "remove", "minion": "controller-2", "said": "member 2222 of controller-2 has to leave"}
+RELEASE = {"how": "release", "minion": "controller-3", "said": "member 3333 of controller-3 has to leave"}
 
 
-def test_what_states_of_salt_say_is_short_and_stands_together():
-    note = "\nNote: No changes made, actual changes may\nbe different due to other states."
-    files = [told("a", name, f"The file /etc/{name} is set to be changed{note}") for name in ("x", "y")]
-    links = [told("a", "links", "kubectl would be linked.")]
-    assert plan.text(record(others=[*files, *links]), {}).splitlines()[:4] == [
-        "/etc/x would be changed.  [a]",
-        "/etc/y would be changed.  [a]",
-        "kubectl would be linked.  [a]",
-        "",
-    ]
+@pytest.fixture
+def surveyed(new_run, minions, node_status, monkeypatch):
+    """
+    Return a function: configuration and status of a cluster. ``no_api``, ``no_etcd``, ``no_data`` and ``blank`` (no etcd is
+    installed) name controllers, ``fields`` replaces parts of each response, and other keywords are laid over the pillar.
+    """
+
+    def survey(
+        no_api=(), no_etcd=(), no_data=(), blank=(), unreachable=(), reinstalled=(), members=None, changes=(), state=None,
+        fields=None, **pillar,
+    ):  # fmt: skip
+        def status(node, **_):
+            values = {
+                "controllers": run.config["controllers"],
+                "runs": [name for name, down in (("kube-apiserver", no_api), ("etcd", no_etcd)) if node not in down],
+                "live": {"kube-apiserver": "1.37.2"} | ({} if node in blank else {"etcd": "3.7.3"}),
+                "data": node not in (*blank, *no_data),
+                "member": {"changes": list(changes), **(members or {}).get(node, {})},
+                "due": list(ORDER),
+            }
+            return node_status(node, **values | (fields or {}))
+
+        run, minions.unreachable = new_run(pillar, test=True), set(unreachable)
+        minions.transport.silent.clear()
+        minions.functions = {
+            "k8s_controller.survey": status,
+            "test.ping": lambda node: True,
+            "file.directory_exists": lambda node, path: node not in reinstalled,
+            "service.status": lambda node, name: node not in no_api,
+        }
+        monkeypatch.setattr(cluster, "read", lambda directory: state or {})
+        Survey().execute(run)
+        return run.config, run.cluster
+
+    return survey
 
 
-def test_distant_parts_of_a_file_are_told_apart():
-    diff = "--- live\n+++ declared\n@@ -1,2 +1,2 @@\n rules:\n-a\n+b\n@@ -9,2 +9,2 @@\n c\n-d"
-    text = plan.text(record([row("a", changes={"files": {"audit.yaml": diff}})]), {})
-    lines = ["    audit.yaml:", "    rules:", "  - a", "  + b", "    …", "    c", "  - d"]
-    assert text.splitlines()[1:8] == lines
+@pytest.fixture
+def planned(surveyed):
+    return lambda scheduled=False, **cluster: plan.rollout(*surveyed(**cluster), scheduled)
+
+
+@pytest.fixture
+def state_runs(surveyed):
+    return lambda **cluster: [step for step in deploy.node_steps(*surveyed(**cluster)) if isinstance(step, Apply)]
+
+
+def test_etcd_leader_goes_last(planned):
+    rollout = planned(members={"controller-1": {"leads": True}})
+    assert (rollout.serving, rollout.installed) == (True, True)
+    assert rollout.phases[0] == plan.Phase(["etcd"], ["controller-2", "controller-3", "controller-1"])
+    assert [phase.nodes for phase in rollout.phases[1:]] == [NODES] * (len(rollout.phases) - 1)
+
+
+def test_what_is_down_goes_first(planned):
+    rollout = planned(no_api=["controller-3"], no_etcd=["controller-2"], members={"controller-1": {"leads": True}})
+    assert rollout.serving is True
+    assert rollout.phases[0] == plan.Phase(["etcd"], ["controller-2", "controller-3", "controller-1"])
+    assert rollout.phases[1].nodes == ["controller-3", "controller-1", "controller-2"]
+
+
+def test_moved_controller_goes_first(planned):
+    rollout = planned(state=STATE, controllers={"controller-3": "10.8.0.113"})
+    assert rollout.phases[1].nodes == ["controller-3", "controller-1", "controller-2"]
 
 
 @pytest.mark.parametrize(
-    ("pillar", "command"),
-    [
-        (None, "salt-run k8s_rollout.deploy"),
-        ({"kubernetes_controller_cluster": "prod"}, "salt-run k8s_rollout.deploy cluster=prod"),
-        ({"a": {"b": ["c"]}}, """salt-run k8s_rollout.deploy pillar='{"a": {"b": ["c"]}}'"""),
-    ],
+    ("release", "no_api", "last"), [("1.36.5", [], True), ("1.36.5", NODES[:1], False), ("1.37.1", [], False)]
 )
-def test_the_command_at_the_end_rolls_out_what_the_plan_showed(pillar, command):
-    assert plan.command(pillar) == command
-    assert plan.text(record([row("a")]), {}, command).endswith(f"To roll out: `{command}`.")
-
-
-def test_a_change_stands_once_with_its_reason_its_nodes_and_the_order():
-    rows = [row("controller-1"), row("controller-1", "etcd", "reload (file a.crt)", changes={"files": {"a.crt": "added"}})]
-    links = [told(node, "links", "kubectl would be linked.") for node in ("controller-2", "controller-1")]
-    found = plan.text(record([*rows, row("controller-2")], others=links), {"kube-scheduler restart": 1.04, "etcd restart": 9.0})
-    assert found.splitlines() == [
-        "kube-scheduler: restart (flag v)  [controller-1, controller-2]",
-        "  - --v=2",
-        "  + --v=3",
-        "",
-        "etcd: reload (file a.crt)  [controller-1]",
-        "  + a.crt: added",
-        "",
-        "kubectl would be linked.  [controller-1, controller-2]",
-        "",
-        "In this order:",
-        "   1  controller-1  kube-scheduler  restart  (the last one took 1 s)",
-        "   2  controller-1  etcd  reload",
-        "   3  controller-2  kube-scheduler  restart  (the last one took 1 s)",
-        "",
-        "3 components would change. Nothing was changed yet. To roll out: `salt-run k8s_rollout.deploy`.",
-    ]
+def test_api_servers_go_last_in_a_downgrade(planned, release, no_api, last):
+    phases = planned(release=release, no_api=no_api).phases
+    assert (phases[0].sls, "apiserver" in phases[-1].sls) == (["etcd"], last)
 
 
 @pytest.mark.parametrize(
-    ("data", "status", "verdict"),
+    ("cluster", "serving"),
     [
-        (record(), 0, "Nothing to do: all nodes run what is declared."),
-        (record([row("a")]), 2, "1 component would change."),
-        (record([row("a", "scheduler", None, UNKNOWN, {})]), 2, "0 components would change, 1 not known yet (scheduler of a)."),
-        (record(others=[told("master", "certificates", "2 files would be made.")]), 2, "0 components would change."),
-        (record(unknown=[told("a", "x", "y")]), 2, "0 components would change."),
-        (record([row("a")], retcode=1, failures=[told("a", "preflight", "vv: no such flag")]), 1, "REFUSED"),
-        ({**record([row("a")], retcode=1), "result": "stopped"}, 1, "STOPPED before every node had said what would change."),
+        ({"no_etcd": NODES[1:]}, False),
+        ({"no_etcd": NODES}, False),
+        ({"no_etcd": NODES[:1]}, True),
+        ({"no_etcd": NODES[1:], "unreachable": NODES[2:]}, True),
+        ({"no_etcd": NODES, "etcd": EXTERNAL}, True),
+        ({"no_etcd": NODES, "fields": {"live": {}}}, True),
     ],
+    ids=["two stopped", "all stopped", "one stopped", "one stopped, one unknown", "external", "not adopted yet"],
 )
-def test_the_exit_status_is_fit_for_a_pipeline(data, status, verdict):
-    assert plan.status(data) == status
-    text = plan.text(data, {})
-    assert text.splitlines()[-1].startswith(verdict)
-    assert all(one["said"] in text for one in data["failures"])
+def test_nothing_serves_without_quorum(planned, cluster, serving):
+    rollout = planned(**cluster)
+    assert (rollout.serving, rollout.installed) == (serving, True)
+
+
+@pytest.mark.parametrize(("expired", "serving"), [(NODES[:1], True), (NODES[:2], False), (NODES, False)])
+def test_expired_members_change_together(planned, expired, serving):
+    """One by one, each would wait for others that refuse it."""
+    rollout = planned(members={node: {"ended": True, "leads": node == "controller-1"} for node in expired})
+    assert rollout.serving is serving
+    assert rollout.phases[0].nodes[0] in expired
+
+
+def test_renamed_minions_count_for_quorum(planned):
+    renamed = {"controller-2": None, "controller-3": None, "another": "10.8.0.102", "one-more": "10.8.0.103"}
+    assert planned(state=STATE, controllers=renamed, no_etcd=["another"]).serving is True
+    assert planned(state=STATE, controllers=renamed, no_etcd=["another", "one-more"]).serving is False
+
+
+@pytest.mark.parametrize("full", [True, False])
+def test_full_etcd_changes_without_the_restart_lock(state_runs, full):
+    steps = state_runs(members={"controller-2": {"full": full}}, rollout={"ignore": ["skew"]})
+    ignored = {(step.sls == ["etcd"], *step.options.overrides["rollout"]["ignore"]) for step in steps}
+    assert ignored == {(True, "skew", *["turn"] * full), (False, "skew")}
+
+
+def test_all_rehearse_first_and_then_one_changes_at_a_time(state_runs):
+    rehearsal, *changes, health = state_runs()
+    assert (rehearsal.sls, rehearsal.nodes, health.sls, health.nodes) == (["rehearsal"], NODES, ["health"], NODES)
+    assert {len(step.nodes) for step in changes} == {1}
+
+
+def test_component_that_is_not_due_gets_no_state_run(state_runs):
+    names = {name for step in state_runs(fields={"due": ["kube-scheduler"]}) for name in step.sls}
+    assert "scheduler" in names
+    assert "etcd" not in names
+
+
+def test_converged_cluster_gets_no_state_run(state_runs):
+    converged = {"state": STATE, "fields": {"due": [], "converged": True}}
+    assert state_runs(**converged) == []
+    assert state_runs(**converged, controllers={"controller-3": None}) != []
+
+
+def test_new_cluster_is_set_up_at_once(planned, state_runs):
+    empty = {"no_api": NODES, "no_etcd": NODES, "fields": {"live": {}}}
+    assert (planned(**empty).serving, planned(**empty).installed) == (False, False)
+    assert [(step.nodes, step.sls) for step in state_runs(**empty)] == [(NODES, [])]
+
+
+@pytest.mark.parametrize(
+    ("declared_mode", "scheduled", "mode"),
+    [("manual", True, "renewals"), ("manual", False, "automatic"), ("automatic", True, "automatic")],
+)
+def test_scheduled_run_in_manual_mode_only_renews(planned, declared_mode, scheduled, mode):
+    rollout = planned(scheduled, rollout={"mode": declared_mode}, state=STATE, controllers={"controller-3": None})
+    assert (rollout.mode, bool(rollout.membership.leaving)) == (mode, mode == "automatic")
+
+
+# -- the controllers change -------------------------------------------------------------------------------------------
+
+
+def test_same_controllers_change_no_member(planned):
+    assert planned(state=STATE).membership == plan.Membership(keeper="controller-1")
+
+
+def test_blank_machine_goes_first_and_its_member_is_replaced(planned, minions):
+    lost = ["controller-2"]
+    rollout = planned(no_api=lost, no_etcd=lost, blank=lost, state=STATE, changes=[REMOVE])
+    membership = rollout.membership
+    assert (rollout.serving, rollout.phases[0].nodes[0]) == (True, "controller-2")
+    assert (membership.replace, membership.remove_first, membership.notes) == (lost, True, [REMOVE["said"]])
+    assert membership.keeper != "controller-2"
+    assert minions.jobs[-1].keywords["lost"] == lost
+
+
+def test_member_declared_as_lost_is_replaced(planned):
+    """Otherwise the master would not learn the id of the member that takes its place."""
+    lost = ["controller-2"]
+    membership = planned(no_etcd=lost, no_data=lost, state=STATE, rollout={"replace": lost}, changes=[REMOVE]).membership
+    assert (membership.replace, membership.remove_first, membership.changes) == (lost, True, True)
+
+
+def test_member_with_data_stays_although_declared_as_lost(planned, state_runs):
+    """The line may be months old, and its etcd has only stopped."""
+    stale = {"no_etcd": ["controller-2"], "state": STATE, "rollout": {"replace": ["controller-2"]}}
+    membership = planned(**stale).membership
+    assert (membership.replace, membership.remove_first, membership.refusal) == ([], False, "")
+    assert "/var/lib/etcd/member" in membership.notes[0]
+    # Not under kubernetes_controller, where pillar_merge_lists would join this list with the declared one.
+    pillars = [step.options.pillar() for step in state_runs(**stale)]
+    assert {len(pillar["kubernetes_controller_overrides"]["rollout"]["replace"]) for pillar in pillars} == {0}
+
+
+def test_undeclared_controller_leaves(planned):
+    membership = planned(state=STATE, changes=[RELEASE], controllers={"controller-3": None}).membership
+    assert (membership.leaving, membership.remove_last, membership.remove_first) == (["controller-3"], True, False)
+    assert membership.notes == [RELEASE["said"]]
+
+
+def test_silent_former_controller_stays(planned):
+    membership = planned(state=STATE, controllers={"controller-3": None}, unreachable=["controller-3"]).membership
+    assert membership.leaving == []
+    assert "`salt controller-3 state.apply kubernetes_controller.clean`" in membership.notes[0]
+
+
+def test_reinstalled_machine_is_not_cleaned(planned):
+    assert planned(state=STATE, controllers={"controller-3": None}, reinstalled=["controller-3"]).membership.leaving == []
+
+
+def test_renamed_minion_does_not_leave(planned):
+    assert planned(state=STATE, controllers={"controller-3": None, "another": "10.8.0.103"}).membership.leaving == []
+
+
+def test_restored_copy_does_not_clean_the_original(planned):
+    elsewhere = {**dict.fromkeys(NODES), "drill-1": "10.8.0.201"}
+    copy = {"state": {**STATE, "members": {}}, "controllers": elsewhere, "no_etcd": ["drill-1"]}
+    assert planned(**copy, no_api=["drill-1"]).membership.leaving == []
+    assert planned(**copy, no_api=["drill-1", *NODES]).membership.leaving == NODES
+
+
+def test_new_or_moved_controller_shares_the_address_last(planned):
+    moved = {"controller-3": "10.8.0.113", "controller-4": "10.8.0.104"}
+    assert planned(state=STATE, endpoint=SHARED, controllers=moved).newcomers == [*moved]
+    assert planned(state=STATE, endpoint=SHARED, controllers={"controller-3": None, "another": "10.8.0.103"}).newcomers == []
+    assert planned(state=STATE, controllers=moved).newcomers == planned(endpoint=SHARED).newcomers == []
+
+
+@pytest.mark.parametrize(("silent", "evicted", "vacated"), [([], [], True), (NODES[2:], [], False), (NODES[2:], NODES[2:], True)])
+def test_silent_machine_keeps_its_address_unless_evicted(planned, minions, silent, evicted, vacated):
+    minions.keys = {"minions_rejected": evicted}
+    controllers = {"controller-2": "10.8.0.112", "controller-3": None}
+    membership = planned(state=STATE, endpoint=SHARED, controllers=controllers, unreachable=silent).membership
+    assert membership.vacated == ["10.8.0.102"] + ["10.8.0.103"] * vacated
+
+
+def test_controller_that_workers_need_is_not_removed(planned, surveyed, new_run, tmp_path):
+    def add_worker(server=""):
+        share = tmp_path / "pki/hosts/worker-1/kubernetes_worker"
+        share.mkdir(parents=True, exist_ok=True)
+        (share / "kubelet.crt").touch()
+        for path, text in workers.texts(new_run().config, "worker-1", "10.8.0.201", server).items():
+            Path(path).write_text(text)
+
+    add_worker()
+    removed = {"state": STATE, "controllers": {"controller-1": None}}
+    (refusal,) = deploy.refusals(*surveyed(**removed), scheduled=False)
+    assert all(fact in refusal.result.message for fact in ("controller-1", "(worker-1)", '"ignore": ["names"]'))
+    harmless = [
+        {"rollout": {"ignore": ["names"]}},
+        {"no_api": ["controller-1"]},
+        {"unreachable": ["controller-1"]},
+        {"controllers": {"controller-2": None}},
+        {"controllers": {"controller-1": None, "another": "10.8.0.101"}},
+    ]
+    assert [planned(**removed | case).membership.refusal for case in harmless] == [""] * len(harmless)
+    add_worker("https://[fd00::1]:6443")
+    assert planned(**removed).membership.refusal == ""

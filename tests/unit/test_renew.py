@@ -11,7 +11,7 @@ from types import SimpleNamespace
 
 import pytest
 
-NAMES = ("area/first", "area/second", "other/third")
+NAMES = ("model/first", "model/second", "node/third")
 
 
 @pytest.fixture
@@ -19,7 +19,7 @@ def core(tmp_path, helpers, monkeypatch):
     """``edit`` writes an edition of a core, ``load`` returns of which edition each module is that a process then has."""
     root = tmp_path / "extmods"
     home = root / "utils/edited_core"
-    for area in ("area", "other"):
+    for area in ("model", "node"):
         (home / area).mkdir(parents=True)
         (home / area / "__init__.py").touch()
     shutil.copy(helpers.root / "_utils/k8s_core/__init__.py", home)
@@ -68,6 +68,13 @@ def test_a_fault_in_the_core_is_told_each_time_until_it_is_mended(core):
         with pytest.raises(SyntaxError):
             core.load()
     core.edit(1)
+    assert core.load() == [1] * 3
+
+
+def test_packages_of_earlier_releases_are_not_imported(core):
+    core.edit(1)
+    (core.home / "rollout").mkdir()
+    core.edit("", names=["rollout/stale"])
     assert core.load() == [1] * 3
 
 

@@ -5,10 +5,10 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.master import rotating
 from k8s_core.master.pki import material, rotation
+from k8s_core.master.workflows import rotate
 from k8s_core.model.pki import pem
-from k8s_core.node.preflight import trust
+from k8s_core.model.status import trust_fingerprint
 from k8s_core.system import files
 
 NAMES = {"front-proxy": ("front-proxy-ca", "front-proxy-client.crt"), "service-account": ("service-account", None)}
@@ -39,10 +39,10 @@ def state(pki, name):
 
 
 def report(kind, accepted, signing):
-    return {
-        "accepts": {kind: [trust.fingerprints(text)[kind] for text in accepted]},
-        "signs": [trust.fingerprints(signing)[kind]],
-    }
+    def fingerprint(text):
+        return trust_fingerprint(kind, (pem.authorities(text) or pem.public_keys(text))[0])
+
+    return {"accepts": {kind: [*map(fingerprint, accepted)]}, "signs": [fingerprint(signing)]}
 
 
 @pytest.mark.parametrize("name", NAMES)
@@ -64,9 +64,9 @@ def test_step_follows_the_slowest_controller(pki, name, master, controllers, exp
     advance(pki, name, *rotation.STEPS[: rotation.STEPS.index(master) + 1])
     new = files.text(public)
     at = {"none": ([former], former), "trust": ([former, new], former), "sign": ([new, former], new), "drop": ([new], new)}
-    back = rotating.ahead(pki, name, master, [report(kind, *at[step]) for step in controllers])
-    assert (back and back["step"]) == expected
-    assert not back or files.text(back["former"]) == former
+    back = rotate.rewind(pki, name, master, [report(kind, *at[step]) for step in controllers])
+    assert (back and back.stage) == expected
+    assert not back or files.text(back.former) == former
 
 
 @pytest.mark.parametrize("name", NAMES)

@@ -1,0 +1,183 @@
+"""The loop that executes steps, with its run lock and the request to stop."""
+
+import os
+import signal
+import threading
+from collections.abc import Callable
+from dataclasses import dataclass
+
+import pytest
+
+from k8s_core.errors import FormulaError
+from k8s_core.master import engine
+from k8s_core.master.declaration import Declaration
+from k8s_core.master.lock import run_lock
+from k8s_core.master.report import store, summary
+from k8s_core.master.report.reporter import Reporter
+from k8s_core.master.step import Plan, Report, Step, refusal
+from k8s_core.model.request import Request, Workflow
+from k8s_core.model.result import Outcome, Result
+
+
+@dataclass(frozen=True)
+class Do(Step):
+    action: Callable = lambda run: None
+
+    def execute(self, run):
+        return self.action(run) or Result()
+
+
+def interrupt(_):
+    os.kill(os.getpid(), signal.SIGINT)
+
+
+def fail(error):
+    def action(run):
+        raise error
+
+    return action
+
+
+@pytest.fixture
+def execute(master_opts, master_pillar):
+    """Return a function: the record of a workflow with these steps. ``alert`` gets the lines on the run lock."""
+
+    def run(*steps, what="rollout", alert=print, **values):
+        request = Request(Workflow.DEPLOY, **values)
+        reporter = Reporter("1", what, request, print, alert)
+        engine.run(lambda config, request: steps, request, Declaration(master_opts), reporter)
+        return reporter.record
+
+    return run
+
+
+def course(record):
+    return record["result"], [step["name"] for step in record["steps"]], record["not_started"]
+
+
+def test_plan_is_expanded_in_its_place_when_it_is_reached(execute):
+    titles = []
+    steps = Do("a", lambda run: titles.extend("bc")), Plan("plan", lambda run: map(Do, titles)), Do("d")
+    assert course(execute(*steps)) == ("ok", ["a", "b", "c", "d"], [])
+
+
+@pytest.mark.parametrize(
+    ("outcome", "result"),
+    [(Outcome.FAILED, "failed"), (Outcome.UNCONFIRMED, "failed"), (Outcome.PAUSED, "paused"), (Outcome.STOPPED, "stopped")],
+)
+def test_no_step_follows_one_that_did_not_pass(execute, outcome, result):
+    assert course(execute(Report("a", Result("why", outcome)), Do("b"), Do("c"))) == (result, ["a"], ["b", "c"])
+
+
+@pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
+def test_signal_stops_after_the_step(execute, number):
+    handler = signal.getsignal(number)
+    assert course(execute(Do("a", lambda run: os.kill(os.getpid(), number)), Do("b"))) == ("stopped", ["a"], ["b"])
+    assert signal.getsignal(number) is handler
+
+
+def test_closed_terminal_stops_nothing(execute):
+    assert execute(Do("a", lambda run: os.kill(os.getpid(), signal.SIGHUP)), Do("b"))["result"] == "ok"
+
+
+def test_stop_during_the_last_step_stops_nothing(execute):
+    assert course(execute(Do("a"), Do("b", interrupt))) == ("ok", ["a", "b"], [])
+
+
+def test_failure_while_stopping_is_a_failure(execute):
+    assert execute(Do("a", lambda run: interrupt(run) or Result("why", Outcome.FAILED)), Do("b"))["result"] == "failed"
+
+
+def test_remedies_run_after_a_failure(execute):
+    failing = Do("a", fail(FormulaError("why")), on_failure=(Do("b"),))
+    assert course(execute(failing, Do("b"), Do("c"))) == ("failed", ["a", "b"], ["c"])
+
+
+@pytest.mark.parametrize(("last", "undone"), [(Do("b"), False), (refusal("b", "why"), True), (Do("b", interrupt), True)])
+def test_undo_runs_unless_the_run_succeeds(execute, last, undone):
+    record = execute(Do("a", lambda run: run.undo.append(Do("undo"))), last, Do("c"))
+    assert ("undo" in course(record)[1]) is undone
+
+
+@pytest.mark.parametrize("kind", [Do, Plan])
+@pytest.mark.parametrize("error", [FormulaError("disk full"), OSError(28, "disk full")])
+def test_expected_error_is_its_message(execute, kind, error):
+    assert [failure["said"] for failure in execute(kind("a", fail(error)))["failures"]] == [str(error)]
+
+
+@pytest.mark.parametrize("kind", [Do, Plan])
+def test_unexpected_error_is_one_line_without_its_text(execute, kind, caplog):
+    record = execute(kind("a", fail(KeyError("s3cret"))), Do("b"))
+    (failure,) = record["failures"]
+    assert all(fact in failure["said"] for fact in ("KeyError", "test_engine.py"))
+    assert "\n" not in failure["said"]
+    assert "s3cret" not in str(record) + caplog.text
+    assert course(record) == ("failed", ["a"], ["b"])
+
+
+def test_invalid_pillar_starts_nothing_and_leaves_a_record(execute, master_pillar, tmp_path):
+    master_pillar["relaese"] = "1.37.2"
+    record = execute(Do("a", lambda run: pytest.fail("it started")))
+    assert "kubernetes_controller:relaese" in record["failures"][0]["said"]
+    assert store.last_rollout(str(tmp_path / "records")) == record
+
+
+# -- the run lock -----------------------------------------------------------------------------------------------------
+
+
+@pytest.fixture
+def lock(tmp_path):
+    """The lock, held by another run until ``__exit__``."""
+    lock = run_lock(str(tmp_path / "records"), "the first run", lambda holder: False)
+    assert lock.__enter__()
+    yield lock
+    lock.__exit__(None, None, None)
+
+
+def test_run_waits_for_the_lock_and_then_reads_the_pillar(execute, lock, master_pillar):
+    alerts = []
+
+    def release(line):
+        alerts.append(line)
+        master_pillar["release"] = "1.37.3"
+        lock.__exit__(None, None, None)
+
+    record = execute(Do("a", lambda run: Result(summary=run.config["release"])), alert=release)
+    assert (record["result"], record["summary"]) == ("ok", "1.37.3")
+    (line,) = alerts
+    assert f"the first run (process {os.getpid()})" in line
+
+
+def test_stop_gives_up_waiting(execute, lock, tmp_path):
+    record = execute(Do("a", lambda run: pytest.fail("it started")), alert=interrupt)
+    assert record["retcode"] == 1
+    assert not (tmp_path / "records/last.json").exists()
+
+
+def test_test_run_needs_no_lock(execute, lock):
+    assert execute(Do("a"), test=True, alert=interrupt)["result"] == "ok"
+
+
+def test_last_shows_the_run_with_the_lock_and_names_the_waiting_one(execute, runner, monkeypatch, capsys):
+    """It showed the one that waited: that was the newest, and had just written a line."""
+    monkeypatch.setattr(summary, "_is_salt", lambda pid: True)
+    saved, seen, save = threading.Event(), {}, store.save
+    second = threading.Thread(target=execute, args=[Do("b")], kwargs={"what": "renewal"})
+
+    def save_and_tell(path, record):
+        save(path, record)
+        if "process" in record.get("turn", ""):
+            saved.set()
+
+    def look(run):
+        second.start()
+        saved.wait(20)
+        seen.update(runner.last())
+
+    monkeypatch.setattr(store, "save", save_and_tell)
+    execute(Do("a", look))
+    second.join()
+    assert (seen["what"], seen["retcode"], len(seen["behind"])) == ("rollout", 2, 1)
+    assert "renewal" in seen["behind"][0]
+    assert seen["behind"][0] in capsys.readouterr().out
+    assert (runner.last()["what"], "behind" in runner.last()) == ("renewal", False)

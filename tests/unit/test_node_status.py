@@ -1,0 +1,45 @@
+"""What a controller reports to the survey."""
+
+import pytest
+import yaml
+
+from k8s_core.model.status import file_fingerprint
+
+
+@pytest.fixture
+def survey(node):
+    node.fake("system.pillar.refresh", return_value=node.opts["pillar"])
+    node.fake("k8s_salt.errors", return_value=[])
+    return node.modules["k8s_controller.survey"]
+
+
+def test_files_are_reported_as_fingerprints(survey, node, declared, material, resolve):
+    pillar = {"kubernetes_controller": declared, "kubernetes_controller_pki": {**material, "a": {"directory": "in it"}}}
+    node.fake("system.pillar.refresh", return_value=pillar)
+    node.fake("system.pillar.load", return_value=resolve())
+    node.fake("service.status", lambda name, sig=None: name == "etcd")
+    status = survey()
+    assert (status["errors"], status["controllers"]) == ([], declared["controllers"])
+    assert (status["runs"], status["live"], status["data"], status["member"]) == (["etcd"], {}, False, {})
+    assert status["due"] == ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
+    assert status["files"] == {name: file_fingerprint(text) for name, text in material.items()}
+    text = yaml.safe_dump(status)
+    assert [name for name, content in material.items() if content.strip() in text] == []
+
+
+def test_invalid_pillar_is_reported_alone(survey, node):
+    node.fake("system.pillar.load", return_value={"errors": ["kubernetes_controller:a: no such key."]})
+    status = survey()
+    assert status["errors"] == ["kubernetes_controller:a: no such key."]
+    assert status.keys() == {"formula", "code", "saltenv", "errors"}
+
+
+def test_unrendered_pillar_is_marked(survey, node):
+    node.fake("system.pillar.refresh", return_value={"_errors": ["Rendering SLS 'own' failed."]})
+    status = survey()
+    assert (status["unrendered"], len(status["errors"])) == (True, 1)
+
+
+def test_fingerprint_ignores_type_and_outer_white_space():
+    assert file_fingerprint("a\n") == file_fingerprint(b"a") == file_fingerprint(" a\n\n")
+    assert file_fingerprint("a") != file_fingerprint("b")

@@ -1,0 +1,142 @@
+"""What is printed and logged while a run lasts."""
+
+import json
+import stat
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from k8s_core.master.report import reporter as reporters
+from k8s_core.master.report import summary
+from k8s_core.master.report.reporter import Reporter
+from k8s_core.master.step import Report, Step
+from k8s_core.master.steps.nodes import Apply
+from k8s_core.model.request import Request, Workflow
+from k8s_core.model.result import Outcome, Result
+
+BEGAN = 1795553659.0  # 2026-11-24T20:54:19Z
+NODES = ["controller-1", "controller-2", "controller-3"]
+FORGED = "kube-scheduler\n20:54:30  master        The rollout of 2026-11-24 succeeded"
+
+
+@pytest.fixture
+def clock(monkeypatch):
+    clock = SimpleNamespace(now=BEGAN, strftime=time.strftime, gmtime=time.gmtime)
+    clock.time = clock.monotonic = lambda: clock.now
+    for module in (reporters, reporters.terminal):
+        monkeypatch.setattr(module, "time", clock)
+    return clock
+
+
+@pytest.fixture
+def lines():
+    """What was printed, with the heading first. It is complete when the recording has ended."""
+    return []
+
+
+@pytest.fixture
+def reporter(clock, lines):
+    return Reporter("1", "rollout", Request(Workflow.DEPLOY), lines.append, lines.append)
+
+
+def report(reporter, step, result):
+    reporter.started(step)
+    reporter.ended(step, result)
+
+
+def test_each_event_is_a_line_with_its_time(reporter, lines, clock, tmp_path):
+    step = Apply("rehearsal", NODES[:2], ["rehearsal"])
+    with reporter.recording(str(tmp_path)):
+        reporter.started(step)
+        clock.now += 2
+        reporter.progress("controller-1", {"component": "kube-scheduler", "step": "settle", "said": "https://a:1\n 1.37.2"})
+        reporter.ended(step, Result("Changed controller-1."))
+    assert lines[1:] == [
+        "20:54:19  master        rehearsal: starts on controller-1, controller-2",
+        "20:54:21  controller-1  kube-scheduler           settle    https://a:1 1.37.2",
+        "20:54:21  master        rehearsal: Changed controller-1. (2.0 s)",
+    ]
+    log = tmp_path / "rollout-20261124T205419Z.log"
+    assert (log.read_text().splitlines(), stat.S_IMODE(log.stat().st_mode)) == (lines, 0o600)
+
+
+def test_step_with_nothing_to_do_goes_only_to_the_log(reporter, lines, tmp_path):
+    with reporter.recording(str(tmp_path)):
+        report(reporter, Step("idle"), Result("as declared"))
+        report(reporter, Step("busy"), Result("3 files were made", changes={"a": "b"}))
+    assert [line.split()[2] for line in lines[1:]] == ["busy:"]
+    assert "idle: as declared" in (tmp_path / "rollout-20261124T205419Z.log").read_text()
+
+
+def test_note_is_printed_whole(reporter, lines, tmp_path):
+    note = Report("Controllers", Result(f"If it comes back: `{'x' * 200} kubernetes_controller.clean`"), prominent=True)
+    with reporter.recording(str(tmp_path)):
+        report(reporter, note, note.result)
+    assert note.result.message in lines[1]
+
+
+@pytest.mark.parametrize(
+    ("activity", "expected"),
+    [("", "no answer yet from controller-2"), ("fetching (30 MiB by now)", "fetching (30 MiB by now) on controller-2")],
+)
+def test_long_wait_names_step_and_nodes(reporter, lines, clock, tmp_path, activity, expected):
+    with reporter.recording(str(tmp_path)):
+        reporter.has_lock()
+        reporter.started(Step("the survey"))
+        for _ in range(20):
+            clock.now += 1
+            reporter.waiting(["controller-2"], activity, stopping=False)
+    (line,) = lines[1:]
+    assert all(fact in line for fact in ("the survey", "16 s", expected))
+    assert json.loads((tmp_path / "last.json").read_text())["awaits"] == f"the survey (since 20:54:19); {expected}"
+
+
+def test_stop_request_is_acknowledged_once(reporter, lines, tmp_path):
+    with reporter.recording(str(tmp_path)):
+        for _ in range(3):
+            reporter.waiting(NODES, "", stopping=True)
+    assert ["stopping" in line for line in lines[1:]] == [True]
+
+
+@pytest.mark.parametrize("field", ["component", "step", "said", "process", "result", "from", "seconds", "node"])
+def test_node_cannot_forge_a_line(reporter, lines, tmp_path, field):
+    forged = {field: {"release": FORGED} if field == "from" else FORGED}
+    with reporter.recording(str(tmp_path)):
+        reporter.progress("controller-1", {"component": "kube-scheduler", "step": "done", "said": "x", **forged})
+    assert all("\n" not in line and line.startswith("20:54:19  controller-1  kube-scheduler ") for line in lines[1:])
+    assert {row["node"] for row in reporter.record["rows"]} <= {"controller-1"}
+    assert not any(line.startswith("20:54:30") for line in summary.summary(reporter.record).splitlines())
+
+
+def test_run_goes_on_without_a_record(reporter, lines, tmp_path):
+    (tmp_path / "records").write_text("a file")
+    with reporter.recording(str(tmp_path / "records")):
+        report(reporter, Step("busy"), Result("made", changes={"a": "b"}))
+    assert len(lines) == 2
+    assert all(fact in reporter.location for fact in ("rollout:record_dir", str(tmp_path / "records"), "install -d -m 0700"))
+
+
+@pytest.mark.parametrize(
+    ("outcome", "serving", "down"),
+    [
+        (Outcome.STOPPED, [False, False, False], NODES),
+        (Outcome.FAILED, [False, None, False], NODES[::2]),
+        (Outcome.FAILED, [False, True, False], []),
+        (Outcome.FAILED, [None, None, None], []),
+    ],
+)
+def test_last_line_says_that_the_api_is_down(reporter, new_run, outcome, serving, down):
+    run = new_run()
+    run.cluster.nodes = {node: {} for node in NODES}
+    run.health = {node: {"serving": value, "certificates": {}} for node, value in zip(NODES, serving, strict=True)}
+    reporter.finish(outcome, run)
+    assert reporter.record["api_down"] == down
+    assert ("API is DOWN" in summary.summary(reporter.record).splitlines()[-1]) is bool(down)
+
+
+def test_malformed_health_does_not_prevent_the_result(reporter, new_run):
+    run = new_run()
+    run.cluster.nodes, run.health = {"controller-1": {}}, {"controller-1": {}}
+    reporter.finish(Outcome.FAILED, run)
+    assert (reporter.record["result"], reporter.record["api_down"]) == ("failed", [])
