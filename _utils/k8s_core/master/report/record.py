@@ -58,7 +58,7 @@ class Recorder:
             "after_s": self._after(began),
         })  # fmt: skip
         self.add_nodes(result.responses)
-        message: Message = {"node": "master", "state": title, "part": part or title, "said": result.message.strip()}
+        message: Message = {"node": "master", "state": title, "part": part or record["what"], "said": result.message.strip()}
         for node, response in result.responses.items():
             self._response({**message, "node": node}, response, node in nodes)
         if result.outcome is Outcome.UNCONFIRMED:
