@@ -35,7 +35,7 @@ class Minions:
     def targets(self, function):
         return [job.nodes for job in self.jobs if job.function == function]
 
-    def _call(self, nodes, function, *arguments, activity="", timeout_s=0, **keywords):
+    def _call(self, nodes, function, *arguments, activity="", timeout_s=0, give_up=None, **keywords):
         nodes = [node for node in nodes if node not in self.transport.silent]
         if nodes:
             self.jobs.append(SimpleNamespace(nodes=nodes, function=function, arguments=arguments, keywords=keywords))
@@ -48,8 +48,8 @@ class Minions:
 
 
 @pytest.fixture
-def master_opts():
-    return {"id": "salt_master"}
+def master_opts(tmp_path):
+    return {"id": "salt_master", "cachedir": str(tmp_path / "cache")}
 
 
 @pytest.fixture

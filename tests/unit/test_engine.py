@@ -7,6 +7,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 import pytest
+import salt.utils.msgpack
 
 from k8s_core.errors import FormulaError
 from k8s_core.master import engine
@@ -76,6 +77,14 @@ def test_signal_stops_after_the_step(execute, number):
     assert signal.getsignal(number) is handler
 
 
+def test_soft_kill_stops_after_the_step(execute, tmp_path):
+    def soft_kill(run):
+        (tmp_path / "cache/state_pause").mkdir(parents=True)
+        (tmp_path / "cache/state_pause/1").write_bytes(salt.utils.msgpack.dumps({"__all__": {"kill": True}}))
+
+    assert course(execute(Do("a", soft_kill), Do("b"))) == ("stopped", ["a"], ["b"])
+
+
 def test_closed_terminal_stops_nothing(execute):
     assert execute(Do("a", lambda run: os.kill(os.getpid(), signal.SIGHUP)), Do("b"))["result"] == "ok"
 
@@ -91,6 +100,11 @@ def test_failure_while_stopping_is_a_failure(execute):
 def test_remedies_run_after_a_failure(execute):
     failing = Do("a", fail(FormulaError("why")), on_failure=(Do("b"),))
     assert course(execute(failing, Do("b"), Do("c"))) == ("failed", ["a", "b"], ["c"])
+
+
+def test_no_remedy_begins_after_a_stop(execute):
+    failing = Do("a", lambda run: interrupt(run) or Result("why", Outcome.FAILED), on_failure=(Do("b"),))
+    assert course(execute(failing, Do("b"))) == ("failed", ["a"], ["b"])
 
 
 @pytest.mark.parametrize(("last", "undone"), [(Do("b"), False), (refusal("b", "why"), True), (Do("b", interrupt), True)])

@@ -133,10 +133,3 @@ def test_last_line_says_that_the_api_is_down(reporter, new_run, outcome, serving
     reporter.finish(outcome, run)
     assert reporter.record["api_down"] == down
     assert ("API is DOWN" in summary.summary(reporter.record).splitlines()[-1]) is bool(down)
-
-
-def test_malformed_health_does_not_prevent_the_result(reporter, new_run):
-    run = new_run()
-    run.cluster.nodes, run.health = {"controller-1": {}}, {"controller-1": {}}
-    reporter.finish(Outcome.FAILED, run)
-    assert (reporter.record["result"], reporter.record["api_down"]) == ("failed", [])

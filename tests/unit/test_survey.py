@@ -130,16 +130,23 @@ def test_minion_in_test_mode_blocks_a_real_run(new_run, respond, installs, reque
     assert passed or result.message.startswith("controller-2: ")
 
 
+def test_stop_ends_the_survey(new_run, respond, installs):
+    run = new_run()
+    run.stop_requested = lambda: True
+    assert Survey().attempt(run).outcome is Outcome.STOPPED
+
+
 def test_notes_become_warnings(new_run, respond, installs):
     respond(dict.fromkeys(NODES, {"notes": ["no release"]}))
     assert Survey().attempt(new_run()).warnings == ["controller-1, controller-2, controller-3: no release"]
 
 
-def test_only_changed_nodes_are_asked_for_their_health(new_run, minions, respond):
+@pytest.mark.parametrize("malformed", ["no such function", {}, {"serving": True, "certificates": 7}])
+def test_only_changed_nodes_are_asked_for_their_health(new_run, minions, respond, malformed):
     run = new_run()
     run.cluster = survey.gather(run, NODES, {})
     del run.health["controller-1"], run.health["controller-2"]
-    responses = {"controller-1": {"serving": False, "certificates": {}}, "controller-2": "no such function"}
+    responses = {"controller-1": {"serving": False, "certificates": {}}, "controller-2": malformed}
     minions.functions["k8s_controller.health"] = responses.get
     survey.complete_health(run)
     assert minions.targets("k8s_controller.health") == [[*responses]]

@@ -137,6 +137,12 @@ def test_busy_minion_has_no_time_limit(salt, transport):
     assert ("b", "sleeping") in waits
 
 
+def test_caller_can_give_up_on_a_busy_minion(salt, transport):
+    salt.minions = {"a": salt.working(), "b": salt.working(900)}
+    assert transport.call(["a", "b"], "test.sleep", give_up=lambda: salt.now > 30) == {"a": "done"}
+    assert (round(salt.now), transport.silent) == (30, set())
+
+
 def test_minion_that_dies_in_a_job_is_given_up(salt, transport):
     salt.minions = {"a": salt.working(dies_at=100)}
     assert transport.apply(["a"], ["x"], {}, test=False) == {"a": None}
