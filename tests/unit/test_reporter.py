@@ -78,7 +78,7 @@ def test_note_is_printed_whole(reporter, lines, tmp_path):
 
 @pytest.mark.parametrize(
     ("activity", "expected"),
-    [("", "no answer yet from controller-2"), ("fetching (30 MiB by now)", "fetching (30 MiB by now) on controller-2")],
+    [("", "running on controller-2"), ("fetching (30 MiB by now)", "fetching (30 MiB by now) on controller-2")],
 )
 def test_long_wait_names_step_and_nodes(reporter, lines, clock, tmp_path, activity, expected):
     with reporter.recording(str(tmp_path)):
