@@ -547,7 +547,7 @@ def test_a_machine_without_systemd_is_a_sentence(node, rows):
 def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, rows):
     row = rows()["kube-apiserver"]
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    node.fake("node.component.neighbours.neighbours", return_value={"controller-2": Neighbour(said="timed out")})
+    node.fake("node.component.neighbours.neighbours", return_value={"controller-2": Neighbour(message="timed out")})
     node.fake("node.preflight.accepted.problems", return_value={"errors": [], "warnings": ["an old flag"]})
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is True

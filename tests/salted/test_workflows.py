@@ -62,6 +62,11 @@ def lock_is_free(directory):
         return acquired
 
 
+def react(master, runner, arguments):
+    with salt.utils.event.get_master_event(master.config, master.config["sock_dir"], listen=False) as bus:
+        bus.fire_event({"runner": runner, "args": [{key: value} for key, value in arguments.items()]}, "react")
+
+
 def outline(record):
     return record["result"], [step["name"] for step in record["steps"]]
 
@@ -140,14 +145,22 @@ def test_orchestration_lists_its_steps(salted, sls):
 )
 def test_reactor(salted, master, runner, arguments, steps):
     """The reactor's process lives on, so a lock that is not released would stay."""
-    with salt.utils.event.get_master_event(master.config, master.config["sock_dir"], listen=False) as bus:
-        bus.fire_event({"runner": runner, "args": [{key: value} for key, value in arguments.items()]}, "react")
+    react(master, runner, arguments)
     (record,) = wait_for(lambda: ended(salted))
     if steps:
         assert outline(record) == ("ok", steps), record["failures"]
     else:
         assert [failure.get("kind") for failure in record["failures"]] == ["question"], record["failures"]
     wait_for(lambda: lock_is_free(salted.directory / "records"))
+
+
+def test_soft_kill_stops_the_run_of_a_reactor(salted, master):
+    with run_lock(f"{salted.directory}/records", "the test", lambda holder: False):
+        react(master, "state.orchestrate", {"mods": PKI})
+        (waiting,) = wait_for(salted.records)
+        salted.run("state.soft_kill", waiting["jid"])
+        (record,) = wait_for(lambda: ended(salted))
+    assert (record["retcode"], SURVEY in outline(record)[1]) == (1, False)
 
 
 # -- a site's settings ------------------------------------------------------------------------------------------------
