@@ -79,7 +79,7 @@ class Recorder:
 
     def end(self, outcome: Outcome, now: float) -> None:
         status = "failed" if self.record["failures"] else STATUSES.get(outcome, "failed")
-        self.record.update({"result": status, "retcode": RETCODES[status], "seconds": self._after(now)})
+        self.record.update({"result": status, "retcode": RETCODES[status], "seconds": self._after(now), "awaits": ""})
 
     def _response(self, step: Message, response: object, affected: bool) -> None:
         """Take a node's response to a state run."""

@@ -129,7 +129,6 @@ class Reporter:
         if record["result"] in ("failed", "stopped") and not run.test:
             serving = {node: run.health[node]["serving"] for node in record["nodes"] if node in run.health}
             record["api_down"] = [] if True in serving.values() else [node for node in serving if serving[node] is False]
-        record["awaits"] = ""
         self._save()
 
     def append_to_log(self, text: str) -> None:

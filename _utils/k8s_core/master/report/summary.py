@@ -176,6 +176,10 @@ def _result(record: Record) -> str:
         return f"{own or '0 components changed.'} Nothing to do."
     if own and not rows:
         return own
+    if record.get("what") == "survey" and not rows:
+        return f"{count(record['nodes'], 'controller')} can take part in a rollout."
+    if record.get("what") == "preparation" and not rows:
+        return " ".join(message["said"] for message in record["others"]) or "the certificates are as declared."
     if record.get("what") == "defragmentation":
         return f"{count(changed, 'member')} {'would be ' * record['test']}defragmented." if changed else "no member needs it."
     more = f", {len(unknown)} {UNKNOWN}" if unknown else ""
