@@ -7,7 +7,7 @@ follows, for which everything stops: at no moment are both trusted.
 import datetime
 import os
 import re
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterator, Mapping
 from typing import Any, Literal, TypedDict, get_args
 
 import yaml
@@ -246,17 +246,22 @@ def unexchanged(pki: Pki, names: list[str]) -> Changes:
     }
 
 
-def exchange(pki: Pki, names: list[str]) -> Changes:
+def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Changes:
     """
     Exchange pairs without overlap: a new one signs, and no other is trusted. Returns what ``unexchanged`` does.
 
     pki, names
         See ``differences``.
+    stolen
+        Those of which an attacker may have even the pair that an unfinished exchange has made. They get yet another one.
 
     The present key and certificate may be lost. If a rotation with overlap is under way and its new pair signs already, that
     rotation is ended first and another pair is made: the attacker may know the new pair, too.
     """
     changes, begun = unexchanged(pki, names), exchanged(pki["directory"])
+    again = [name for name in begun if name in stolen]
+    for name in again:
+        changes.setdefault(name, {"old": "drop", "new": "drop"})
     for name in changes:
         paths = paths_of(pki["directory"], name)
         if name not in managed(pki):
@@ -269,7 +274,8 @@ def exchange(pki: Pki, names: list[str]) -> Changes:
             for step in get_args(Step)[_number(change["old"]) :]:
                 advance(pki, [name], step)
         with archive.locked(pki["directory"]):
-            for step in STEPS[max(0, _number(_step(pki["directory"], name)) - 1) :]:
+            remaining = STEPS[max(0, _number(_step(pki["directory"], name)) - 1) :]
+            for step in remaining + (STEPS if name in again else ()):
                 _write_mark(pki, name, step, overlap=False)
                 settle(pki, name)
     return changes

@@ -59,9 +59,11 @@ class ReplaceKeys(PkiStep):
     """Without overlap: no former CA or key is trusted. ``AdvanceRotation`` to ``end`` notes that all controllers have them."""
 
     names: Sequence[str]
+    stolen: Sequence[str] = ()  # replaced once more if an unfinished run has replaced them
 
     def execute(self, run: Run) -> Result:
-        changes = (rotation.unexchanged if run.test else rotation.exchange)(run.config["pki"], list(self.names))
+        pki, names = run.config["pki"], list(self.names)
+        changes = rotation.unexchanged(pki, names) if run.test else rotation.exchange(pki, names, self.stolen)
         if not changes:
             return Result("They are replaced.")
         return Result(f"{', '.join(changes)} {'would be' if run.test else 'were'} replaced.", run.changed, changes)

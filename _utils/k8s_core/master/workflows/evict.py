@@ -35,6 +35,7 @@ class Replacement:
     other_workers: Sequence[str] = ()
     question: str = ""
     refusal: str = ""
+    stolen: Sequence[str] = ()  # of ``names``, those that the evicted machine has
 
 
 def evict(config: Config, request: Request) -> Iterator[Step]:
@@ -69,7 +70,7 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     # An evicted machine may go on holding the shared address. That must not stop the replacement, so it is checked last.
     unblocked = [*dict.fromkeys([*ignored, "holders"])]
     together = replace(options(config, mode="automatic", ignore=[*dict.fromkeys([*unblocked, *CONFIRMED])]), together=True)
-    yield ReplaceKeys("The keys are replaced on the master", keys.names)
+    yield ReplaceKeys("The keys are replaced on the master", keys.names, keys.stolen)
     yield IssueCertificates()
     yield AwaitCertificates()
     yield Apply("Every controller passed its rehearsal with the new keys", nodes, ["rehearsal"], together)
@@ -103,8 +104,8 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     if not minion:
         return Replacement(refusal="""Name the machine: pillar='{"evict": "controller-2"}'.""")
     pki, controllers = run.config["pki"], run.config["controllers"]
-    known, names = eviction.had(pki, minion)
-    names = names or rotation.exchanged(pki["directory"])
+    known, stolen = eviction.had(pki, minion)
+    names = stolen or rotation.exchanged(pki["directory"])
     plan = rotation.plan(pki, names, overlap=False) if names else None
     error = eviction.refusal(minion, controllers, cluster.read(pki["directory"]), known) or (plan["fault"] if plan else "")
     if not error and run.transport.opts.get("open_mode"):
@@ -114,7 +115,7 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     names = list(plan["names"]) if plan else []
     minions, others = ([name for name in group if name != minion] for group in workers.affected(run, names))
     text = eviction.question(minion, names, list(controllers), eviction.by_hand(run.config, minion), others)
-    return Replacement(names, minions, others, text)
+    return Replacement(names, minions, others, text, stolen=stolen)
 
 
 def _obstacle(title: str, request: Request, keys: Replacement) -> Step | None:
