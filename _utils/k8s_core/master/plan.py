@@ -67,7 +67,9 @@ def rollout(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> 
     # What does not serve comes first, then what has a new address, since the others wait for it. etcd's leader goes last.
     moved = [node for node, address in controllers.items() if cluster.state.get("nodes", {}).get(node, address) != address]
     order = sorted(controllers, key=lambda node: (node not in idle, node not in moved))
-    etcd_order = sorted(order, key=lambda node: (node not in stopped + blank, bool(members_serving.get(node, {}).get("leads"))))
+    leaders = [node for node, member in members_serving.items() if member.get("leads")]
+    # No member joins while another is stopped.
+    etcd_order = sorted(order, key=lambda node: (node not in stopped, node not in blank, node in leaders))
     phases = [Phase(sls, etcd_order if sls == ["etcd"] else order) for sls in config["phases"]]
     # Nothing may be newer than its API server (https://kubernetes.io/releases/version-skew-policy/), so on the way back API
     # servers go last. One that does not run has to be repaired first, though: nothing passes its gate beside it.
