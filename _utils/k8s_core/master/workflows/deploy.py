@@ -70,7 +70,9 @@ def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False) 
         yield _up_to_date(cluster)
     elif not cluster.unsynced:
         yield from _changes(config, cluster, plan)
-    if not cluster.unsynced and (plan.membership.changes or not cluster_state.is_complete(config, cluster.state)):
+    outdated = plan.membership.changes or not cluster_state.is_complete(config, cluster.state)
+    postponed = cluster.former and plan.mode != "automatic"  # the operator's rollout has to know which machines leave
+    if outdated and not postponed and not cluster.unsynced:
         yield RecordCluster(members_changed=plan.membership.changes)
     if cluster.has_workers and not cluster.unsynced:
         yield RenewWorkers()
