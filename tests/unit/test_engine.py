@@ -113,6 +113,12 @@ def test_undo_runs_unless_the_run_succeeds(execute, last, undone):
     assert ("undo" in course(record)[1]) is undone
 
 
+def test_undo_runs_in_reverse_also_if_one_fails(execute):
+    undo = [Do("undo a"), Do("undo b", fail(FormulaError("why")))]
+    record = execute(Do("a", lambda run: run.undo.extend(undo)), Do("b", fail(KeyError())), Do("c"))
+    assert course(record) == ("failed", ["a", "b", "undo b", "undo a"], ["c"])
+
+
 @pytest.mark.parametrize("kind", [Do, Plan])
 @pytest.mark.parametrize("error", [FormulaError("disk full"), OSError(28, "disk full")])
 def test_expected_error_is_its_message(execute, kind, error):

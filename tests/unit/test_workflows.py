@@ -1,0 +1,105 @@
+"""The order of the steps of each workflow, and what the nodes are told in each: the cases of workflows.yaml."""
+
+import sys
+from pathlib import Path
+
+import pytest
+import yaml
+
+sys.path.append(str(Path(__file__).parent))
+from simulation import Cluster, Machine, address
+
+from k8s_core.master.steps import backup
+from k8s_core.master.steps.nodes import Apply
+from k8s_core.model.request import Worker
+from k8s_core.model.result import Outcome, Result
+
+TABLE = yaml.safe_load(Path(__file__).with_name("workflows.yaml").read_text())
+CASES = {f"{workflow}: {name}": case for workflow in TABLE if workflow != "parts" for name, case in TABLE[workflow].items()}
+NODES = ["c1", "c2", "c3"]
+ALIASES = {
+    "apiserver objects links endpoint backups": "apiserver",
+    "apiserver": "apiserver alone",
+    "controller_manager scheduler": "clients",
+    "": "everything",
+    "holders,overlap,client-ca,service-account-key,etcd,turn,neighbours": "confirmed",
+    **{address(node): node for node in NODES},
+}
+DETAILS = {  # the fields that the table shows of a step
+    "AdvanceRotation": ["stage"],
+    "CheckPods": ["pause"],
+    "IssueCertificates": ["force", "dropped"],
+    "RejectMinion": ["minion"],
+    "ReplaceKeys": ["names"],
+    "ReportCutOffWorkers": ["names"],
+    "WaitForWorkers": ["names"],
+    "WithdrawWorker": ["name"],
+}
+
+
+def flat(items):
+    return [leaf for item in items for leaf in flat(item)] if isinstance(items, list | tuple) else [items]
+
+
+def encryption_keys(encryption):
+    return flat([provider["secretbox"]["keys"] for provider in encryption[0]["providers"] if "secretbox" in provider])
+
+
+def describe(step, config):
+    if not isinstance(step, Apply):
+        values = {name: getattr(step, name) for name in DETAILS.get(type(step).__name__, ())}
+        return " ".join(
+            flat([type(step).__name__, *(name if value is True else value for name, value in values.items() if value)])
+        )
+    overrides, usual = dict(step.options.overrides), {**config["rollout"], "mode": "automatic"}
+    values = {name: value for name, value in overrides.pop("rollout", {}).items() if value != usual[name]}
+    values["issuers"] = overrides.pop("apiserver", {}).get("settings", {}).get("service-account-issuer")
+    if (keys := encryption_keys(overrides.pop("encryption", config["encryption"]))) != encryption_keys(config["encryption"]):
+        values["keys"] = keys
+    values |= {**vars(step.options), "overrides": overrides}
+    texts = {name: "" if value is True else ",".join(flat(value)) for name, value in values.items() if value}
+    options = " ".join(f"{name}={ALIASES.get(text, text)}" if text else name for name, text in texts.items())
+    sls = " ".join(step.sls)
+    return f"{ALIASES.get(sls, sls)} on {' '.join(step.nodes)}" + (f" ({options})" if options else "")
+
+
+def bring_etcd_files(directory, authority):
+    pair = authority.issue("kube-apiserver")
+    (directory / "brought").mkdir(parents=True)
+    files = {"etcd-ca.crt": authority.crt, "apiserver-etcd-client.crt": pair.crt, "apiserver-etcd-client.key": pair.key}
+    for name, text in files.items():
+        (directory / "brought" / name).write_text(text)
+
+
+def prepare(directory, workflow, case, authority):
+    founded = case.get("founded", NODES)
+    cluster = Cluster(directory, founded or NODES, case.get("before"))
+    if not cluster.config["etcd"]["managed"]:
+        bring_etcd_files(directory, authority)
+    assert not founded or cluster.run("deploy").errors == []
+    for name in case.get("workers", ()):
+        assert cluster.run("worker", worker=Worker(name, address(name))).errors == []
+        cluster.machines |= {"w1": Machine()}
+    cluster.responses |= case.get("responses", {})
+    for arguments in case.get("earlier", ()):
+        assert cluster.run(workflow, **arguments).errors == []
+    cluster.declare(case.get("nodes", NODES), **case.get("pillar", {}))
+    cluster.leader, cluster.etcd_full = case.get("leader"), case.get("etcd_full", False)
+    cluster.machines |= {node: Machine() for node in case.get("lost", ())}
+    for node, components in case.get("stopped", {}).items():
+        cluster.machines[node].running -= {*components}
+    for node in case.get("silent", ()):
+        cluster.machines[node].responds = False
+    return cluster
+
+
+@pytest.mark.parametrize("name", CASES)
+def test_steps(name, tmp_path, monkeypatch, authorities):
+    for step in (backup.WriteBackup, backup.UnpackCertificates, backup.TrySnapshot, backup.RestoreSnapshot):
+        monkeypatch.setattr(step, "execute", lambda self, run: Result())  # the simulated etcd has no data
+    workflow, case = name.partition(":")[0], CASES[name]
+    cluster = prepare(tmp_path / "pki", workflow, case, authorities["etcd"])
+    trace = cluster.run(workflow, **case.get("arguments", {}))
+    assert [describe(step, cluster.config) for step in trace.steps] == flat(case["steps"]), trace.errors
+    assert trace.outcome is Outcome[case.get("outcome", "ok").upper()], trace.errors
+    assert cluster.violations == []

@@ -1,0 +1,342 @@
+# The steps of each workflow, in their order. A case starts from a healthy cluster of c1, c2 and c3, unless it says otherwise:
+#   founded: the controllers of that cluster ([] for none)    before: its pillar
+#   nodes, pillar: what is declared now                       workers: that have joined; w1 is a minion
+#   stopped, lost, silent, leader, etcd_full: what has happened to it
+#   earlier: commands that ran before                         responses: of the nodes, by function
+# A step is a class of master/steps, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
+parts:
+  - &certificates [Survey, IssueCertificates, AwaitCertificates]
+  - &rehearsal [rehearsal on c1 c2 c3, KeepCertificates]
+  - &etcd [etcd on c1, etcd on c2, etcd on c3]
+  - &apiservers [apiserver on c1, apiserver on c2, apiserver on c3]
+  - &clients [clients on c1, clients on c2, clients on c3]
+  - &health health on c1 c2 c3 (repaired)
+  - &rollout [*certificates, *rehearsal, *etcd, *apiservers, *clients, *health, WriteKubeconfig]
+  - &idle-rollout [*certificates, *rehearsal, *apiservers, *health, WriteKubeconfig]
+  - &trust [AdvanceRotation trust, *rollout]
+  - &sign [AdvanceRotation sign, *rollout]
+  - &drop [AdvanceRotation drop, *rollout, AdvanceRotation end]
+  - &begin [Survey, health on c1 c2 c3]
+  - &upgrade {release: 1.37.3, etcd: {settings: {snapshot-count: 5000}}}
+  - &flag {apiserver: {settings: {v: 3}}}
+  - &endpoint {endpoint: {managed: true, address: 10.8.0.100}}
+  - &external {etcd: {managed: false, servers: ["https://10.8.0.9:2379"]}}
+
+deploy:
+  first rollout:
+    founded: []
+    steps: [*certificates, KeepCertificates, everything on c1 c2 c3, RecordCluster, WriteKubeconfig]
+  nothing to do:
+    steps: [*certificates, KeepCertificates, Report, WriteKubeconfig]
+  upgrade:
+    pillar: *upgrade
+    steps: *rollout
+  one flag:
+    pillar: *flag
+    steps: *idle-rollout
+  dry run:
+    pillar: *flag
+    arguments: {test: true}
+    steps: *idle-rollout
+  etcd leader last:
+    pillar: *upgrade
+    leader: c1
+    steps: [*certificates, *rehearsal, etcd on c2, etcd on c3, etcd on c1, *apiservers, *clients, *health, WriteKubeconfig]
+  repair first:
+    pillar: *upgrade
+    leader: c1
+    stopped: {c3: [etcd, kube-apiserver]}
+    steps:
+      - [*certificates, *rehearsal, etcd on c3, etcd on c2, etcd on c1, apiserver on c3, apiserver on c1, apiserver on c2]
+      - [clients on c3, clients on c1, clients on c2, *health, WriteKubeconfig]
+  patch downgrade:
+    pillar: {release: 1.37.1}
+    steps: [*certificates, *rehearsal, *apiservers, *clients, *health, WriteKubeconfig]
+  minor downgrade:
+    pillar: {release: 1.36.3}
+    steps: [*certificates, *rehearsal, *clients, *apiservers, *health, WriteKubeconfig]
+  minor downgrade with a stopped API server:
+    pillar: {release: 1.36.3}
+    stopped: {c1: [kube-apiserver]}
+    steps: [*certificates, *rehearsal, *apiservers, *clients, *health, WriteKubeconfig]
+  no API server runs:
+    stopped: {c1: [kube-apiserver], c2: [kube-apiserver], c3: [kube-apiserver]}
+    steps: &all-at-once [*certificates, *rehearsal, everything on c1 c2 c3, WriteKubeconfig]
+  no quorum:
+    stopped: {c1: [etcd], c2: [etcd]}
+    steps: *all-at-once
+  full etcd:
+    etcd_full: true
+    steps:
+      - [*certificates, *rehearsal, etcd on c1 (ignore=turn), etcd on c2 (ignore=turn), etcd on c3 (ignore=turn)]
+      - [*apiservers, *health, WriteKubeconfig]
+  external etcd:
+    before: *external
+    pillar: {release: 1.37.3}
+    steps: [*certificates, *rehearsal, *apiservers, *clients, *health, WriteKubeconfig]
+  silent controller:
+    silent: [c2]
+    outcome: failed
+    steps: [Survey]
+  added controller:
+    founded: [c1, c2]
+    before: *endpoint
+    steps:
+      - [*certificates, Report, rehearsal on c1 c2 c3 (replace=c3), KeepCertificates, etcd on c3 (replace=c3)]
+      - [apiserver on c3 (replace=c3), apiserver on c1 (replace=c3), apiserver on c2 (replace=c3), clients on c3 (replace=c3)]
+      - [endpoint on c3 (replace=c3 introduced), health on c1 c2 c3 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
+  stopped member starts before another joins:
+    founded: [c1, c2, c4]
+    nodes: [c1, c2, c3, c4]
+    stopped: {c4: [etcd]}
+    steps:
+      - [*certificates, Report, rehearsal on c1 c2 c3 c4 (replace=c3), KeepCertificates]
+      - [etcd on c4 (replace=c3), etcd on c3 (replace=c3), apiserver on c3 (replace=c3), apiserver on c1 (replace=c3)]
+      - [apiserver on c2 (replace=c3), apiserver on c4 (replace=c3), clients on c3 (replace=c3)]
+      - [health on c1 c2 c3 c4 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
+  lost controller:
+    lost: [c1]
+    steps:
+      - [*certificates, Report, Report, rehearsal on c1 c2 c3 (replace=c1), KeepCertificates, members on c2 (replace=c1)]
+      - [etcd on c1 (replace=c1), apiserver on c1 (replace=c1), apiserver on c2 (replace=c1), apiserver on c3 (replace=c1)]
+      - [clients on c1 (replace=c1), health on c1 c2 c3 (replace=c1 repaired), RecordCluster, WriteKubeconfig]
+  leaving controller:
+    before: *endpoint
+    nodes: [c1, c2]
+    steps:
+      - [*certificates, Report, rehearsal on c1 c2 (vacated=c3), KeepCertificates, handover on c3 (vacated=c3)]
+      - [apiserver on c1 (vacated=c3), apiserver on c2 (vacated=c3), clean on c3 (vacated=c3)]
+      - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, WriteKubeconfig]
+  dead controller leaves:
+    nodes: [c1, c2]
+    silent: [c3]
+    stopped: {c3: [etcd, kube-apiserver]}
+    steps:
+      - [*certificates, Report, Report, rehearsal on c1 c2, KeepCertificates, members on c1, apiserver on c1, apiserver on c2]
+      - [members on c1 (remove_members), health on c1 c2 (repaired), RecordCluster, WriteKubeconfig]
+  workers depend on the leaving controller:
+    workers: [w1]
+    nodes: [c2, c3]
+    outcome: failed
+    steps: [Survey, Report]
+  workers:
+    workers: [w1]
+    pillar: *flag
+    steps: [*certificates, *rehearsal, *apiservers, *health, RenewWorkers, WriteKubeconfig]
+  no kubeconfig:
+    pillar: {admin: {kubeconfig: ""}}
+    steps: [*certificates, KeepCertificates, Report]
+
+renew:
+  forced:
+    arguments: {force: true}
+    steps: [Survey, IssueCertificates force, AwaitCertificates, *rehearsal, *etcd, *apiservers, *clients, *health, WriteKubeconfig]
+  manual mode, by the operator:
+    before: {rollout: {mode: manual}}
+    pillar: *flag
+    steps: *idle-rollout
+  manual mode, scheduled, lets nobody go:
+    before: {<<: *external, rollout: {mode: manual}}
+    nodes: [c1, c2]
+    arguments: {scheduled: true}
+    steps:
+      - [*certificates, rehearsal on c1 c2 (mode=renewals), KeepCertificates]
+      - [apiserver on c1 (mode=renewals), apiserver on c2 (mode=renewals), health on c1 c2 (mode=renewals repaired)]
+      - WriteKubeconfig  # and no RecordCluster, so that the operator's deploy still knows c3
+
+controllers:
+  survey:
+    steps: [Survey]
+
+pki:
+  certificates:
+    steps: *certificates
+
+rotate_ca:
+  etcd:
+    arguments: {authority: etcd}
+    steps: [*begin, *trust, *sign, *drop]
+  pods before drop:
+    arguments: {authority: [kubernetes, etcd]}
+    steps: [*begin, *trust, *sign, CheckPods pause, *drop]
+  pods ignored:
+    arguments: {authority: kubernetes, ignore_pods: true}
+    steps: [*begin, *trust, *sign, *drop]
+  until trust:
+    arguments: {authority: kubernetes, until: trust}
+    steps: [*begin, *trust]
+  until sign:
+    arguments: {authority: kubernetes, until: sign}
+    steps: [*begin, *trust, *sign, CheckPods]
+  resumed:
+    earlier: [{authority: etcd, until: sign}]
+    arguments: {authority: etcd}
+    steps: [Survey, AdvanceRotation sign, *idle-rollout, *drop]
+  beyond that stage:
+    earlier: [{authority: etcd, until: sign}]
+    arguments: {authority: etcd, until: trust}
+    steps: [Survey, Report]
+  dry run:
+    arguments: {authority: all, test: true, ignore_pods: true}
+    steps: [*begin, AdvanceRotation trust, AdvanceRotation sign, AdvanceRotation drop]
+  unknown CA:
+    arguments: {authority: [etcd, nonsense]}
+    outcome: failed
+    steps: [Report]
+  minion workers before drop:
+    workers: [w1]
+    arguments: {authority: signer}
+    steps: [*begin, *trust, *sign, worker on w1, *drop]
+  waits for other workers:
+    workers: [w1, w2]
+    arguments: {authority: signer}
+    steps: [*begin, *trust, *sign, WaitForWorkers w2]
+  waits only once:
+    workers: [w1, w2]
+    earlier: [{authority: signer}]
+    arguments: {authority: signer}
+    steps: [Survey, AdvanceRotation sign, *idle-rollout, worker on w1, *drop]
+  workers do not know etcd:
+    workers: [w1, w2]
+    arguments: {authority: etcd}
+    steps: [*begin, *trust, *sign, *drop]
+  without overlap:
+    workers: [w1, w2]
+    before: *endpoint
+    arguments: {authority: [signer, service-account], overlap: false, confirm: true}
+    steps:
+      - [Survey, ReplaceKeys signer service-account]
+      - &replacement
+        - [IssueCertificates, AwaitCertificates, rehearsal on c1 c2 c3 (ignore=confirmed together)]
+        - [switch on c1 c2 c3 (ignore=confirmed together), StartAll, everything on c1 c2 c3 (ignore=confirmed together)]
+        - [*certificates, rehearsal on c1 c2 c3 (ignore=holders), KeepCertificates]
+        - [apiserver on c1 (ignore=holders), apiserver on c2 (ignore=holders), apiserver on c3 (ignore=holders)]
+        - [health on c1 c2 c3 (ignore=holders repaired), WriteKubeconfig, AdvanceRotation end]
+      - [worker on w1, ReportCutOffWorkers w2, health on c1 c2 c3]
+  without overlap, unconfirmed:
+    arguments: {authority: signer, overlap: false}
+    outcome: unconfirmed
+    steps: [Report]
+  without overlap, dry run:
+    arguments: {authority: signer, overlap: false, confirm: true, test: true}
+    outcome: unconfirmed
+    steps: [Report]
+  without overlap, other controllers:
+    founded: [c1, c2]
+    arguments: {authority: all, overlap: false, confirm: true}
+    outcome: failed
+    steps: [Report]
+
+rotate_service_account:
+  pods before drop:
+    steps: [*begin, *trust, *sign, CheckPods pause, *drop]
+
+evict:
+  controller:
+    nodes: [c1, c2]
+    arguments: {evict: c3, confirm: true}
+    steps:
+      - [RejectMinion c3, Survey, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
+      - [ReplaceKeys kubernetes signer etcd front-proxy service-account, IssueCertificates, AwaitCertificates]
+      - [rehearsal on c1 c2 (ignore=confirmed together), switch on c1 c2 (ignore=confirmed together), StartAll]
+      - [everything on c1 c2 (ignore=confirmed together), *certificates, Report]
+      - [rehearsal on c1 c2 (ignore=holders vacated=c3), KeepCertificates, apiserver on c1 (ignore=holders vacated=c3)]
+      - [apiserver on c2 (ignore=holders vacated=c3), members on c1 (ignore=holders vacated=c3 remove_members)]
+      - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, WriteKubeconfig, AdvanceRotation end, ListAccess]
+  worker:
+    workers: [w1, w2]
+    arguments: {evict: w1, confirm: true}
+    steps:
+      - [RejectMinion w1, Survey, WithdrawWorker w1, members on c1 (ignore=turn remove_members), ReplaceKeys kubernetes signer]
+      - [*replacement, ReportCutOffWorkers w2, ListAccess]
+  again:
+    workers: [w1]
+    earlier: [{evict: w1, confirm: true}]
+    arguments: {evict: w1, confirm: true}
+    steps: [RejectMinion w1, Survey, WithdrawWorker w1, members on c1 (ignore=turn remove_members), *idle-rollout, ListAccess]
+  unconfirmed:
+    nodes: [c1, c2]
+    arguments: {evict: c3}
+    outcome: unconfirmed
+    steps: [Report]
+  still declared:
+    arguments: {evict: c3, confirm: true}
+    outcome: failed
+    steps: [Report]
+
+rotate_issuer:
+  accepted everywhere before it signs:
+    pillar: &issuers {apiserver: {settings: {service-account-issuer: ["https://new", "https://former"]}}}
+    responses: {k8s_controller.issuers: ["https://former"]}
+    steps:
+      - &issuer-trusted
+        - [*certificates, "rehearsal on c1 c2 c3 (issuers=https://former,https://new)"]
+        - apiserver alone on c1 (issuers=https://former,https://new)
+        - apiserver alone on c2 (issuers=https://former,https://new)
+        - apiserver alone on c3 (issuers=https://former,https://new)
+      - [*idle-rollout, Report]
+  resumed:
+    pillar: *issuers
+    responses: {k8s_controller.issuers: ["https://former", "https://new"]}
+    steps: [*certificates, *idle-rollout, Report]
+  dry run:
+    pillar: *issuers
+    responses: {k8s_controller.issuers: ["https://former"]}
+    arguments: {test: true}
+    steps: [*issuer-trusted, Report]
+
+rotate_encryption:
+  new key:
+    before: &old-key {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [old]}}, {identity: {}}]}]}
+    pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
+    responses: &live {k8s_encryption.live: {serves: true, providers: {secrets: [[secretbox, old], [identity, ""]]}}}
+    steps:
+      - [*certificates, "rehearsal on c1 c2 c3 (keys=old,new)", "apiserver alone on c1 (keys=old,new)"]
+      - ["apiserver alone on c2 (keys=old,new)", "apiserver alone on c3 (keys=old,new)"]
+      - ["rehearsal on c1 c2 c3 (keys=new,old)", "apiserver alone on c1 (keys=new,old)"]
+      - ["apiserver alone on c2 (keys=new,old)", "apiserver alone on c3 (keys=new,old)", encryption on c1]
+      - [rehearsal on c1 c2 c3 (drop_encryption_keys), apiserver alone on c1 (drop_encryption_keys)]
+      - [apiserver alone on c2 (drop_encryption_keys), apiserver alone on c3 (drop_encryption_keys)]
+      - [IssueCertificates dropped, Report]
+  as declared:
+    before: *old-key
+    responses: *live
+    steps: [*certificates, IssueCertificates dropped, Report]
+  cannot be checked:
+    before: *old-key
+    pillar: {encryption: [{resources: ["*."], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
+    responses: *live
+    outcome: failed
+    steps: [Survey, Report]
+  an API server does not serve:
+    responses: {k8s_encryption.live: {serves: false}}
+    outcome: failed
+    steps: [Survey, Report]
+
+defragment:
+  leader last:
+    leader: c2
+    steps: [Survey, defragment on c1, defragment on c3, defragment on c2, *health]
+  full etcd:
+    etcd_full: true
+    steps: [Survey, defragment on c1 (ignore=turn), defragment on c2 (ignore=turn), defragment on c3 (ignore=turn), *health]
+  external etcd:
+    before: *external
+    outcome: failed
+    steps: [Report]
+
+backup:
+  with a silent controller:
+    silent: [c2]
+    steps: [Survey, WriteBackup]
+
+restore:
+  unconfirmed:
+    arguments: {source: {file: /backup.tar}}
+    steps: [UnpackCertificates, *certificates, binaries on c1 c2 c3, TrySnapshot]
+  confirmed:
+    arguments: {source: {file: /backup.tar}, token: name}
+    steps: [UnpackCertificates, *certificates, RestoreSnapshot, *idle-rollout]
+  no source:
+    outcome: failed
+    steps: [Report]
