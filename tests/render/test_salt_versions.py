@@ -7,7 +7,7 @@ import pytest
 import salt.version
 import yaml
 
-from k8s_core.master import command
+from k8s_core.master.runner import Runner
 
 MINIONS = {(3005, 5): False, (3006, 9): False, (3006, 10): True, (3007, 1): False, (3007, 2): True, (3008, 0): True}
 MASTERS = {(3006, 30): False, (3007, 17): False, (3008, 1): False, (3008, 2): True, (3009, 0): True}
@@ -37,9 +37,9 @@ def test_import(helpers, monkeypatch, version, supported):
 
 
 @pytest.mark.parametrize(("version", "supported"), MASTERS.items())
-def test_runner(machines, monkeypatch, version, supported):
+def test_runner(monkeypatch, version, supported):
     monkeypatch.setattr(salt.version, "__version_info__", version)
-    result = machines[True].modules.run(command.checked()(lambda: {"retcode": 0}))
+    result = Runner("k8s_rollout", {}, {}, {}).command()(lambda: {"retcode": 0})()
     assert result["retcode"] == (0 if supported else 1)
     assert supported or "3008.2" in result["error"]
 

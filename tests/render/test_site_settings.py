@@ -1,4 +1,4 @@
-"""A site's settings of Salt do not change what the SLS of a node compile to, or the SLS name them."""
+"""A site's settings of Salt do not change what the SLS compile to, or the SLS name them."""
 
 import contextlib
 from pathlib import Path
@@ -6,6 +6,7 @@ from pathlib import Path
 import pytest
 
 from k8s_core.model import salt_settings
+from k8s_core.model.request import Workflow
 
 FORMULA = Path(__file__).parents[2] / "kubernetes_controller"
 EVERYTHING = {
@@ -102,6 +103,20 @@ def test_same_states(compile_all, baseline, name):
         baseline.update(compile_all({}))
     assert salt_settings.errors(SETTINGS[name], is_master=True) == []
     assert compile_all(SETTINGS[name]) == baseline
+
+
+@pytest.fixture(scope="module")
+def master(new_minion):
+    return new_minion(master=True)
+
+
+@pytest.mark.parametrize("name", ["defaults", *SETTINGS])
+def test_each_orchestration_is_one_state(master, declared, name):
+    master.reset({"kubernetes_controller": declared})
+    with configured(master, SETTINGS.get(name, {})):
+        states = {path.stem: compiled(master, f"orchestrate.{path.stem}") for path in FORMULA.glob("orchestrate/*")}
+    calls = {sls: [(chunk["state"], chunk["fun"], chunk.get("workflow")) for chunk in chunks] for sls, chunks in states.items()}
+    assert calls == {workflow.value: [("k8s_workflow", "run", workflow.value)] for workflow in Workflow}
 
 
 def test_every_sls_and_state_module_is_covered(compile_all):

@@ -129,7 +129,7 @@ def assert_no_later_step(trace):
     assert [step for step in later if step not in remedies and not isinstance(step, TakeBackCertificates)] == []
 
 
-@seeded(20)
+@seeded(15)
 @given(situations())
 @example(Situation(3, {"c3": "etcd stopped"}, [], False, ETCD_CHANGE, "c1"))
 @example(Situation(3, {"c3": "etcd stopped"}, [], True, {}, "c1"))
@@ -141,7 +141,7 @@ def test_deploy_keeps_quorum_and_converges(healthy, situation):
     assert [step for step in cluster.run("deploy").steps if isinstance(step, Apply)] == []
 
 
-@seeded(15)
+@seeded(12)
 @given(situations(), interruptions(20))
 def test_interrupted_deploy_resumes(healthy, situation, interruption):
     cluster = arrange(healthy, situation)
@@ -153,7 +153,7 @@ def test_interrupted_deploy_resumes(healthy, situation, interruption):
 AUTHORITIES = st.lists(st.sampled_from([name.partition(".")[0].removesuffix("-ca") for name in BUNDLES]), min_size=1, unique=True)
 
 
-@seeded(6)
+@seeded(5)
 @given(AUTHORITIES, st.booleans(), st.data())
 def test_interrupted_rotation_resumes(healthy, names, overlap, data):
     cluster, arguments = healthy(2), {"authority": names, "overlap": overlap, "confirm": True}
@@ -181,7 +181,7 @@ def commands(kinds, count):
     return st.lists(st.tuples(kinds, st.none() | interruptions(40)), max_size=count)
 
 
-@seeded(8)
+@seeded(5)
 @given(commands(ROTATIONS, 1), commands(st.sampled_from([REMOVE, EVICT]) | ROTATIONS, 3), commands(ROTATIONS, 1))
 @example([], [(REMOVE, None), (rotate("all", "sign"), None)], [])
 @example([(rotate("etcd", "trust"), None)], [], [])

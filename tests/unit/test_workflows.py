@@ -1,5 +1,6 @@
 """The order of the steps of each workflow, and what the nodes are told in each: the cases of workflows.yaml."""
 
+import shutil
 import sys
 from pathlib import Path
 
@@ -7,12 +8,13 @@ import pytest
 import yaml
 
 sys.path.append(str(Path(__file__).parent))
-from simulation import Cluster, Machine, address
+from simulation import Cluster, Interruption, Machine, address
 
 from k8s_core.master.steps import backup
 from k8s_core.master.steps.nodes import Apply
 from k8s_core.model.request import Worker
 from k8s_core.model.result import Outcome, Result
+from k8s_core.system.pki import kubeconfig
 
 TABLE = yaml.safe_load(Path(__file__).with_name("workflows.yaml").read_text())
 CASES = {f"{workflow}: {name}": case for workflow in TABLE if workflow != "parts" for name, case in TABLE[workflow].items()}
@@ -103,3 +105,34 @@ def test_steps(name, tmp_path, monkeypatch, authorities):
     assert [describe(step, cluster.config) for step in trace.steps] == flat(case["steps"]), trace.errors
     assert trace.outcome is Outcome[case.get("outcome", "ok").upper()], trace.errors
     assert cluster.violations == []
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    return prepare(tmp_path / "pki", "deploy", {}, None)
+
+
+def test_machine_that_cannot_be_cleaned_is_not_forgotten(cluster):
+    cluster.declare(["c1"])
+    titles = [describe(step, cluster.config) for step in cluster.run("deploy", test=True).steps]
+    trace = cluster.run("deploy", Interruption("fail", titles.index("clean on c2 (vacated=10.8.0.2,10.8.0.3)")))
+    assert [step.sls for step in trace.steps[-3:]] == [["clean"], ["clean"], ["members"]]
+    assert [bool(machine.live) for machine in cluster.machines.values()] == [True, True, False]
+    assert cluster.run("deploy").errors == []
+    assert [bool(machine.live) for machine in cluster.machines.values()] == [True, False, False]
+
+
+def test_unresolvable_endpoint_ends_before_any_change(cluster, monkeypatch):
+    monkeypatch.setattr(kubeconfig, "dns_error", lambda server: "no such name")
+    cluster.declare(endpoint={"host": "k8s.example.com"})
+    trace = cluster.run("deploy")
+    assert [describe(step, cluster.config) for step in trace.steps] == ["Survey", "Report"]
+    assert "k8s.example.com" in trace.errors[0][0]
+
+
+@pytest.mark.parametrize("workflow", ["deploy", "renew", "pki"])
+def test_master_that_lost_its_files_makes_no_new_ca(cluster, workflow):
+    shutil.rmtree(cluster.directory)
+    ((message, _),) = cluster.run(workflow).errors
+    assert "c1, c2, c3" in message
+    assert list(cluster.directory.rglob("*.key")) == []
