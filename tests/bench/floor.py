@@ -35,12 +35,13 @@ from kclab.lab import Lab  # noqa: E402
 from kclab.node import ENVIRONMENT  # noqa: E402
 from kclab.shell import LabError  # noqa: E402
 
+from k8s_core.model import bootstrap  # noqa: E402
 from k8s_core.model.config import components, resolve  # noqa: E402
 from k8s_core.model.pki import pem  # noqa: E402
 from k8s_core.node.component import endpoint  # noqa: E402
 from k8s_core.node.generation import build, coming, owners, script  # noqa: E402
 from k8s_core.system import checksums  # noqa: E402
-from k8s_core.system.pki import founding, kubeconfig  # noqa: E402
+from k8s_core.system.pki import kubeconfig  # noqa: E402
 
 GENERATION = "f100f100f100f100"
 FIRST = ("etcd", "kube-apiserver")
@@ -132,7 +133,7 @@ def _pki(formula, cluster):
         f"cd {root}",
         f"mkdir -m 0700 -p authorities shared admin brought hosts {shlex.join(shares)}",
         f"printf %s {shlex.quote(request)} > request.cnf",
-        f"echo {shlex.quote(json.dumps({**founding.moment(time.time()), 'state': founding.FOUNDED}))} > {founding.FILE}",
+        f"echo {shlex.quote(json.dumps({**bootstrap.moment(time.time()), 'state': bootstrap.FOUNDED}))} > {bootstrap.FILE}",
     ]
     for name, row in pki["authorities"].items():
         if row["managed"] and row.get("enabled", True):

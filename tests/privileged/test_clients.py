@@ -645,7 +645,7 @@ def test_a_new_controller_is_not_unwell_while_it_waits_to_share_the_address(node
     api = rows(binaries=False)["kube-apiserver"]
     asked = node.core["node.component.shared.probe"], {"address": "10.8.0.100", "port": 6443}, api
     for place, ok in (("10.8.0.101", False), ("10.8.0.109", True)):
-        node.fake("system.pki.founding.mark", return_value={"state": "founded", "nodes": {"controller-1": place}})
+        node.fake("node.etcd.founding.mark", return_value={"state": "founded", "nodes": {"controller-1": place}})
         assert asked[0](*asked[1:]).ok is ok
 
 

@@ -195,7 +195,7 @@ def member(node, rows, monkeypatch):
         row = components["etcd"]
         if stored is not None:
             Path(row["home"], "identity.json").write_text(json.dumps(stored))
-        node.fake("system.pki.founding.mark", return_value=told or {})
+        node.fake("node.etcd.founding.mark", return_value=told or {})
         node.fake("node.etcd.etcdctl.closed", return_value=None)
 
         def run(row, arguments, access, partly=False):

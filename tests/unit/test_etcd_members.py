@@ -141,7 +141,7 @@ def test_a_hash_of_an_earlier_look_is_not_compared_with_one_of_a_later(survey):
 def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, rows, state, age_s, asks):
     row = rows()["etcd"]
     node.fake(
-        "system.pki.founding.mark", return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]}
+        "node.etcd.founding.mark", return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]}
     )
     asked = node.fake("node.etcd.survey.survey", return_value={"members": None})
     assert node.core["node.etcd.members.pending_change"](row, "/prepared") is None

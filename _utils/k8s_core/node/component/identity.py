@@ -20,10 +20,9 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.status import same_data
 from k8s_core.node.component import adoption, endpoint
-from k8s_core.node.etcd import etcdctl
+from k8s_core.node.etcd import etcdctl, founding
 from k8s_core.node.generation import disk
 from k8s_core.system import files
-from k8s_core.system.pki import founding
 
 FILE = "identity.json"
 NAMESPACE = "/namespaces/kube-system"

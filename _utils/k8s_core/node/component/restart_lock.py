@@ -12,10 +12,9 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config.rows import ApiRow, Row
 from k8s_core.node.component import endpoint, process
-from k8s_core.node.etcd import etcdctl, members, quota
+from k8s_core.node.etcd import etcdctl, founding, members, quota
 from k8s_core.node.generation import disk
 from k8s_core.system import https, run
-from k8s_core.system.pki import founding
 
 POLL_S = 5  # between two looks at who holds the restart lock
 SILENCE_S = 45  # an etcd that elects a leader, or a member that starts, is back before

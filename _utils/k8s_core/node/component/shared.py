@@ -5,11 +5,11 @@ import time
 from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
-from k8s_core.model import messages, net
+from k8s_core.model import bootstrap, messages, net
 from k8s_core.model.config.rows import Row
 from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.etcd import founding
 from k8s_core.system import files, https, link, processes
-from k8s_core.system.pki import founding
 
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 FACTS = "endpoint.json"  # in each generation of HAProxy and keepalived
@@ -150,7 +150,7 @@ def is_unknown(api: Row) -> bool:
 
     Whoever has the address would not tell it so, and it would take the address, too.
     """
-    return founding.is_new_place(founding.mark(api), api["address"])
+    return bootstrap.is_new_place(founding.mark(api), api["address"])
 
 
 def peers(api: Row, left: Collection[str] = ()) -> list[str]:

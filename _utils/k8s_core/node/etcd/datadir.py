@@ -9,11 +9,11 @@ import os
 import re
 
 from k8s_core.errors import log_ignored, suppress
+from k8s_core.model import bootstrap
 from k8s_core.model.config.rows import Row, Settings
-from k8s_core.node.etcd import membership
+from k8s_core.node.etcd import founding, membership
 from k8s_core.node.generation import disk
 from k8s_core.system import files, processes, protobuf
-from k8s_core.system.pki import founding
 
 WAL = ("member", "wal")
 RECORD_BYTES = 8  # a length stands before each record of a write-ahead log
@@ -34,7 +34,7 @@ def unclaimed(row: Row) -> str | None:
 
     If a generation of etcd is live here, or the cluster is known to exist, other checks take its place.
     """
-    if disk.links(row["home"])["live"] or founding.mark(row).get("state") == founding.FOUNDED:
+    if disk.links(row["home"])["live"] or founding.mark(row).get("state") == bootstrap.FOUNDED:
         return None
     present, (place, runs) = has_data(row), _foreign(row)
     data: membership.LocalData = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(row)}

@@ -21,9 +21,9 @@ from k8s_core.model import net
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.etcd.types import Answer, State
 from k8s_core.model.pki import pem
+from k8s_core.node.etcd import founding
 from k8s_core.node.generation import disk
 from k8s_core.system import files, https, run
-from k8s_core.system.pki import founding
 
 TIMEOUT_S, MOMENT_S, AGAIN_S = 3, 0.3, 60
 WAITED: dict[str, float] = {}  # ``since``: when this process last began to wait for a member that does not run

@@ -12,18 +12,18 @@ from typing import Any, Literal, NamedTuple
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import messages
+from k8s_core.model import bootstrap, messages
 from k8s_core.model.config import components
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
 from k8s_core.model.etcd.types import Answers, FirstStart, Me, State, Survey
 from k8s_core.model.status import MemberStatus
-from k8s_core.node.etcd import datadir, etcdctl, membership, quota, survey
+from k8s_core.node.etcd import datadir, etcdctl, founding, membership, quota, survey
 from k8s_core.node.generation import disk
 from k8s_core.system import files, pillar
 from k8s_core.system.loader import __opts__
-from k8s_core.system.pki import expiry, founding
+from k8s_core.system.pki import expiry
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
@@ -102,7 +102,7 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
         return errors
     errors += membership.data_faults(cluster)
     if cluster["members"] is not None and "members" not in row["ignore"]:
-        known = founding.traces(founding.mark(row))
+        known = bootstrap.traces(founding.mark(row))
         errors += [f"{error} {once('members')}" for error in membership.strangers(_controllers(row), cluster["members"], known)]
     return errors
 
@@ -160,7 +160,7 @@ def quorum_refusals(row: Row, directory: str | None = None) -> list[str]:
     cluster = survey.survey(row, directory)
     if cluster["members"] is None:
         return []  # the neighbours say why
-    controllers, known = _controllers(row), founding.traces(founding.mark(row))
+    controllers, known = _controllers(row), bootstrap.traces(founding.mark(row))
     mine = [member["id"] for member in cluster["members"] if transition.whose(member, controllers, known) == row["minion"]]
     return membership.quorum_faults(cluster, mine)
 
@@ -293,7 +293,7 @@ def forbid_first_start() -> None:
 
 def planned(row: Row, cluster: Survey) -> list[Change]:
     """Return the changes of membership that lead to the declared controllers; see ``transition.changes``."""
-    return transition.changes(_controllers(row), cluster, founding.traces(founding.mark(row)), row["replace"])
+    return transition.changes(_controllers(row), cluster, bootstrap.traces(founding.mark(row)), row["replace"])
 
 
 def _own(row: Row, cluster: Survey) -> list[Change]:
@@ -331,7 +331,7 @@ def _me(row: Row) -> Me:
         "initial_cluster": first.get("initial-cluster", ""),
         "data_dir": row["settings"].get("data-dir"),
         "peers": first.get("initial-advertise-peer-urls", "").split(","),
-        "known": founding.traces(founding.mark(row)),
+        "known": bootstrap.traces(founding.mark(row)),
         "blank": not disk.links(row["home"])["good"],
         "replace": row["replace"],
         "ignore": row["ignore"],
@@ -370,7 +370,7 @@ def _first_start(row: Row, cluster: Survey | None) -> FirstStart:
 def _faults(row: Row, cluster: Survey) -> Faults:
     controllers = _controllers(row)
     persistent, transient = membership.data_faults(cluster), membership.unwell(controllers, cluster)
-    known = founding.traces(founding.mark(row))
+    known = bootstrap.traces(founding.mark(row))
     if cluster["members"] is not None:
         persistent += membership.strangers(controllers, cluster["members"], known)
     for change in transition.changes(controllers, cluster, known):

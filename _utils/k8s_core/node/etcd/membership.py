@@ -8,13 +8,12 @@ import posixpath
 from collections.abc import Collection
 from typing import TypedDict
 
-from k8s_core.model import messages, net
+from k8s_core.model import bootstrap, messages, net
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config.rows import Row, Settings
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, addresses
 from k8s_core.model.etcd.types import Answers, FirstStart, Look, Me, Member, State, Survey
-from k8s_core.system.pki import founding
 
 FOUNDING_S = 900  # members without data may found a cluster for this long after the master allowed it
 STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)  # of one that may have a cluster, if no member lists the others
@@ -295,7 +294,7 @@ def _strangers(cluster: Survey) -> list[str]:
 
 def _exists(me: Me, mark: Mark, cluster: Survey | None) -> str | None:
     """Return why nothing is founded in the place of a cluster that is known to exist, in words that go on after a comma."""
-    if mark.get("state") != founding.FOUNDED:
+    if mark.get("state") != bootstrap.FOUNDED:
         return None
     return (
         f"but this cluster exists (since {mark.get('since', '?')}), and no member that has its data "
@@ -308,7 +307,7 @@ def _exists(me: Me, mark: Mark, cluster: Survey | None) -> str | None:
 def founding_forbidden(me: Me, mark: Mark, now: float) -> str | None:
     """Return why the master does not allow this node to found a cluster at this moment, in words that go on after a comma."""
     founders = mark.get("controllers", [])
-    if mark.get("state") != founding.FOUNDING:
+    if mark.get("state") != bootstrap.FOUNDING:
         return (
             "and the master has not said whether this cluster exists (pillar kubernetes_controller_pki:cluster.json). On the "
             f"master, run {MAKE_PKI}. Then run this again."

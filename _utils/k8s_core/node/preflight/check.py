@@ -17,13 +17,13 @@ from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
 from k8s_core.node.component import adoption, endpoint, identity, neighbours
 from k8s_core.node.component.neighbours import Neighbour
-from k8s_core.node.etcd import etcdctl, members, quota
+from k8s_core.node.etcd import etcdctl, founding, members, quota
 from k8s_core.node.generation import build, coming, disk
 from k8s_core.node.preflight import accepted, clients, host, peers, published, trust, units, versions
 from k8s_core.node.preflight.trust import Key
 from k8s_core.node.rehearsal import outside, stamps
 from k8s_core.system import files
-from k8s_core.system.pki import founding, kubeconfig
+from k8s_core.system.pki import kubeconfig
 
 P = ParamSpec("P")
 CERTIFICATE_TROUBLE = re.compile(r"TLS|tls: |x509: |certificate|authentication|permission denied|user name")

@@ -6,7 +6,7 @@ import time
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import messages
+from k8s_core.model import bootstrap, messages
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
@@ -14,9 +14,8 @@ from k8s_core.node.component import process, restart_lock
 from k8s_core.node.etcd import datadir, members, survey
 from k8s_core.node.generation import disk
 from k8s_core.system import files, processes
-from k8s_core.system.pki import founding
 
-OURS = ("generations", "live", "good", "rehearsed.json", "failed.json", "identity.json", "published.json", founding.FILE)
+OURS = ("generations", "live", "good", "rehearsed.json", "failed.json", "identity.json", "published.json", bootstrap.FILE)
 MEMBER = "member"  # what etcd calls the directory of its data
 ASIDE = "removed"  # in the name of the directory that has what was moved away, with the moment
 

@@ -5,34 +5,16 @@ import os
 from k8s_core.model.bootstrap import (
     FILE,
     FOUNDED,
-    FOUNDING,
     PLACES,
     Mark,
-    expecting,
-    is_new_place,
     moment,
     parsed,
     restored,
     text_of,
-    traces,
 )
 from k8s_core.model.config.rows import Row
 from k8s_core.system import files
 from k8s_core.system.loader import __pillar__
-
-__all__ = [
-    "FILE",
-    "FOUNDED",
-    "FOUNDING",
-    "PLACES",
-    "expecting",
-    "is_new_place",
-    "moment",
-    "parsed",
-    "restored",
-    "text_of",
-    "traces",
-]
 
 
 def mark(row: Row) -> Mark:
