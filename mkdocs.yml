@@ -11,7 +11,13 @@ validation: {omitted_files: warn, absolute_links: warn, unrecognized_links: warn
 nav:
   - Start: README.md
   - Understand: [docs/concepts.md, docs/security.md, docs/performance.md]
-  - Install: [docs/salt.md, docs/salt-settings.md, docs/masterless.md, docs/air-gap.md, docs/external-etcd.md, docs/multi-cluster.md]
+  - Install:
+      - docs/salt.md
+      - docs/salt-settings.md
+      - docs/masterless.md
+      - docs/air-gap.md
+      - docs/external-etcd.md
+      - docs/multi-cluster.md
   - Set up: [docs/endpoint.md, docs/workers.md, docs/access.md, docs/backup.md, docs/monitoring.md]
   - Change: [docs/change.md, docs/flags.md, docs/upgrade.md, docs/controllers.md, docs/networking.md]
   - Keys: [docs/certificates.md, docs/ca-rotation.md, docs/encryption.md]
