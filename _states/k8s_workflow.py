@@ -12,7 +12,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError, FormulaError
-from k8s_core.master import commands
+from k8s_core.master import commands, runner
 from k8s_core.master.declaration import Declaration
 from k8s_core.model import arguments, request
 from k8s_core.model.config import clusters
@@ -44,7 +44,10 @@ def run(name: str, workflow: str) -> dict[str, Any]:
             raise FormulaError("A workflow runs on the master: use `salt-run state.orchestrate`.")
         typed = salt.utils.args.parse_input(__opts__.get("arg") or [], condition=False)
         declaration, jid = _declaration(typed[1]), globals().get("__orchestration_jid__")  # which Salt gives each state
-        return commands.run_as_state(name, _request(workflow, declaration, *typed), declaration, jid)
+        wanted = _request(workflow, declaration, *typed)
+        if not wanted.test:
+            runner.sync_runners(declaration)
+        return commands.run_as_state(name, wanted, declaration, jid)
     except FormulaError as exc:
         return {"name": name, "result": False, "changes": {}, "comment": f"{exc}\nNothing was started."}
 
@@ -54,16 +57,19 @@ def _declaration(typed: dict[str, Any]) -> Declaration:
     saltenv, pillarenv = __opts__.get("saltenv"), __opts__.get("pillarenv")
     if pillarenv and not typed.get("pillarenv") and pillarenv == salt.config.master_config(__opts__["conf_file"])["pillarenv"]:
         pillarenv = None
-    merged = pillar.of_orchestration()
-    return Declaration(__opts__, typed.get("saltenv") or (saltenv if saltenv != "base" else None), pillarenv, merged)
+    return Declaration(__opts__, typed.get("saltenv") or (saltenv if saltenv != "base" else None), pillarenv)
 
 
 def _request(workflow: str, declaration: Declaration, positional: list[Any], typed: dict[str, Any]) -> Request:
     if workflow not in [*Workflow]:
         raise ConfigError([f"workflow: expected one of {', '.join(Workflow)}."])
     overrides = typed["pillar"] if isinstance(typed.get("pillar"), dict) else {}
+    # Without the stored values, the run sees the present pillar after a wait for the lock.
+    once = request.differences({key: __pillar__.get(key) for key in pillar.KEYS if key in __pillar__}, declaration.stored)
     if str(typed.get("mods") or next(iter(positional), "")).startswith(f"{PILLAR}."):  # a site's own SLS has its own keys
         arguments.parse({"pillar": arguments.overrides}, {"pillar": overrides})
+        if not typed.get("pillar_enc"):  # with pillar_merge_lists, Salt has added its lists to the stored ones
+            once = request.with_overrides(once, {key: overrides[key] for key in pillar.KEYS if key in overrides})
     merged = {name: __pillar__.get(name) for name in request.ARGUMENTS if name in __pillar__}
     values = request.parse_arguments(request.passed(merged, declaration.stored, overrides) if merged else {})
     if restore := __pillar__.get("kubernetes_controller_restore"):
@@ -76,6 +82,7 @@ def _request(workflow: str, declaration: Declaration, positional: list[Any], typ
     return Request(
         Workflow(workflow),
         cluster=__pillar__.get(clusters.CLUSTER),
+        pillar=once,
         test=bool(__opts__["test"]),
         overrule_test=typed.get("test") is False,
         saltenv=declaration.saltenv,

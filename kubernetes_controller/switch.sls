@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# Components that are to run another generation stand still with it, until k8s_component.start: used where all controllers have to
-    change together. Only the orchestration that starts them again says so (orchestrate/exchange.jinja). #}
+    change together. Only the workflow that starts them again says so. #}
 {% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
 {% from "kubernetes_controller/macros.jinja" import refused with context %}
 {% if not cfg %}

@@ -336,6 +336,7 @@ class States:
         # Salt gives the steps of a workflow the ID of their parent. Only the key has their own.
         states = answer.items() if isinstance(answer, dict) else ()
         self.states = [{**state, "__id__": key.split("_|-")[1]} for key, state in states]
+        self.steps = [state for key, state in states if key.endswith("_|-step")]
 
     @property
     def ok(self):
@@ -358,7 +359,7 @@ class States:
     @property
     def failures(self):
         """Return the comments of the states that failed by their own fault."""
-        failed = [state["comment"] for state in self.states if state["result"] is False]
+        failed = [state["comment"] for state in self.steps or self.states if state["result"] is False]
         return [comment for comment in failed if not comment.startswith("One or more requisite")] or (
             [] if self.states else [str(self.answer)]
         )

@@ -269,7 +269,7 @@ def test_a_rollout_that_is_refused_leaves_the_former_pillar_nothing_to_do(cluste
     names = [*defaults["pki"]["certificates"]["apiserver"]["sans"], "typo.example.org"]
     cluster.pillar({"pki": {"certificates": {"apiserver": {"sans": names}}}, "apiserver": REFUSED[by]})
     done = cluster.orchestrate(sls=["k8s_rollout.deploy"])
-    assert done.returncode == 1 and f"Every controller passes preflight and rehearsal: FAILED on {NODE}" in done.stdout
+    assert done.returncode == 1 and f"Every controller passes preflight and rehearsal: Failed on {NODE}" in done.stdout
     assert re.search(rf"^FAILED on {NODE}\b.*: {by}$", done.stdout, re.MULTILINE), done.stdout
     cluster.pillar(None)
     assert cluster.orchestrate(sls=["k8s_rollout.plan"]).returncode == 0

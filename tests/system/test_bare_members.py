@@ -221,7 +221,7 @@ def test_a_full_etcd_gets_room_by_one_command(bare_shared, recipe, shell):
     takes_writes(bare_shared, "after-defragmentation")
     assert not [place for place in bare_shared.renewed(before) if place[1] in ("etcd", "kube-apiserver")]
     again = on_master(bare_shared, recipe("full: master"))
-    assert "Nothing to do" in again
+    assert "no member needs it" in again
 
 
 def test_a_greater_quota_reaches_a_full_etcd_by_a_rollout(bare_shared, recipe, shell):

@@ -91,6 +91,7 @@ def test_a_master_that_caches_pillars_delivers_what_it_renewed(cluster, deploy):
         assert done.returncode == 0, done.stdout
         assert [row["result"] for row in last(cluster)["rows"]].count("new serving") == 12
         assert all(cluster.serial(node, 6443) != serial for node, serial in zip(cluster.nodes, old, strict=True))
+        cluster.orchestrate("test=True")  # the runner bypasses the cache of the master's own pillar
         cluster.pillar({"scheduler": {"settings": {"v": 3}}})
         # A plain orchestration may get the master's own pillar from the cache: it says so, and the next run has the present one.
         done = cluster.orchestrate("test=True")

@@ -1,7 +1,5 @@
 """What the rollout from bare nodes leaves behind, and that a second one leaves it alone."""
 
-import json
-
 import pytest
 
 PORTS = {"etcd": {2379, 2380}, "kube-apiserver": {6443}, "kube-controller-manager": {10257}, "kube-scheduler": {10259}}
@@ -46,11 +44,9 @@ def test_a_second_run_changes_nothing_on_any_node(cluster):
 
 def test_a_second_orchestration_changes_nothing_either(cluster):
     before = cluster.processes()
-    done = cluster.orchestrate("--out=json")
-    assert done.returncode == 0, done.stdout[-3000:]
-    (states,) = json.loads(done.stdout[done.stdout.index("{") :])["data"].values()
-    changed = {state["__id__"]: state["changes"] for state in states.values() if state["changes"]}
-    assert not changed
+    answer = cluster.steps()
+    assert (answer.ok, answer.changes) == (True, {})
+    assert answer.steps
     assert not cluster.renewed(before)
 
 

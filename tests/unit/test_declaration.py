@@ -46,5 +46,7 @@ def test_broken_pillar_of_a_controller_is_located_by_the_master(declare, new_run
 
 @pytest.mark.parametrize("declared", [None, "text", {"rollout": None}, {"rollout": {"record_dir": "relative"}}])
 def test_record_dir_defaults_to_that_of_the_formula(defaults, declared):
-    directory = Declaration({}, merged={"kubernetes_controller": declared}).record_dir(None)
+    declaration = Declaration({})
+    declaration.stored = {"kubernetes_controller": declared}
+    directory = declaration.record_dir(None)
     assert directory == RECORD_DIR == defaults["rollout"]["record_dir"]

@@ -25,7 +25,6 @@ class Declaration:
     opts: Mapping[str, Any]
     saltenv: str | None = None
     pillarenv: str | None = None
-    merged: Mapping[str, Any] | None = None  # the pillar of an orchestration, in which Salt has merged the overrides
 
     @property
     def environment(self) -> str:
@@ -43,11 +42,11 @@ class Declaration:
         return self._compile(self.opts["id"], grains)
 
     def reload(self) -> "Declaration":
-        return Declaration(self.opts, self.saltenv, self.pillarenv, self.merged)
+        return Declaration(self.opts, self.saltenv, self.pillarenv)
 
     def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
         """Return the key ``kubernetes_controller`` of one cluster. Raises ConfigError if it is not clear which one is meant."""
-        return clusters.declared(with_overrides(self.stored if self.merged is None else self.merged, overrides or {}), cluster)
+        return clusters.declared(with_overrides(self.stored, overrides or {}), cluster)
 
     def resolve(self, declared: Any) -> Config:
         """Return the configuration of the cluster. Raises ConfigError with every mistake."""

@@ -9,6 +9,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import messages
 
 Keys = Mapping[str, Sequence[str]]  # minion ids by the state of their keys, as in ``salt-key -L``
+NO_RESPONSE = "kubernetes_controller:controllers:{node}: the minion did not answer"
 ADVICE = {
     "minions": (
         "Its key is accepted. Check that salt-minion runs there, has room on its disk (`df -h /var`) and reaches this master "
@@ -50,7 +51,7 @@ def reject(opts: Mapping[str, Any], node: str) -> None:
 
 def no_response(node: str, keys: Keys) -> str:
     """Return the error for a declared controller that did not respond, with what its key tells of the cause."""
-    error = f"kubernetes_controller:controllers:{node}: the minion did not answer"
+    error = NO_RESPONSE.format(node=node)
     if state := next((state for state in ADVICE if node in keys.get(state, ())), None):
         return f"{error}. {ADVICE[state].format(node=node)}"
     accepted = keys.get("minions") or []
@@ -58,6 +59,12 @@ def no_response(node: str, keys: Keys) -> str:
         f"{error}: this master has no key of that id{messages.hint(node, accepted)}. Correct the id, or accept the key of that "
         f"minion (accepted: {messages.some(accepted, 10) or 'none'})."
     )
+
+
+def no_responses(nodes: Sequence[str], keys: Keys) -> list[str]:
+    """Of several minions whose keys are accepted, only the last gets the advice."""
+    accepted = [node for node in nodes if node in keys.get("minions", ())]
+    return [f"{NO_RESPONSE.format(node=node)}." if node in accepted[:-1] else no_response(node, keys) for node in nodes]
 
 
 def _list(opts: Mapping[str, Any]) -> Keys:

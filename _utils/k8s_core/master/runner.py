@@ -122,6 +122,14 @@ class Runner:
         return self.answer(runners[f"{self._name}.{function}"](*positional, **keywords))  # or Salt prints it again
 
 
+def sync_runners(declaration: Declaration) -> None:
+    """Update the runners if the master has synced them. An orchestration syncs the core, which former ones cannot import."""
+    present = synced.installed(declaration.opts["extension_modules"], ["runners"])
+    if present and any(present.get(path) != synced.digest(data) for path, data in declaration.formula.runners.items()):
+        environments = [*dict.fromkeys(["base", declaration.environment])]
+        salt.loader.runner(dict(declaration.opts))["saltutil.sync_runners"](saltenv=environments)
+
+
 def _is_shown(record: logging.LogRecord) -> bool:
     return not str(record.msg).startswith("unclosed ")
 

@@ -51,7 +51,7 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
     statuses = {node: cast(NodeStatus, responses[node]) for node in nodes if node in responses and node not in outdated}
     problems = {node: _node_errors(run, node, status, controllers) for node, status in statuses.items()}
     keys = minion_keys.known(run.transport.opts) if len(responses) < len(nodes) else {}
-    errors += [minion_keys.no_response(node, keys) for node in nodes if node not in responses]
+    errors += minion_keys.no_responses([node for node in nodes if node not in responses], keys)
     errors += _several_clusters(run, statuses.values()) or grouped(problems)
     valid = {node: status for node, status in statuses.items() if not problems[node]}
     return ClusterStatus(valid, outdated if run.test else [], errors, state)

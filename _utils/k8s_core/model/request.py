@@ -118,6 +118,15 @@ def passed(merged: Mapping[str, Any], stored: Mapping[str, Any], typed: Mapping[
     return {name: value for name, value in merged.items() if value != stored.get(name) or value == typed.get(name)}
 
 
+def differences(merged: Mapping[str, Any], stored: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the overrides that lead from a stored pillar to a merged one."""
+    return {
+        key: differences(value, stored[key]) if isinstance(value, Mapping) and isinstance(stored.get(key), Mapping) else value
+        for key, value in merged.items()
+        if key not in stored or value != stored[key]
+    }
+
+
 def validate_overrides(pillar: Mapping[str, Any]) -> None:
     """Raise ConfigError if ``pillar={...}`` has values that would reach no controller."""
     if sections := sorted({*pillar.get(PILLAR, {})} - OVERRIDABLE):

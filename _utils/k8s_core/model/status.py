@@ -37,15 +37,15 @@ class Health(TypedDict):
 
 
 class NodeStatus(TypedDict, total=False):
-    """A controller's response to the survey. If it has ``errors``, the fields below ``unrendered`` are missing."""
+    """A controller's response to the survey. With an invalid pillar, the fields below ``unrendered`` are missing."""
 
     formula: str  # a digest of ``code``
     code: dict[str, str]  # digests of the formula's Python files, by their paths below extension_modules
+    saltenv: str  # from which it takes SLS
     errors: list[str]
     unrendered: bool  # Salt cannot render its pillar
     notes: list[str]  # on what the operator may not mean
     test: bool  # Salt makes a test run of every state run that does not say test=False
-    saltenv: str  # from which it takes SLS
     controllers: dict[str, str]  # as its pillar declares them
     files: dict[str, str]  # fingerprints of what the master handed out
     runs: list[str]  # of API server and etcd, those whose units run

@@ -154,7 +154,7 @@ def present_pillar() -> dict[str, Any]:
     # Salt 3006 and 3007 ask in a thread of their own, in which the loader's names mean nothing.
     named = named_environment()
     opts = salt.utils.state.get_sls_opts(dict(__opts__), **named) if named else dict(__opts__)  # as a state run would have them
-    compiler = salt.pillar.get_pillar(opts, dict(__grains__), opts["id"], opts.get("saltenv"), pillarenv=opts.get("pillarenv"))
+    compiler = salt.pillar.get_pillar(opts, dict(__grains__), opts["id"], saltenv(), pillarenv=opts.get("pillarenv"))
     return cast(dict[str, Any], compiler.compile_pillar())
 
 
@@ -232,7 +232,7 @@ def understood() -> Iterator[None]:
     """Turn what resolving a pillar did not expect into a ConfigError: a fault of ours, or modules older than the defaults."""
     try:
         yield
-    except FormulaError:
+    except ConfigError:
         raise
     except Exception as exc:
         raise ConfigError([f"the pillar of {PILLAR} is not understood ({_place(exc)}); {OURS}"]) from exc

@@ -197,7 +197,7 @@ def powered_off_at(name):
 
 
 def cut_off_with_the_turn(world):
-    """The node loses its cable while it holds the turn; others get the turn, and when it is back the next run ends it."""
+    """The node loses its cable while it holds the lock; others get the lock, and when it is back the next run ends it."""
     moment(world, "mark", "promote")
     world.lab.salt("--async", world.node.name, "state.apply", "kubernetes_controller")
     reached(world)
@@ -208,7 +208,7 @@ def cut_off_with_the_turn(world):
         done = etcdctl(world.others[0], *lock, check=False, timeout=60)
         waited_s = time.monotonic() - began
         assert done.returncode == 0, done.stderr
-        assert waited_s < 40, f"the turn of a node that is cut off was free after {waited_s:.0f} s only"
+        assert waited_s < 40, f"the lock of a node that is cut off was free after {waited_s:.0f} s only"
         ready(world, world.others, 30)  # once they miss the member of etcd
         time.sleep(10)
     finally:
@@ -249,11 +249,11 @@ def master_killed(world):
 
 
 def two_operators(world):
-    """Two operators roll out at the same second; whoever is refused loses nothing by it."""
+    """Two operators roll out at the same second; one waits for the other."""
     both = [in_background(deploy, world), in_background(deploy, world)]
     outcomes = [ended() for ended in both]
     for outcome in outcomes:
-        assert outcome.ok or "is running as PID" in outcome.said, outcome.said
+        assert outcome.ok, outcome.said
     all_serve(world)
     return deploy(world)
 

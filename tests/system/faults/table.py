@@ -349,7 +349,7 @@ DEATHS = [
         over(ACCOUNT, GOOD_API_FLAG), deaths.hooked, deaths.powered_off_at("take_up"), serves="new", changed=API, outage=True,
     ),
     Fault(
-        "node cut off from the others while it holds the turn", (4, 7), "the next run", (), over(GOOD_FLAG, QUICK_GATE),
+        "node cut off from the others while it holds the lock", (4, 7), "the next run", (), over(GOOD_FLAG, QUICK_GATE),
         deaths.hooked, deaths.cut_off_with_the_turn, serves="new", changed=SCHEDULER, outage=True,
     ),
     Fault(
@@ -357,7 +357,7 @@ DEATHS = [
         run=deaths.master_killed, serves="new", changed=SCHEDULER, nodes=3, outage=True,
     ),
     Fault(
-        "two operators applying at once", (4,), "Salt, and the turn", (), GOOD_FLAG,
+        "two operators applying at once", (4,), "Salt, and the lock", (), GOOD_FLAG,
         run=deaths.two_operators, serves="new", changed=SCHEDULER, nodes=3, outage=True,
     ),
     Fault(

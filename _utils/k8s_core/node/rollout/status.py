@@ -38,18 +38,18 @@ def survey(known: transition.Known | None, lost: Collection[str], compare: Mappi
         return {**status, "errors": rendering.faults(present, []), "unrendered": True}
     loaded = pillar.load(pillar=present)
     status["errors"] += loaded.get("errors", [])
-    if status["errors"]:
+    if "errors" in loaded:
         return status
     config = pillar.valid(pillar=present)
     share = present.get(config["pki"]["pillar"])
     files = share.items() if isinstance(share, dict) else ()
     status["files"] = {name: file_fingerprint(text) for name, text in files if isinstance(text, (str, bytes))}
     status["test"] = bool(__opts__.get("test")) or __salt__["config.get"]("test", omit_opts=True) is True
-    if not test and not status["test"]:
+    if not (test or status["test"] or status["errors"]):
         housekeeping.run(config["components"])
     status.update(_components(config))
     status["member"] = members.standing(known, lost) if known is not None else {}
-    if compare is not None and not status["due"]:
+    if compare is not None and not status["due"] and not status["errors"]:
         # A test run cannot disturb another state run, so it need not wait for one.
         options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(compare), **pillar.named_environment()}
         status["converged"] = result.converged(__salt__["state.sls"](BESIDE_COMPONENTS, **options))
