@@ -9,6 +9,7 @@ from collections.abc import Callable
 
 import pytest
 
+from k8s_core.master import declaration
 from k8s_core.master.lock import run_lock
 from k8s_core.master.step import Step
 from k8s_core.master.workflows.catalog import WORKFLOWS
@@ -41,7 +42,8 @@ def orchestrate(minion, minions, declared, tmp_path, monkeypatch):
         steps = [Call(f"Step {number}", function) for number, function in enumerate(functions, 1)]
         monkeypatch.setitem(WORKFLOWS, Workflow.PKI, WORKFLOWS[Workflow.PKI]._replace(steps=lambda *_: steps))
         (tmp_path / "site.sls").write_text(SLS)
-        own = {"rollout": {"record_dir": str(tmp_path)}, "pki": {"directory": str(tmp_path / "pki")}}
+        monkeypatch.setattr(declaration, "RECORD_DIR", str(tmp_path))
+        own = {"pki": {"directory": str(tmp_path / "pki")}}
         (tmp_path / "salt/cachedir").mkdir(parents=True, exist_ok=True)
         apply = minion(file_roots=[tmp_path], master=True).modules["state.sls"]
         states = apply("site", test=test, pillar={"kubernetes_controller": declared | own}, concurrent=True)

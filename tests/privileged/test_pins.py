@@ -3,6 +3,7 @@
 import base64
 import datetime
 import hashlib
+import os
 import stat
 import sys
 
@@ -128,9 +129,9 @@ def test_what_the_master_hands_out_is_not_pinned(core, cluster):
 
 def test_what_is_installed_without_a_pin_is_told_before_and_not_after(core, resolve, tmp_path):
     cfg = resolve({"release_dir": f"{tmp_path}/kubernetes", "etcd": {"release_dir": f"{tmp_path}/etcd"}})
-    (said,) = core["model.config.downloads.notes"](cfg)
+    (said,) = core["model.config.downloads.notes"](cfg, os.path.exists)
     assert said.startswith("Not verified: kube-apiserver, kube-controller-manager, kube-scheduler, kubectl, etcd. No checksum")
     for row in cfg["downloads"]:
         (tmp_path / row["directory"]).mkdir(parents=True, exist_ok=True)
         (tmp_path / row["directory"] / row["name"]).touch()
-    assert core["model.config.downloads.notes"](cfg) == []
+    assert core["model.config.downloads.notes"](cfg, os.path.exists) == []

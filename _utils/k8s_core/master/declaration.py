@@ -56,7 +56,11 @@ class Declaration:
             return resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
 
     def record_dir(self, cluster: str | None) -> str:
-        """Return ``rollout:record_dir``, also of a pillar that is invalid: the record tells why."""
+        """
+        Return ``rollout:record_dir``, also of a pillar that is invalid: the record tells why.
+
+        Overrides do not count. The run lock is in there, and a run with another one would not wait.
+        """
         declared = self.declared(cluster)
         rollout = declared.get("rollout") if isinstance(declared, Mapping) else None
         directory = rollout.get("record_dir") if isinstance(rollout, Mapping) else None
