@@ -175,7 +175,8 @@ def test_a_cluster_with_a_name_has_files_of_its_own_and_its_minion_gets_them_by_
     """The other one names a controller that does not exist, and has a fault."""
     own = {**synced.declared, "pki": {"directory": f"{synced.directory}/a", "file_tree": str(synced.pki)}}
     own |= {"rollout": {"record_dir": f"{synced.directory}/records-a"}}
-    named = {"a": {"kubernetes_controller": own}, "b": {"kubernetes_controller": {"controllers": {"x": "127.0.0.2"}, "a": 1}}}
+    other = {"controllers": {"x": "127.0.0.2"}, "a": 1, "rollout": {"record_dir": f"{synced.directory}/records-b"}}
+    named = {"a": {"kubernetes_controller": own}, "b": {"kubernetes_controller": other}}
     of_master, of_minion = (
         json.dumps(one) for one in ({"kubernetes_controller_clusters": named}, {"kubernetes_controller": own})
     )
