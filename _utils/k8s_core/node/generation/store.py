@@ -68,7 +68,10 @@ def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
     for stale in os.listdir(parent):
         if stale.startswith(".prepare-"):
             shutil.rmtree(os.path.join(parent, stale))
-    scratch = tempfile.mkdtemp(prefix=".prepare-", dir=parent)
+    try:
+        scratch = tempfile.mkdtemp(prefix=".prepare-", dir=parent)
+    except OSError as exc:
+        raise FormulaError(f"{exc.filename}: {exc.strerror}. Nothing was promoted.") from exc
     try:
         for file, entry in wanted.items():
             files.write(os.path.join(scratch, file), entry.text, mode=entry.mode, user=entry.user, group=entry.group)
