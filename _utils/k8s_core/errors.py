@@ -36,6 +36,14 @@ def log_ignored(error: BaseException) -> None:
     log.debug("Ignored %s at %s: %s", type(error).__name__, " > ".join(places), message)
 
 
+def origin(error: BaseException) -> str:
+    """Return type and place of an unexpected exception. Its message may quote a secret, so only ``-l debug`` gets more."""
+    log.debug("Internal error %s:\n%s", type(error).__name__, "".join(traceback.format_tb(error.__traceback__)))
+    frames = traceback.extract_tb(error.__traceback__)
+    frame = ([frame for frame in frames if "/k8s_" in frame.filename] or frames)[-1]
+    return f"{type(error).__name__} in {frame.filename.rpartition('/')[2]}, {frame.name}, line {frame.lineno}"
+
+
 @contextlib.contextmanager
 def suppress(*types: type[BaseException]) -> Iterator[None]:
     """``contextlib.suppress`` that logs what it swallows."""

@@ -12,8 +12,10 @@ import time
 from pathlib import Path
 
 import pytest
+import requests
 import salt.utils.event
 import yaml
+from pytestshellutils.utils.ports import get_unused_localhost_port
 
 from k8s_core.master.lock import run_lock
 from k8s_core.system import synced
@@ -95,6 +97,10 @@ def master(salt_factories, directory):
         "ext_pillar": [{"file_tree": {"root_dir": f"{directory}/pki", "keep_newline": True}}],
         "failhard": True,
         "pillar_source_merging_strategy": "overwrite",
+        "rest_tornado": {"address": "127.0.0.1", "port": get_unused_localhost_port(), "disable_ssl": True},
+        "netapi_enable_clients": ["runner"],
+        "external_auth": {"sharedsecret": {"operator": ["@runner"]}},
+        "sharedsecret": "of the test",
         "reactor": [{"react": [f"{directory}/reaction.sls"]}],
         "schedule": {"at the start": {"function": "state.orchestrate", "args": [PKI], "days": 1, "run_on_start": True}},
     }
@@ -152,6 +158,18 @@ def test_reactor(salted, master, runner, arguments, steps):
     else:
         assert [failure.get("kind") for failure in record["failures"]] == ["question"], record["failures"]
     wait_for(lambda: lock_is_free(salted.directory / "records"))
+
+
+def test_salt_api(salted, master):
+    url = f"http://127.0.0.1:{master.config['rest_tornado']['port']}/run"
+    login = {"client": "runner", "eauth": "sharedsecret", "username": "operator", "password": "of the test"}
+    calls = [{"fun": "state.orchestrate", "mods": PKI}, {"fun": "k8s_rollout.rotate_ca", "authority": "etcd", "overlap": False}]
+    with master.salt_api_daemon().started():
+        responses = [requests.post(url, json=[login | call], timeout=180).json()["return"][0] for call in calls]
+    assert (responses[0]["retcode"], responses[1]["retcode"]) == (0, 1), responses
+    orchestration, runner = salted.records()
+    assert outline(orchestration) == ("ok", STEPS[PKI])
+    assert [failure.get("kind") for failure in runner["failures"]] == ["question"]
 
 
 def test_soft_kill_stops_the_run_of_a_reactor(salted, master):

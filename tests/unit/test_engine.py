@@ -70,6 +70,18 @@ def test_no_step_follows_one_that_did_not_pass(execute, outcome, result):
     assert course(execute(Report("a", Result("why", outcome)), Do("b"), Do("c"))) == (result, ["a"], ["b", "c"])
 
 
+def test_undo_is_executed_if_the_reporter_fails(execute, monkeypatch):
+    undone = []
+
+    def prepare(run):
+        run.undo.append(Do("undo", lambda run: undone.append(True)))
+        monkeypatch.setattr(Reporter, "ended", lambda *_: 1 / 0)
+
+    with pytest.raises(ZeroDivisionError):
+        execute(Do("a", prepare))
+    assert undone == [True]
+
+
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM])
 def test_signal_stops_after_the_step(execute, number):
     handler = signal.getsignal(number)
@@ -129,7 +141,7 @@ def test_expected_error_is_its_message(execute, kind, error):
 def test_unexpected_error_is_one_line_without_its_text(execute, kind, caplog):
     record = execute(kind("a", fail(KeyError("s3cret"))), Do("b"))
     (failure,) = record["failures"]
-    assert all(fact in failure["said"] for fact in ("KeyError", "test_engine.py"))
+    assert all(fact in failure["said"] for fact in ("KeyError", ".py, ", "line "))
     assert "\n" not in failure["said"]
     assert "s3cret" not in str(record) + caplog.text
     assert course(record) == ("failed", ["a"], ["b"])

@@ -21,7 +21,8 @@ def unpacked(tmp_path):
 def test_archive_has_only_the_code_of_nodes(unpacked):
     digests = synced.installed(str(unpacked))
     assert digests.keys() == NODE_CODE.keys()
-    assert (FORMULA.matches(digests), FORMULA.matches(digests, master=True)) == (True, False)
+    assert FORMULA.matches(digests)
+    assert not any(path.startswith(synced.MASTER_ONLY) for path in digests)
 
 
 @pytest.mark.parametrize("path", NODE_CODE)

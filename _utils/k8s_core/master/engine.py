@@ -3,18 +3,16 @@
 import collections
 import contextlib
 import itertools
-import logging
 import os
 import signal
 import threading
-import traceback
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any, Protocol
 
 import salt.utils.msgpack
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, origin, suppress
 from k8s_core.master import survey
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.lock import run_lock
@@ -24,8 +22,6 @@ from k8s_core.master.transport import Transport
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
-
-log = logging.getLogger(__name__)
 
 Steps = Callable[[Config, Request], Iterable[Step]]
 VALID_PILLAR = "The pillar of kubernetes_controller is valid"
@@ -75,7 +71,21 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
 
 def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
     """Execute steps in their order. After a failure, a pause or a request to stop, no later step begins."""
-    queue, outcome = collections.deque(steps), Outcome.OK
+    queue = collections.deque(steps)
+    try:
+        outcome = _execute_queue(queue, run, observer)
+    except BaseException:  # of the observer, which cannot report the undo either
+        while run.undo:
+            run.undo.pop().attempt(run)
+        raise
+    while run.undo and outcome is not Outcome.OK:
+        _execute_step(run.undo.pop(), run, observer)
+    observer.skipped(queue)
+    return outcome
+
+
+def _execute_queue(queue: collections.deque[Step], run: Run, observer: Observer) -> Outcome:
+    outcome = Outcome.OK
     while queue and outcome is Outcome.OK:
         if run.stop_requested():
             outcome = Outcome.STOPPED
@@ -85,10 +95,8 @@ def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
             outcome = result.outcome
             for remedy in itertools.takewhile(lambda _: not run.stop_requested(), step.on_failure):
                 _execute_step(remedy, run, observer)
-                queue = collections.deque(later for later in queue if later.title != remedy.title)
-    while run.undo and outcome is not Outcome.OK:
-        _execute_step(run.undo.pop(), run, observer)
-    observer.skipped(queue)
+                for later in [later for later in queue if later.title == remedy.title]:
+                    queue.remove(later)
     return outcome
 
 
@@ -114,11 +122,7 @@ def _expand(plan: Plan, run: Run) -> list[Step]:
 
 
 def _internal_error(error: Exception) -> str:
-    """The message of an unexpected exception may quote a secret, so only its type and place are shown."""
-    log.debug("Internal error %s:\n%s", type(error).__name__, "".join(traceback.format_tb(error.__traceback__)))
-    frame = traceback.extract_tb(error.__traceback__)[-1]
-    place = f"{frame.filename.rpartition('/')[2]}, {frame.name}, line {frame.lineno}"
-    return f"Internal error of the formula: {type(error).__name__} in {place}. Please report it, with the output of `-l debug`."
+    return f"Internal error of the formula: {origin(error)}. Please report it, with the output of `-l debug`."
 
 
 def _is_soft_killed(opts: Mapping[str, Any], jid: str) -> bool:

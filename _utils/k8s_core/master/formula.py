@@ -47,10 +47,15 @@ class Formula:
         runners = {path: code.pop(path) for path in list(code) if path.startswith("runners/")}
         return cls(saltenv, salt.utils.yaml.safe_load(defaults.decode()), code, runners)
 
-    def matches(self, digests: Mapping[str, str], master: bool = False) -> bool:
+    def matches(self, digests: Mapping[str, str]) -> bool:
         """Tell whether a machine with these files has this code. What else it has does not count."""
-        wanted = {path: synced.digest(data) for path, data in (self.code if master else self.node_code).items()}
+        wanted = {path: synced.digest(data) for path, data in self.node_code.items()}
         return wanted.items() <= digests.items()
+
+    @property
+    def sync_environments(self) -> list[str]:
+        """A sync removes the modules of every environment that it does not name."""
+        return [*dict.fromkeys(["base", self.saltenv])]
 
     @property
     def node_code(self) -> dict[str, bytes]:
@@ -76,7 +81,7 @@ class Formula:
         for root, group in by_root.items():
             unpacked = self._unpack(transport, group, str(root))
             remaining += [node for node in group if node not in unpacked]
-        environments = ",".join(dict.fromkeys(["base", self.saltenv]))  # a sync removes the modules of all that it does not name
+        environments = ",".join(self.sync_environments)
         return [
             f"{node}: saltutil.sync_{kind} failed: {run.last_line(str(response))}"
             for kind in synced.KINDS

@@ -5,7 +5,6 @@ import inspect
 import logging
 import os
 from collections.abc import Callable, Mapping, MutableMapping, Sequence
-from dataclasses import replace
 from typing import Any
 
 import salt.loader
@@ -21,7 +20,7 @@ from k8s_core.system import synced
 
 Command = Callable[..., Any]
 CLIENT_KEYWORDS = ("timeout", "full_return", "print_event", "tgt", "tgt_type")  # salt-api passes them on with the arguments
-OLDEST_MASTER = (3008, 2)  # before, RunnerClient is no context manager; as in map.jinja and FORMULA
+OLDEST_MASTER = (3008, 2)  # as in map.jinja and FORMULA
 RESTARTED = "k8s_restarted"  # in the context
 
 
@@ -84,15 +83,8 @@ class Runner:
         """Bring the master's modules up to date. If this code is among them, the command starts again."""
         if self._context.get(RESTARTED):
             return
-        root, formula = self._opts["extension_modules"], declaration.formula
-        is_synced = os.path.realpath(__file__).startswith(os.path.realpath(root) + os.sep)
-        kinds, runners = (*synced.KINDS, *["runners"] * is_synced), formula.runners if is_synced else {}
-        if replace(formula, code={**formula.code, **runners}).matches(synced.installed(root, kinds), master=True):
-            return
-        environments = [*dict.fromkeys(["base", declaration.environment])]  # a sync removes the modules of all others
-        for kind in kinds:
-            self._runners[f"saltutil.sync_{kind}"](saltenv=environments)
-        if is_synced:
+        is_synced = os.path.realpath(__file__).startswith(os.path.realpath(self._opts["extension_modules"]) + os.sep)
+        if sync(declaration, [*synced.KINDS, *["runners"] * is_synced], lambda: self._runners) and is_synced:
             raise _Outdated
 
     def show(self, text: str, aside: bool = False) -> None:
@@ -122,12 +114,21 @@ class Runner:
         return self.answer(runners[f"{self._name}.{function}"](*positional, **keywords))  # or Salt prints it again
 
 
+def sync(declaration: Declaration, kinds: Sequence[str], runners: Callable[[], Mapping[str, Any]]) -> bool:
+    """Sync these kinds of the master's modules if any of them differs from the formula's. Returns whether one did."""
+    formula, present = declaration.formula, synced.installed(declaration.opts["extension_modules"], kinds)
+    code = {path: data for path, data in {**formula.code, **formula.runners}.items() if path.partition("/")[0] in kinds}
+    if all(present.get(path) == synced.digest(data) for path, data in code.items()):
+        return False
+    for kind in kinds:
+        runners()[f"saltutil.sync_{kind}"](saltenv=formula.sync_environments)
+    return True
+
+
 def sync_runners(declaration: Declaration) -> None:
     """Update the runners if the master has synced them. An orchestration syncs the core, which former ones cannot import."""
-    present = synced.installed(declaration.opts["extension_modules"], ["runners"])
-    if present and any(present.get(path) != synced.digest(data) for path, data in declaration.formula.runners.items()):
-        environments = [*dict.fromkeys(["base", declaration.environment])]
-        salt.loader.runner(dict(declaration.opts))["saltutil.sync_runners"](saltenv=environments)
+    if synced.installed(declaration.opts["extension_modules"], ["runners"]):
+        sync(declaration, ["runners"], lambda: salt.loader.runner(dict(declaration.opts)))
 
 
 def _is_shown(record: logging.LogRecord) -> bool:

@@ -2,7 +2,7 @@
 
 import enum
 from collections.abc import Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from k8s_core.errors import ConfigError
@@ -24,6 +24,7 @@ ARGUMENTS: dict[str, arguments.Parser] = {
 OVERRIDABLE = {"rollout", "pki", "admin", "backups", "worker"}
 # Overrides travel under a key of their own, so that Salt's settings for merging pillars do not apply to them.
 OVERRIDES = "kubernetes_controller_overrides"
+RESTART_LOCK = "turn"  # in ``rollout:ignore``
 
 
 class Workflow(str, enum.Enum):
@@ -86,6 +87,11 @@ class Options:
     remove_members: bool = False  # undeclared etcd members are removed even if they respond
     repaired: bool = False  # earlier steps start what does not serve, so a test run cannot judge the health
     together: bool = False  # all controllers stop before any starts
+
+    def ignoring(self, check: str) -> "Options":
+        """Return these options with one more entry in ``rollout:ignore``."""
+        rollout = self.overrides["rollout"]
+        return replace(self, overrides={"rollout": {**rollout, "ignore": [*dict.fromkeys([*rollout["ignore"], check])]}})
 
     def pillar(self) -> dict[str, Any]:
         values = {

@@ -7,7 +7,6 @@ A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated
 import contextlib
 import json
 import os
-import traceback
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
 
@@ -15,7 +14,7 @@ import salt.cache
 import salt.pillar
 import salt.utils.state
 
-from k8s_core.errors import ConfigError, FormulaError
+from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model import messages
 from k8s_core.model.config import certificates, clusters, downloads, notes, releases, resolve
 from k8s_core.model.config.kinds import ARCHITECTURES
@@ -235,7 +234,7 @@ def understood() -> Iterator[None]:
     except ConfigError:
         raise
     except Exception as exc:
-        raise ConfigError([f"the pillar of {PILLAR} is not understood ({_place(exc)}); {OURS}"]) from exc
+        raise ConfigError([f"the pillar of {PILLAR} is not understood ({origin(exc)}); {OURS}"]) from exc
 
 
 def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
@@ -280,13 +279,6 @@ def _some_address() -> str:
     """Return an address of this minion on the declared interface, or of the loopback."""
     interface = __pillar__[PILLAR].get("interface", "tap0")
     return next(iter(_node()["interfaces"].get(interface, [])), "127.0.0.1")
-
-
-def _place(exc: Exception) -> str:
-    """Return what happened and where in the formula, without the value, which may be a secret."""
-    frames = traceback.extract_tb(exc.__traceback__)
-    last = ([frame for frame in frames if "/k8s_" in frame.filename] or frames)[-1]
-    return f"{type(exc).__name__} in {os.path.basename(last.filename)}, {last.name}, line {last.lineno}"
 
 
 def _addresses(facts: Mapping[str, Any]) -> list[str]:

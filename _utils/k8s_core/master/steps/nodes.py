@@ -1,6 +1,6 @@
 """Steps that ask the controllers, or run states on minions."""
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -64,7 +64,7 @@ def agreement(run: Run) -> Result:
     if not (run.test or run.request.overrule_test) and (nodes := [node for node in statuses if statuses[node]["test"]]):
         errors.append(
             f"{', '.join(nodes)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
-            "there. Remove it, or add test=False to this salt-run command."
+            "there. Remove it. A command that you type with salt-run also overrules it with test=False."
         )
     if errors:
         return Result("\n".join([*errors, "Nothing was changed on the master or on a node."]), Outcome.FAILED)
@@ -91,22 +91,28 @@ class Apply(Step):
         values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
         if run.cluster.nodes.keys() >= {*self.nodes}:
             values[synced.COMPARED] = True
-        return apply(run, self.nodes, [f"{FORMULA}.{name}" for name in self.sls] or [FORMULA], values)
+        pillar.forget(run.transport.opts, self.nodes)
+        responses = run.transport.apply(self.nodes, [f"{FORMULA}.{name}" for name in self.sls] or [FORMULA], values, run.test)
+        if failed := [node for node, response in responses.items() if result.failed(response)]:
+            return Result(f"Failed on {', '.join(failed)}.", Outcome.FAILED, responses=responses)
+        if changed := [node for node, response in responses.items() if result.changed(response)]:
+            return Result(f"{'Would change' if run.test else 'Changed'} {', '.join(changed)}.", run.changed, responses=responses)
+        return Result("Passed.", responses=responses)
 
 
-def apply(run: Run, nodes: Sequence[str], sls: Sequence[str], values: Mapping[str, Any]) -> Result:
-    pillar.forget(run.transport.opts, nodes)
-    responses = run.transport.apply(nodes, sls, values, run.test)
-    if failed := [node for node, response in responses.items() if result.failed(response)]:
-        return Result(f"Failed on {', '.join(failed)}.", Outcome.FAILED, responses=responses)
-    for node, response in responses.items():
-        states = list(result.states(response).values())
-        for state in states if not run.test else ():
-            if isinstance(state.get("certificates"), dict) and len(states) == 1:  # health.sls, which ends a rollout
-                run.health[node] = {"serving": True, "certificates": state["certificates"]}
-    if changed := [node for node, response in responses.items() if result.changed(response)]:
-        return Result(f"{'Would change' if run.test else 'Changed'} {', '.join(changed)}.", run.changed, responses=responses)
-    return Result("Passed.", responses=responses)
+@dataclass(frozen=True)
+class CheckHealth(Apply):
+    """A state run that ends with the health check. The record takes the health from its responses, which saves a job."""
+
+    sls: Sequence[str] = field(default_factory=lambda: ["health"])
+
+    def execute(self, run: Run) -> Result:
+        verdict = super().execute(run)
+        for node, response in verdict.responses.items() if verdict.passed and not run.test else ():
+            for state in result.states(response).values():
+                if isinstance(state.get("certificates"), dict):
+                    run.health[node] = {"serving": True, "certificates": state["certificates"]}
+        return verdict
 
 
 @dataclass(frozen=True)

@@ -9,11 +9,11 @@ from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
 from k8s_core.master.step import Plan, Report, Step, refusal
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
-from k8s_core.master.steps.nodes import Apply, RecordCluster, Survey, options
+from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
 from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
-from k8s_core.model.request import Options, Request
+from k8s_core.model.request import RESTART_LOCK, Options, Request
 from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus
 
@@ -84,14 +84,14 @@ def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan) -> Itera
     """All nodes at once where nothing serves yet, one node after another where something does."""
     nodes, membership = list(config["controllers"]), plan.membership
     common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
-    for_etcd = _without_restart_lock(common) if plan.etcd_full else common
+    for_etcd = common.ignoring(RESTART_LOCK) if plan.etcd_full else common
     if plan.installed:
         yield Apply(REHEARSAL, nodes, ["rehearsal"], common)
     yield KeepCertificates()
     for node in membership.leaving if config["endpoint"]["managed"] else ():
         yield Apply(f"{node} leaves the address of the cluster to the others", [node], ["handover"], common)
     if not plan.serving:
-        yield Apply("All controllers are set up at once, as nothing serves yet", nodes, [], for_etcd)
+        yield CheckHealth("All controllers are set up at once, as nothing serves yet", nodes, [], for_etcd)
     if plan.serving and membership.remove_first:
         yield Apply("Lost members leave etcd", [membership.keeper], ["members"], common)
     for phase in plan.phases if plan.serving else ():
@@ -103,7 +103,7 @@ def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan) -> Itera
         yield Apply("New controllers share the address of the cluster", plan.newcomers, ["endpoint"], introduced)
     yield from _departures(plan, common)
     if plan.serving:
-        yield Apply(HEALTH, nodes, ["health"], replace(common, repaired=True))
+        yield CheckHealth(HEALTH, nodes, options=replace(common, repaired=True))
 
 
 def _departures(plan: RolloutPlan, common: Options) -> list[Step]:
@@ -117,11 +117,6 @@ def _departures(plan: RolloutPlan, common: Options) -> list[Step]:
             0, Apply(f"{node} is no longer a controller and is cleaned", [node], ["clean"], common, on_failure=(*steps,))
         )
     return steps
-
-
-def _without_restart_lock(common: Options) -> Options:
-    values = common.overrides["rollout"]
-    return replace(common, overrides={"rollout": {**values, "ignore": [*values["ignore"], "turn"]}})
 
 
 def _up_to_date(cluster: ClusterStatus) -> Step:

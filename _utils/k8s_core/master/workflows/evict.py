@@ -15,11 +15,11 @@ from k8s_core.master.pki import rotation
 from k8s_core.master.step import Plan, Run, Step, question, refusal
 from k8s_core.master.steps import workers
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.steps.nodes import Apply, StartAll, Survey, options
+from k8s_core.master.steps.nodes import Apply, CheckHealth, StartAll, Survey, options
 from k8s_core.master.steps.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
 from k8s_core.master.workflows import deploy
 from k8s_core.model.config.rows import Config
-from k8s_core.model.request import Request, with_overrides
+from k8s_core.model.request import RESTART_LOCK, Request, with_overrides
 from k8s_core.model.status import ClusterStatus
 
 # Other controllers do not know the new keys, and clients of the former ones are cut off: that is what was confirmed.
@@ -84,7 +84,7 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     if keys.other_workers:
         yield workers.ReportCutOffWorkers("Workers that are no minions need their new files", keys.other_workers)
     if config["endpoint"]["managed"] and "holders" not in ignored:
-        yield Apply("The shared address has one holder", nodes, ["health"], options(config))
+        yield CheckHealth("The shared address has one holder", nodes, options=options(config))
 
 
 def update_workers(names: Sequence[str]) -> Step:
@@ -127,6 +127,6 @@ def _obstacle(title: str, request: Request, keys: Replacement) -> Step | None:
 def _remove_member(config: Config, status: ClusterStatus, minion: str) -> Iterator[Step]:
     if config["etcd"]["managed"] and planning.rollout(config, status).serving:
         # Whoever has a certificate of etcd can hold the restart lock for ever.
-        unlocked = options(config, ignore=[*dict.fromkeys([*config["rollout"]["ignore"], "turn"])])
+        unlocked = options(config).ignoring(RESTART_LOCK)
         first = list(config["controllers"])[:1]
         yield Apply(f"{minion} is not a member of etcd", first, ["members"], replace(unlocked, remove_members=True))

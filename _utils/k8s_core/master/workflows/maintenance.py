@@ -6,11 +6,11 @@ from dataclasses import replace
 from k8s_core.master import plan as planning
 from k8s_core.master.step import Plan, Step, refusal
 from k8s_core.master.steps.backup import RestoreSnapshot, TrySnapshot, UnpackCertificates, WriteBackup
-from k8s_core.master.steps.nodes import Apply, Survey, options
+from k8s_core.master.steps.nodes import Apply, CheckHealth, Survey, options
 from k8s_core.master.steps.workers import PrepareWorker
 from k8s_core.master.workflows import deploy
 from k8s_core.model.config.rows import Config
-from k8s_core.model.request import Request
+from k8s_core.model.request import RESTART_LOCK, Request
 from k8s_core.model.status import ClusterStatus
 
 
@@ -48,12 +48,12 @@ def defragment(config: Config, request: Request) -> Iterator[Step]:
 
 
 def _defragment(config: Config, cluster: ClusterStatus) -> Iterator[Step]:
-    plan, ignored = planning.rollout(config, cluster), config["rollout"]["ignore"]
-    for_etcd = options(config, ignore=[*ignored, "turn"] if plan.etcd_full else ignored)
+    plan = planning.rollout(config, cluster)
+    for_etcd = options(config).ignoring(RESTART_LOCK) if plan.etcd_full else options(config)
     for node in plan.phases[0].nodes:
         yield Apply(f"The member of {node} is defragmented", [node], ["defragment"], for_etcd)
     repaired = replace(options(config), repaired=True)
-    yield Apply("Every component serves, and etcd accepts writes", list(config["controllers"]), ["health"], repaired)
+    yield CheckHealth("Every component serves, and etcd accepts writes", list(config["controllers"]), options=repaired)
 
 
 def worker(config: Config, request: Request) -> Iterator[Step]:

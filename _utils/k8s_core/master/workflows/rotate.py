@@ -7,7 +7,7 @@ from typing import cast
 from k8s_core.master.pki import rotation
 from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.steps import workers
-from k8s_core.master.steps.nodes import Apply, Survey, options
+from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
 from k8s_core.master.workflows import deploy, evict
 from k8s_core.model.config.rows import Config, Pki
@@ -52,7 +52,9 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     """Pure. A test run has no rollouts: they depend on files that it does not make."""
     yield from todo.rewinds
     if todo.begins:
-        yield Apply("Every controller serves before a rotation begins", list(config["controllers"]), ["health"], options(config))
+        yield CheckHealth(
+            "Every controller serves before a rotation begins", list(config["controllers"]), options=options(config)
+        )
     waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
     stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]
     for stage in stages:

@@ -1,7 +1,7 @@
 """Which running pods may still depend on a former service-account key or cluster CA."""
 
-import datetime
 import json
+import time
 import urllib.parse
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any
@@ -10,7 +10,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model.config.rows import ApiRow
 from k8s_core.model.status import DependentPods, PodGroup
 from k8s_core.node.component import endpoint
-from k8s_core.system import https
+from k8s_core.system import clock, https
 
 Object = Mapping[str, Any]
 CA, KEY = "kubernetes", "service-account"  # the rotations that concern pods
@@ -31,10 +31,10 @@ def survey(api: ApiRow, signed: Mapping[str, str | None]) -> dict[str, Any]:
 
     Raises FormulaError if the API server does not list them.
     """
-    now = _timestamp(datetime.datetime.now(datetime.timezone.utc))
+    now = clock.timestamp(time.time())
     secrets = _items(api, "secrets", "type=kubernetes.io/service-account-token", endpoint.HEADS)
     pods = _items(api, "pods", "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName!=")
-    return {"now": now, "dependents": dependents(pods, secrets, {name: time or now for name, time in signed.items()}, now)}
+    return {"now": now, "dependents": dependents(pods, secrets, {name: since or now for name, since in signed.items()}, now)}
 
 
 def dependents(pods: Iterable[Object], token_secrets: Iterable[Object], signed: Mapping[str, str], now: str) -> DependentPods:
@@ -51,7 +51,7 @@ def dependents(pods: Iterable[Object], token_secrets: Iterable[Object], signed: 
         if secrets and min(since, *secrets) <= signed[KEY]:
             recreate.append(name)
         elif since <= signed[KEY] and (seconds := _token_lifetime_s(pod)):
-            replaced = _timestamp(_time(signed[KEY]) + datetime.timedelta(seconds=seconds))
+            replaced = clock.timestamp(clock.epoch(signed[KEY]) + seconds)
             if replaced > now:
                 wait.append(name)
                 until = max(until, replaced)
@@ -114,11 +114,3 @@ def _group(names: list[str]) -> PodGroup:
 
 def _name(item: Object) -> str:
     return f"{item['metadata']['namespace']}/{item['metadata']['name']}"
-
-
-def _time(timestamp: str) -> datetime.datetime:
-    return datetime.datetime.fromisoformat(timestamp.replace("Z", "+00:00"))
-
-
-def _timestamp(time: datetime.datetime) -> str:
-    return time.strftime("%Y-%m-%dT%H:%M:%SZ")
