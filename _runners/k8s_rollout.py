@@ -13,6 +13,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import log_ignored
 from k8s_core.master import commands
+from k8s_core.master.backup import catalog
 from k8s_core.master.declaration import RECORD_DIR, Declaration
 from k8s_core.master.pki import admin
 from k8s_core.master.report import page, store, summary
@@ -20,7 +21,7 @@ from k8s_core.master.report import plan as planned
 from k8s_core.master.runner import Runner
 from k8s_core.master.workflows import fleet as several
 from k8s_core.model import arguments, request
-from k8s_core.model.arguments import Address, Name, Names, OptionalName, Overrides, PastTime, Switch, Test, Until, Url
+from k8s_core.model.arguments import Address, Identity, Name, Names, OptionalName, Overrides, PastTime, Switch, Test, Until, Url
 from k8s_core.model.config import clusters
 from k8s_core.model.record import Record
 from k8s_core.model.request import Request, Worker, Workflow
@@ -409,13 +410,14 @@ def backup(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Make a dated backup set on the master, in ``backups:sets``. A whole cluster can be rebuilt from it.
+    Make a backup: one file with a verified snapshot of etcd, the master's certificates and keys, the pillar, and the releases.
 
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``, as for all that is printed and kept.
 
-    It has a verified snapshot of etcd, the master's certificates and keys, the pillar, and which releases run. It is not
-    encrypted: whoever has it has the cluster.
+    It is written to ``backups:sets``, encrypted for ``backups:recipients``, and copied to ``backups:destination``. Old ones are
+    pruned. Without recipients it is not encrypted, and whoever has it controls the cluster. The same command resumes an
+    interrupted transfer.
 
     CLI Example:
 
@@ -424,6 +426,96 @@ def backup(
         salt-run k8s_rollout.backup
     """
     return _run(Workflow.BACKUP, cluster, pillar, test, saltenv, pillarenv)
+
+
+@RUNNER.command()
+def backups(
+    cluster: OptionalName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
+) -> Record:
+    """
+    List the backups on the master, at the destination and on the controllers: age, size, revision, release, and last drill.
+
+    cluster, pillar, saltenv, pillarenv
+        See ``deploy``.
+
+    ``--out=json`` has each copy in ``backups``. The exit status is 1 if a place could not be listed.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.backups
+    """
+    return RUNNER.answer(commands.query(*_prepare(Workflow.BACKUPS, cluster, pillar, True, saltenv, pillarenv)))
+
+
+@RUNNER.command()
+def drill(
+    file: OptionalName = None,
+    identity: Identity = "",
+    signer: Name = "",
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Prove a backup: an API server starts on it in a controller's sandbox, with the keys in the file, and reads all encrypted data.
+
+    file
+        A name from ``backups``, or a path on the master (default: the newest complete one, from the destination if possible).
+    identity, signer
+        See ``restore``. The identity does not leave the master.
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``, as for all that is printed and kept.
+
+    Nothing that serves is touched. The exit status is 1 if the backup fails.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.drill identity=/srv/kubernetes_controller/backup.key
+    """
+    source = {"file": catalog.as_source(file)} if file else {}
+    return _run(Workflow.DRILL, cluster, pillar, test, saltenv, pillarenv, source=source, identity=identity, signer=signer)
+
+
+@RUNNER.command()
+def unpack(
+    file: Name,
+    directory: Name,
+    identity: Identity = "",
+    signer: Name = "",
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> str | Record:
+    """
+    Verify a backup and write its ``pillar.sls``, ``pki/``, ``etcd.db.gz`` and ``facts.json`` to a directory, for a new master.
+
+    file
+        Path of the backup.
+    directory
+        Where to put them; it must not exist. Remove it afterwards, because it has the keys of the cluster.
+    identity, signer
+        See ``restore``.
+    saltenv, pillarenv
+        Have no effect: this reads neither the pillar nor the formula's defaults.
+
+    Returns the directory.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.unpack kubernetes-20261217T020000Z.tar.age /srv/kubernetes_controller/unpacked identity=backup.key
+    """
+    try:
+        catalog.unpack(os.path.abspath(file), os.path.abspath(directory), identity, signer)
+    except OSError as exc:
+        return RUNNER.failed(f"{exc.filename or directory}: {exc.strerror}")
+    return os.path.abspath(directory)
 
 
 @RUNNER.command(extra={"from": arguments.text, "test": _no_test_run})
@@ -435,17 +527,24 @@ def restore(
     pillar: Overrides = None,
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
+    identity: Identity = "",
+    signer: Name = "",
     **options: Any,
 ) -> Record:
     """
     Give all members of etcd the data of a snapshot; the present data are moved aside.
 
     file
-        Path on the master of a set (``backup``), or of a snapshot of etcd, compressed (gzip) or not.
+        A name from ``backups``, or the path on the master of a backup, a snapshot of etcdctl or a copied ``member/snap/db``. It
+        may be encrypted (age) and compressed (gzip, xz, bzip2, zip, tar).
     confirm
         What the question names. Without it one controller tries the snapshot beside what serves, and says what would be lost.
     former
         In the place of a file: the name of an earlier restore, whose former data come back.
+    identity
+        Path on the master of the private key, for an encrypted file.
+    signer
+        Who signed the keys in the backup, if neither this master nor the identity file knows; ``none`` accepts unsigned ones.
     options
         ``from``, in the place of a file: the controller whose own data all get, if the others have lost theirs.
     cluster, pillar, saltenv, pillarenv
@@ -457,16 +556,17 @@ def restore(
 
     .. code-block:: bash
 
-        salt-run k8s_rollout.restore /srv/kubernetes_controller/backups/kubernetes-20261217T201500Z.tar
+        salt-run k8s_rollout.restore kubernetes-20261217T020000Z identity=/srv/kubernetes_controller/backup.key
         salt-run k8s_rollout.restore /srv/kubernetes_controller/backups/etcd.db confirm=20261217T203000Z
         salt-run k8s_rollout.restore from=controller-1
         salt-run k8s_rollout.restore former=20261217T203000Z
     """
-    sources = {"file": file and os.path.abspath(file), "from": options.get("from"), "former": former}
+    sources = {"file": file and catalog.as_source(file), "from": options.get("from"), "former": former}
     source = {key: value for key, value in sources.items() if value}
     if len(source) != 1:
         return RUNNER.failed("Name one source: FILE, from=CONTROLLER or former=RESTORE.\nNothing was started.")
-    return _run(Workflow.RESTORE, cluster, pillar, options.get("test"), saltenv, pillarenv, source=source, token=confirm)
+    values = {"source": source, "token": confirm, "identity": identity, "signer": signer}
+    return _run(Workflow.RESTORE, cluster, pillar, options.get("test"), saltenv, pillarenv, **values)
 
 
 @RUNNER.command()

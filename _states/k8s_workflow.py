@@ -2,7 +2,6 @@
 The master's workflows, for ``state.orchestrate``.
 """
 
-import os
 from typing import Any
 
 import salt.config
@@ -13,6 +12,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError, FormulaError
 from k8s_core.master import commands, runner
+from k8s_core.master.backup import catalog
 from k8s_core.master.declaration import Declaration
 from k8s_core.model import arguments, request
 from k8s_core.model.config import clusters
@@ -61,8 +61,8 @@ def _declaration(typed: dict[str, Any]) -> Declaration:
 
 
 def _request(workflow: str, declaration: Declaration, positional: list[Any], typed: dict[str, Any]) -> Request:
-    if workflow not in [*Workflow]:
-        raise ConfigError([f"workflow: expected one of {', '.join(Workflow)}."])
+    if workflow not in (names := [name for name in Workflow if name not in request.READ_ONLY]):
+        raise ConfigError([f"workflow: expected one of {', '.join(names)}."])
     overrides = typed["pillar"] if isinstance(typed.get("pillar"), dict) else {}
     # Without the stored values, the run sees the present pillar after a wait for the lock.
     once = request.differences({key: __pillar__.get(key) for key in pillar.KEYS if key in __pillar__}, declaration.stored)
@@ -74,9 +74,11 @@ def _request(workflow: str, declaration: Declaration, positional: list[Any], typ
     values = request.parse_arguments(request.passed(merged, declaration.stored, overrides) if merged else {})
     if restore := __pillar__.get("kubernetes_controller_restore"):
         source = {
-            key: os.path.abspath(value) if key == "file" else str(value) for key, value in restore.get("source", {}).items()
+            key: catalog.as_source(value) if key == "file" else str(value) for key, value in restore.get("source", {}).items()
         }
         values |= {"source": source, "token": restore.get("confirm") and str(restore["confirm"])}
+        parsers = {"identity": arguments.identity, "signer": arguments.text}
+        values |= arguments.parse(parsers, {name: restore[name] for name in parsers if restore.get(name)})
     if worker := __pillar__.get("kubernetes_controller_worker"):
         values["worker"] = Worker(str(worker.get("name", "")), str(worker.get("address", "")), worker.get("server") or "")
     return Request(

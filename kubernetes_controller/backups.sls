@@ -7,7 +7,8 @@
 {% set timer = "kubernetes-backup.timer" %}
 {% if cfg.backups.schedule %}
 {% set lacks_age = cfg.backups.recipients and not salt["cmd.which"]("age") %}
-{% if lacks_age %}
+{% set lacks_package = lacks_age or cfg.backups.destination and not salt["cmd.which"]("rclone") %}
+{% if lacks_package %}
 
 include:
   - kubernetes_controller.prepare
@@ -34,17 +35,31 @@ include:
     - require_in:
       - service: Backups are taken on schedule
 
+{% if cfg.backups.destination %}
+The destination of backups is configured:
+  k8s_rclone.configured:
+    - name: {{ cfg.conf_dir }}/backup-rclone.conf
+    - require:
+      - file: {{ cfg.conf_dir }}/backup.sh is the formula's
+    - require_in:
+      - service: Backups are taken on schedule
+{% else %}
+No credentials of a destination are here:
+  file.absent:
+    - name: {{ cfg.conf_dir }}/backup-rclone.conf
+{% endif %}
+
 Backups are taken on schedule:
   service.running:
     - name: {{ timer }}
     - enable: True
-{% if lacks_age %}
+{% if lacks_package %}
     - require:
       - sls: kubernetes_controller.prepare
 {% endif %}
 {% elif salt["file.file_exists"]("/etc/systemd/system/" ~ timer) %}
 {% from "kubernetes_controller/macros.jinja" import no_backups %}
-{{ no_backups(cfg.scheduled) }}
+{{ no_backups(cfg) }}
 {% else %}
 
 No backup is declared:

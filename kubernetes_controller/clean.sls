@@ -42,7 +42,7 @@ No release is left on this node:
     - require:
       - {{ last.requisite }}
 {% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-backup.timer") %}
-{{ no_backups(cfg.scheduled, after="k8s_binary: No release is left on this node") }}
+{{ no_backups(cfg, after="k8s_binary: No release is left on this node") }}
 {% endif %}
 {% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
 {{ no_endpoint(cfg.conf_dir, after="k8s_binary: No release is left on this node") }}

@@ -74,7 +74,10 @@ backups:
   keep: 14
   recipients: []
   command: ""
+  destination: ""
+  remotes: {}
   max_age_h: 26
+  max_proven_age_h: 0
   sets: /srv/kubernetes_controller/backups
 
 apiserver:

@@ -34,14 +34,16 @@ include:
 {% endif %}
 {% endfor %}
 
-{% if cfg.backups.schedule and cfg.backups.recipients and not salt["cmd.which"]("age") %}
+{% for program, key in {"age": "recipients", "rclone": "destination"}.items() if cfg.backups.schedule and cfg.backups[key] %}
+{% if not salt["cmd.which"](program) %}
 
-age is installed here, for backups:recipients:
+{{ program }} is installed here, for backups:{{ key }}:
   pkg.installed:
-    - name: age
+    - name: {{ program }}
     - require:
       - k8s_preflight: This node passes the preflight
 {% endif %}
+{% endfor %}
 
 {% for name, row in cfg.components.items() %}
 

@@ -78,6 +78,14 @@ groups:
           summary: "the controllers have run {{ $value }} releases of {{ $labels.component }} for an hour"
           run: salt-run k8s_rollout.plan
 
+      - alert: ControllerBackupUnproven
+        expr: time() - max(kubernetes_controller_proven_backup_timestamp_seconds) > 9 * 86400
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: no backup of the last nine days has passed a drill
+          run: salt-run k8s_rollout.drill identity=FILE
+
       - alert: ControllerDiskFillsUp
         expr: kubernetes_controller_free_bytes < 2 ^ 30
         for: 10m

@@ -1,5 +1,5 @@
 #!/bin/sh
-# A scheduled backup of etcd, started by kubernetes-backup.timer on every controller: the first takes it, each other one looks
+# A scheduled backup, started by kubernetes-backup.timer on every controller: the first takes it, each other one looks
 # DELAY_S seconds later whether there is a new one, and otherwise takes it. Written by the formula kubernetes_controller.
 set -eu
 umask 077
@@ -10,7 +10,26 @@ flag() { sed -n "s/^ *'\{0,1\}--$1=\([^ ']*\).*/\1/p" "$API/live/start"; }
 # What was fetched never runs as root: it has the rights of nobody, with the group that reads the key, or those of the key's user.
 lesser() { setpriv --reuid="$user" --regid="$group" --clear-groups --no-new-privs -- "$@"; }
 etcdctl() { lesser "$TOOLS/etcdctl" --dial-timeout=3s "$@"; }
+rclone() { command rclone --contimeout=10s --timeout=2m --retries=1 --low-level-retries=3 --stats=0 "$@"; }
+# Reads the names of files, and prints those that expire. Only backups with a file that matches $1 count. model/backup.py has the rule.
+expired() {
+  files=$(grep -E "^$NAME\.(tar|db\.gz|tar\.age|db\.gz\.age|json|proven)$" || true)
+  ordered=$(echo "$files" | grep -E "$1" | cut -d. -f1 | sort -u | sort -t- -k2 | awk -F- -v now="$stamp" '$2 <= now')
+  proven=$(echo "$files" | sed -n 's/\.proven$//p' | grep -xF "$ordered" | sort -t- -k2 | tail -n 1)
+  complete=$(echo "$ordered" | grep ^kubernetes- | tail -n 1)
+  for old in $(echo "$ordered" | head -n "-$KEEP"); do
+    [ "$old" = "$proven" ] || [ "$old" = "$complete" ] || [ "$old" = "$name" ] || echo "$files" | grep -F "$old."
+  done
+}
+upload() {
+  case $DESTINATION in *: | */) target=$DESTINATION$1 ;; *) target=$DESTINATION/$1 ;; esac
+  rclone copyto "$DIRECTORY/$1" "$target" &&
+    rclone check --quiet --download --one-way --max-depth=1 --include="/$1" "$DIRECTORY" "$DESTINATION" && return
+  rclone deletefile "$target" 2>/dev/null || true
+  fail "$1 could not be uploaded to kubernetes_controller:backups:destination, or differs there"
+}
 
+NAME='(kubernetes|etcd)-[0-9]{8}T[0-9]{6}Z'
 began=$(date +%s)
 sleep "$DELAY_S"
 export ETCDCTL_CACERT="$(flag etcd-cafile)" ETCDCTL_CERT="$(flag etcd-certfile)" ETCDCTL_KEY="$(flag etcd-keyfile)"
@@ -34,8 +53,9 @@ done
 mkdir -p "$DIRECTORY"
 chmod 0700 "$DIRECTORY"
 rm -rf "$DIRECTORY"/.etcd-*
-name=etcd-$(date -u +%Y%m%dT%H%M%SZ).db
-scratch=$DIRECTORY/.$name
+now=$(date +%s)
+stamp=$(date -u -d "@$now" +%Y%m%dT%H%M%SZ)
+scratch=$DIRECTORY/.etcd-$stamp
 trap 'cd / && rm -rf "$scratch" "$scratch".*' EXIT
 mkdir "$scratch"
 chown "$user:$group" "$scratch"
@@ -60,24 +80,50 @@ facts=$(lesser "$TOOLS/etcdutl" snapshot status snapshot.db --write-out=json)
 keys=$(echo "$facts" | sed -n 's/.*"totalKey": *\([0-9]*\).*/\1/p')
 [ "${keys:-0}" -gt 0 ] || fail "the snapshot is not good: $facts"
 
-lesser gzip -1 -c snapshot.db >"$scratch.gz"  # whatever lies there, nothing of root's is read
-file=$name.gz
-if [ -s "$RECIPIENTS" ]; then
-  age --encrypt --recipients-file "$RECIPIENTS" --output "$scratch.gz.age" "$scratch.gz"
-  rm "$scratch.gz"
-  file=$file.age
-fi
-sync "$scratch${file#"$name"}"
-mv "$scratch${file#"$name"}" "$DIRECTORY/$file"
-sync "$DIRECTORY"
+revision=$(echo "$facts" | sed -n 's/.*"revision": *\([0-9]*\).*/\1/p')
+release=$(sed -n 's|.*/\([0-9][^/]*\)/bin/kube-apiserver.*|\1|p' "$API/live/start" | head -n 1)
+mkdir "$scratch.root"
+lesser gzip -1 -c snapshot.db >"$scratch.root/etcd.db.gz"  # whatever lies there, nothing of root's is read
+rm snapshot.db
+cd "$scratch.root"
 
-ls "$DIRECTORY" | grep -E '^etcd-[0-9TZ]+\.db\.gz(\.age)?$' | sort | head -n "-$KEEP" | while read -r old; do
-  rm -f "$DIRECTORY/$old"
-done
+name=etcd-$stamp file=etcd-$stamp.db.gz plain=etcd.db.gz
+if [ -s "$RECIPIENTS" ]; then
+  # The master's part has the keys and the pillar. It is of no use if it was encrypted for other recipients.
+  if tar -xOf "$MASTER_PART" master.json 2>/dev/null | grep -qF "$(sha256sum <"$RECIPIENTS" | cut -c1-64)"; then
+    name=kubernetes-$stamp file=kubernetes-$stamp.tar plain=backup.tar
+    made=$(date -u -d "@$now" '+%Y-%m-%d %H:%M:%S UTC')
+    echo "{\"made\": \"$made\", \"node\": \"$NODE\", \"revision\": $revision, \"totalKey\": $keys}" >facts.json
+    cp "$MASTER_PART" backup.tar
+    tar --append --file=backup.tar --remove-files facts.json etcd.db.gz
+  else
+    say "this backup has no keys: run \`salt-run k8s_rollout.deploy\`, which brings the master's part to this node"
+  fi
+  age --encrypt --recipients-file "$RECIPIENTS" --output "$plain.age" "$plain"
+  plain=$plain.age file=$file.age
+fi
+sync "$plain"
+mv "$plain" "$DIRECTORY/$file"
+echo "{\"revision\": $revision, \"release\": \"$release\"}" >"$DIRECTORY/$name.json"
+sync "$DIRECTORY"
+cd "$DIRECTORY"
+rm -rf "$scratch" "$scratch".*
+
+# Earlier releases wrote no .json beside their snapshots here.
+for old in $(ls | expired '\.json$|^etcd-'); do rm -f "$old"; done
 
 if [ -n "$COMMAND" ]; then
-  sh -c "$COMMAND" backup "$DIRECTORY/$file" || fail "the command of kubernetes_controller:backups:command failed with status $?"
+  sh -c "$COMMAND" backup "$DIRECTORY/$file" || command_status=$?
 fi
+if [ -n "$DESTINATION" ]; then
+  case $DESTINATION in /*) [ -d "$DESTINATION" ] || fail "there is no directory $DESTINATION on this node. Create or mount it" ;; esac
+  upload "$file"
+  upload "$name.json"
+  for old in $(rclone lsf --files-only "$DESTINATION" | expired '\.json$'); do
+    rclone deletefile "${target%"$name.json"}$old" || say "$old was not pruned"
+  done
+fi
+[ -z "${command_status:-}" ] || fail "the command of kubernetes_controller:backups:command failed with status $command_status"
 
 # Only what came to its end counts.
 told="{\"at\": $(date +%s), \"node\": \"$NODE\", \"file\": \"$DIRECTORY/$file\", \"keys\": $keys}"

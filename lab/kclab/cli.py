@@ -20,7 +20,7 @@ usage: lab [--name NAME] VERB …
   reset [NODE …]      controllers bare again, fast, and the master forgets them; or these nodes only
   status [--json]     what there is and what runs
   pillar FILE         lay a YAML file over the lab's pillar (- takes it away)
-  packages NAME …     let the nodes install these packages of Debian, from the lab's mirror
+  packages NAME …     let nodes and master install these packages of Debian, from the lab's mirror
   salt …              salt on the salt-master, for instance: lab salt '*' test.ping
   salt-run …          salt-run on the salt-master
   exec NODE …         a command in controller-1, …, or salt-master

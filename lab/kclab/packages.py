@@ -22,7 +22,7 @@ def offer(lab, names):
         fcntl.flock(lock, fcntl.LOCK_EX)  # another lab may have copied the packages, but not listed them yet
         if not all(any(mirror.glob(f"{name}_*.deb")) for name in names):
             _fetch(image, mirror, names)
-    for node in lab.nodes:
+    for node in [*lab.nodes, lab.master]:
         node.write("/etc/apt/sources.list", f"deb [trusted=yes] {master.MIRROR}/{place} ./\n")
     lab.note(packages=True)
 

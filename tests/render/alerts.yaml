@@ -15,6 +15,7 @@ tests:
       - {series: 'kubernetes_controller_healthy{instance="a:9100", check="kube-apiserver"}', values: "1x1500"}
       - {series: 'kubernetes_controller_asked_timestamp_seconds{instance="a:9100"}', values: "0+60x1500"}
       - {series: 'kubernetes_controller_endpoint_holders{instance="a:9100", address="10.8.0.100"}', values: "1x1500"}
+      - {series: 'kubernetes_controller_proven_backup_timestamp_seconds{instance="a:9100"}', values: "0x1500"}
       - {series: 'kubernetes_controller_pending{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_cut_off{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_failed{instance="a:9100", component="etcd"}', values: "0x1500"}
@@ -45,6 +46,7 @@ tests:
       - {series: 'kubernetes_controller_healthy{instance="a:9100", check="certificates of etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_asked_timestamp_seconds{instance="a:9100"}', values: "0x1500"}
       - {series: 'kubernetes_controller_endpoint_holders{instance="a:9100", address="10.8.0.100"}', values: "3x1500"}
+      - {series: 'kubernetes_controller_proven_backup_timestamp_seconds{instance="a:9100"}', values: "-800000x1500"}
       - {series: 'kubernetes_controller_pending{instance="a:9100", component="etcd"}', values: "1x1500"}
       - {series: 'kubernetes_controller_cut_off{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_failed{instance="a:9100", component="etcd"}', values: "0x1500"}
@@ -71,6 +73,7 @@ tests:
         eval_time: 1490m
         exp_samples:
           - {labels: '{alertname="ControllerAddressHolderCount"}', value: 1}
+          - {labels: '{alertname="ControllerBackupUnproven"}', value: 1}
           - {labels: '{alertname="ControllerCAEnds"}', value: 1}
           - {labels: '{alertname="ControllerCertificateEnded"}', value: 1}
           - {labels: '{alertname="ControllerCertificateEnds"}', value: 1}

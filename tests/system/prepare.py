@@ -1,4 +1,4 @@
-"""Builds what the scenarios need and the lab's cache does not have yet: the nodes' image, the workers' layer, the binaries."""
+"""Builds what the scenarios need and the lab's cache does not have yet: the nodes' image, the workers' layer, programs."""
 
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -6,6 +6,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).parents[2] / "lab"))
 
+import s3  # noqa: E402
 from kclab import binaries, host, image, master, worker  # noqa: E402
 from kclab.shell import LabError  # noqa: E402
 
@@ -17,6 +18,7 @@ def main() -> None:
     with ThreadPoolExecutor() as pool:  # the image mostly waits for downloads, while binaries may have to be compiled
         layer = pool.submit(lambda: worker.layer(image.ensure()))
         binaries.ensure(kubernetes=[master.RELEASE, PREVIOUS_RELEASE], etcd=[master.ETCD_RELEASE], workers=[master.RELEASE])
+        s3.ensure()
         layer.result()
 
 

@@ -1,18 +1,25 @@
 """
-A backup is worth something when it is needed: with a controller down, after the master went back in time, and with nothing
-left but the file. The tests continue from each other, on one lab.
+A backup is worth something when it is needed: after the master went back in time, with a controller or the master down, and with
+nothing left but the file. The tests continue from each other, on one lab.
 """
 
 import json
+import re
+import shlex
 import time
 from types import SimpleNamespace
 
 import new_master
 import pytest
-from stored import SETS, confirmed, differing, last_set, objects, runner
-from test_bare_restore import KUBECONFIG, PKI, SET, another_master, take_kubeconfig, trust_it
+import s3
+from kclab import master as kclab_master
+from kclab import packages
+from stored import ACCESS, differing, last_set, objects, runner
+from test_bare_restore import KUBECONFIG, OPERATORS, PKI, SET, another_master, take_kubeconfig, trust_it
 
 KEY = "shared/encryption-key1"
+IDENTITY, SCHEDULED = "/root/backup.key", "/var/backups/kubernetes_controller/scheduled"
+DESTINATION, SERVER = f"offsite:{s3.BUCKET}/cluster", "--server=https://10.8.0.102:6443"
 SERVICES = ["salt-minion", "kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"]
 
 
@@ -56,40 +63,127 @@ def test_older_master_is_refused_until_it_has_the_key(cluster, code_blocks, requ
     assert key.read_text().strip() == original
 
 
-def test_backup_with_a_member_down(cluster):
-    cluster.nodes[0].exec(["systemctl", "stop", "etcd"])
-    done = attempt(cluster, "k8s_rollout.backup")
-    assert (done.returncode, "controller-1: etcd" in done.stdout, bool(last_set(cluster))) == (0, True, True)
+@pytest.fixture(scope="module")
+def scheduled(cluster):
+    """The cluster with encrypted backups on a schedule and an S3 bucket, set up as docs/backup.md says."""
+    master = cluster.lab.master
+    install_tools(cluster)
+    master.exec(["age-keygen", "-o", IDENTITY])
+    recipient = master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
+    with s3.serving(cluster.lab) as remote:
+        backups = {"schedule": "2099-01-01", "recipients": [recipient], "keep": 2, "destination": DESTINATION}
+        cluster.pillar({"admin": {"kubeconfig": KUBECONFIG}, "backups": {**backups, "remotes": {"offsite": remote}}})
+        done = attempt(cluster, "k8s_rollout.deploy")
+        assert done.returncode == 0
+        with open(master.root / IDENTITY[1:], "a") as identity:
+            print(re.search(r"# signer: \S+", done.stdout)[0], file=identity)
+        yield SimpleNamespace(remote=remote, output=done.stdout + done.stderr, recipient=recipient)
+
+
+def install_tools(cluster):
+    packages.offer(cluster.lab, ["age", "rclone"])
+    new_master.run(cluster.lab.master, "apt-get -qq update && apt-get -qqy --no-install-recommends install age rclone")
+
+
+def run_timer(node):
+    """Return the name of the backup that the timer's service made."""
+    node.exec(["bash", "-euc", f"{ACCESS}$etcdctl del /kubernetes_controller/backup"])  # or it finds the last one new enough
+    done = node.exec(["systemctl", "start", "kubernetes-backup"], check=False)
+    assert done.returncode == 0, node.exec(["journalctl", "-u", "kubernetes-backup", "-n", "30"]).stdout
+    return max((node.root / SCHEDULED[1:]).glob("*.age")).name.partition(".")[0]
+
+
+def listed(cluster):
+    """Return {name: {location: copy}}."""
+    copies = json.loads(cluster.lab.salt_run("k8s_rollout.backups", "--out=json", check=False).stdout)["backups"]
+    return {copy["name"]: {other["location"]: other for other in copies if other["name"] == copy["name"]} for copy in copies}
+
+
+def test_controllers_cannot_read_the_masters_part(cluster, scheduled):
+    master = cluster.lab.master
+    key = (master.root / PKI[1:] / "authorities/kubernetes-ca.key").read_text().splitlines()[1]
+    for node in cluster.nodes:
+        assert (node.root / "var/lib/kubernetes/backup-keys.tar").exists()
+        assert (
+            node.exec(["grep", "-rlF", key, "/var/lib/kubernetes", "/var/backups", "/var/cache/salt"], check=False).stdout == ""
+        )
+    done = attempt(cluster, "k8s_rollout.plan")
+    assert done.returncode == 0
+    secret = scheduled.remote["secret_access_key"]
+    assert secret not in scheduled.output + done.stdout + json.dumps(cluster.salt("k8s_config.load", "fresh=True"))
+    assert master.exec(["grep", "-rlF", secret, "/var/log", "/var/cache/salt/master/jobs"], check=False).stdout == ""
 
 
 @pytest.fixture(scope="module")
-def backup(cluster):
-    """A set that was made while a controller was down."""
+def proven(cluster, scheduled):
+    name = run_timer(cluster.nodes[0])
+    done = attempt(cluster, "k8s_rollout.drill", f"identity={IDENTITY}")
+    assert (done.returncode, f"{DESTINATION}/{name}" in done.stdout) == (0, True)
+    return name
+
+
+def test_drill_is_reported(cluster, proven):
+    copies = listed(cluster)[proven]
+    assert {place: (copy["release"], bool(copy["revision"]), bool(copy["proven"])) for place, copy in copies.items()} == {
+        place: (kclab_master.RELEASE, True, True) for place in ("destination", "controller-1")
+    }
+    assert proven in cluster.health("controller-2")[1]["controller-2"]["last proven backup"]
+
+
+def test_backup_with_a_member_down(cluster, proven):
+    cluster.nodes[0].exec(["systemctl", "stop", "etcd"])
+    done = attempt(cluster, "k8s_rollout.backup")
+    assert (done.returncode, "controller-1: etcd" in done.stdout) == (0, True)
+    assert "destination" in listed(cluster)[re.search(r"kubernetes-\w+Z", done.stdout)[0]]
+    caches = cluster.lab.master.exec(
+        ["find", "/var/cache/salt/master", "/srv/salt", "-path", "*_transfer*", "-size", "+9k"], check=False
+    )
+    assert caches.stdout == ""
+
+
+def test_backup_with_a_controller_down(cluster, proven):
     cluster.nodes[0].exec(["systemctl", "stop", *SERVICES])
     done = attempt(cluster, "k8s_rollout.backup")
-    assert done.returncode == 0
-    path = last_set(cluster)
-    facts = json.loads(cluster.lab.master.exec(["tar", "-xOf", path, "facts.json"]).stdout)
-    content, stored = (cluster.lab.master.root / path[1:]).read_bytes(), objects(cluster.nodes[1], facts["revision"])
-    return SimpleNamespace(output=done.stdout, facts=facts, content=content, stored=stored)
+    assert (done.returncode, "controller-1: the minion did not answer" in done.stdout) == (0, True)
 
 
-def test_backup_with_a_controller_down(backup):
-    assert "controller-1: the minion did not answer" in backup.output
-    assert set(backup.facts["keys"]) == {"controller-2", "controller-3"}
-    assert "/registry/secrets/default/kept" in backup.stored
+@pytest.fixture(scope="module")
+def backup(cluster, scheduled, proven):
+    """The file that a controller's timer put into the bucket while the master was down, and what worked before."""
+    master, node = cluster.lab.master, cluster.nodes[0]
+    credentials = {"kubeconfig": (master.root / OPERATORS[1:]).read_text(), "token": cluster.token("default", SERVER)}
+    master.exec(["systemctl", "stop", "salt-master"])
+    try:
+        node.exec(["systemctl", "start", "etcd"])
+        name = run_timer(node)
+    finally:
+        master.exec(["systemctl", "start", "salt-master"])
+    node.exec(["rclone", "--config=/var/lib/kubernetes/backup-rclone.conf", "copy", DESTINATION, "/root/bucket"])
+    files = {path.name: path.read_bytes() for path in (node.root / "root/bucket").iterdir()}
+    stored = objects(cluster.nodes[1], json.loads(files[f"{name}.json"])["revision"])
+    return SimpleNamespace(name=name, files=files, content=files[f"{name}.tar.age"], stored=stored, **credentials)
+
+
+def test_old_backups_are_pruned_but_not_the_proven_one(backup, proven):
+    names = sorted(name.partition(".")[0] for name in backup.files if name.endswith(".age"))
+    assert (len(names), names[0], names[-1]) == (3, proven, backup.name)
 
 
 def test_restore_from_the_file_alone(cluster, backup, code_blocks):
+    master, identity = cluster.lab.master, (cluster.lab.master.root / IDENTITY[1:]).read_text()
     cluster.lab.reset()
-    with another_master(cluster, backup, code_blocks) as docs:
+    packages.offer(cluster.lab, [])
+    with another_master(cluster, backup, code_blocks, name=f"{SET}.age") as docs:
+        master.write("/root/backup.key", identity, 0o600)
         docs.run("new: master")
         trust_it(cluster, docs.blocks)
-        assert attempt(cluster, *confirmed(cluster, f"{SETS}/{SET}")).returncode == 0
-        take_kubeconfig(cluster)
+        question = docs.run("new: restore")
+        assert attempt(cluster, *shlex.split(re.search(r"salt-run (.* confirm=\w+)", question)[1])).returncode == 0
+        master.write(OPERATORS, backup.kubeconfig, 0o600)
         for node in cluster.nodes:
             assert differing(backup.stored, objects(node)) == [], node.name
         assert cluster.kubectl("get", "secret", "kept", "-o", "jsonpath={.data.key}").stdout == "dmFsdWU="
+        assert cluster.get(cluster.nodes[0], "/api", "-H", f"Authorization: Bearer {backup.token}")[0] == 200
         status, table = cluster.health()
         assert status == 0, table
     new_master.wait_for_minions(cluster.lab)

@@ -66,22 +66,28 @@ def restored(cluster, *words):
 
 
 @contextlib.contextmanager
-def another_master(cluster, made, code_blocks):
+def another_master(cluster, made, code_blocks, name=SET):
     """A new salt-master of packages, set up by the README, with the set in /root; the docs' blocks by their names."""
     lab = cluster.lab
-    former = {node.name: {name: (node.root / name).read_text() for name in MINIONS} for node in cluster.nodes}
+    former = {node.name: {path: (node.root / path).read_text() for path in MINIONS} for node in cluster.nodes}
     blocks = {
         words.partition(" ")[2]: text for page in ("docs/runbook.md", "docs/restore.md") for words, text in code_blocks(page)
     }
     try:
         with new_master.installed(lab, keys=False) as master:
             new_master.configure(master, code_blocks("README.md"))
-            (master.root / "root" / SET).write_bytes(made.content)
-            yield SimpleNamespace(run=lambda name: new_master.run(master, f"cd /root\n{blocks[name]}"), blocks=blocks)
+            (master.root / "root" / name).write_bytes(made.content)
+
+            def run(block):
+                """The docs show an encrypted backup. A plain one has no suffix and needs no identity."""
+                text = blocks[block] if name != SET else re.sub(r"\.age\b| backup\.key| identity=\S+", "", blocks[block])
+                return new_master.run(master, f"cd /root\n{text}")
+
+            yield SimpleNamespace(run=run, blocks=blocks)
     finally:
         for node in cluster.nodes:
-            for name, text in former[node.name].items():
-                (node.root / name).write_text(text)
+            for path, text in former[node.name].items():
+                (node.root / path).write_text(text)
             node.exec(["systemctl", "restart", "salt-minion"])
 
 

@@ -3,6 +3,7 @@
 import collections
 import logging
 from collections.abc import Callable
+from dataclasses import replace
 from typing import Any
 
 import salt.utils.jid
@@ -34,6 +35,14 @@ def run(
         progress(reporter.location)
     terminal.printer(declaration.opts)(text if answer or not reporter.location else f"\n{text}")
     return reporter.record
+
+
+def query(request: Request, declaration: Declaration) -> Record:
+    """Run a workflow that only reads, and print its answer. The exit status is 1 if it has ``problems``."""
+    record = _execute(replace(request, test=True), declaration, None, log.info).record
+    terminal.printer(declaration.opts)(record["summary"] if record["result"] == "ok" else summary.failures(record))
+    record["retcode"] = record["retcode"] or int(bool(record.get("problems")))
+    return record
 
 
 def run_as_state(name: str, request: Request, declaration: Declaration, jid: str | None = None) -> dict[str, Any]:

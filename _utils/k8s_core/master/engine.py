@@ -20,7 +20,7 @@ from k8s_core.master.report.reporter import Reporter
 from k8s_core.master.step import Plan, Run, Step, refusal
 from k8s_core.master.transport import Transport
 from k8s_core.model.config.rows import Config
-from k8s_core.model.request import Request
+from k8s_core.model.request import READ_ONLY, Request
 from k8s_core.model.result import Outcome, Result
 
 Steps = Callable[[Config, Request], Iterable[Step]]
@@ -40,7 +40,11 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
     except FormulaError as exc:  # nobody knows whose record it would be
         reporter.refused(refusal(VALID_PILLAR, str(exc)))
         return
-    with reporter.recording(directory), stop_signals() as stop, contextlib.ExitStack() as stack:
+    with (
+        reporter.recording(None if request.workflow in READ_ONLY else directory),
+        stop_signals() as stop,
+        contextlib.ExitStack() as stack,
+    ):
 
         def stop_requested() -> bool:
             return stop.is_set() or _is_soft_killed(declaration.opts, reporter.record["jid"])
@@ -62,7 +66,8 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
         transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
         transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested())
         stack.callback(transport.close)
-        context = Run(request, config, declaration, transport, stop_requested)
+        context = Run(request, config, declaration, transport, stop_requested, reporter.note)
+        stack.enter_context(context.cleanup)
         outcome = execute([Plan("The workflow is planned", lambda _: workflow(config, request))], context, reporter)
         with suppress(CommandExecutionError, OSError):  # the run has ended, and its result is to be shown
             survey.complete_health(context)

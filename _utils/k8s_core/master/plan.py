@@ -100,6 +100,34 @@ def needs(status: NodeStatus | None, sls: Collection[str]) -> bool:
     return any(name.rpartition(".")[2] not in idle for name in sls)
 
 
+def live_releases(cluster: ClusterStatus) -> dict[str, str | None]:
+    """Return the oldest release of the API servers and of etcd. In the middle of an upgrade, the data still suit that one."""
+    live = {name: [*filter(None, (status["live"].get(name) for status in cluster.nodes.values()))] for name in (API, "etcd")}
+    return {name: min(running, key=releases.minor, default=None) for name, running in live.items()}
+
+
+def target_releases(config: Config, cluster: ClusterStatus) -> dict[str, str | None]:
+    """Controllers keep their release if the pillar names none."""
+    declared = {API: ("release", config["release"]), "etcd": ("etcd:release", config["etcd"]["release"])}
+    live = live_releases(cluster)
+    return {name: (key in config["unsaid"] and live[name]) or release for name, (key, release) in declared.items()}
+
+
+def changes_release(config: Config, cluster: ClusterStatus) -> bool:
+    """Tell whether an upgrade or a downgrade begins. One that is resumed has its backup."""
+    targets = target_releases(config, cluster)
+    live = {name: {status["live"].get(name) for status in cluster.nodes.values()} - {None} for name in targets}
+    return any(live[name] and release not in live[name] for name, release in targets.items())
+
+
+def is_healthy(cluster: ClusterStatus) -> bool:
+    """Tell whether all that is installed runs. Otherwise a rollout is also a repair."""
+    installed = [status for status in cluster.nodes.values() if status["live"]]
+    return all(
+        {*status["runs"]} >= {*status["live"]} and status.get("health", {}).get("serving") is not False for status in installed
+    )
+
+
 def replaced(config: Config, cluster: ClusterStatus) -> list[str]:
     """Return the controllers whose members are replaced: nothing of them is there, or the operator says that they are lost."""
     lost = _without_member(config, cluster)[1] if cluster.state.get("members") else []

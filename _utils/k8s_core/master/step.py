@@ -1,8 +1,9 @@
 """What a workflow consists of: steps, which are values, and the run in which the engine executes them."""
 
+import contextlib
 import os
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar
 
 from salt.exceptions import CommandExecutionError, SaltInvocationError
@@ -10,6 +11,7 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 from k8s_core.errors import FormulaError
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.transport import Transport
+from k8s_core.model.backup import Contents
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
@@ -33,6 +35,10 @@ class Run:
     declaration: Declaration
     transport: Transport
     stop_requested: Callable[[], bool] = lambda: False
+    say: Callable[[str], None] = lambda text: None  # prints the progress of a long step
+    warnings: list[str] = field(default_factory=list)  # for the result of the present step, however it ends
+    cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # closed when the run ends
+    backup: Contents | None = None  # that is being restored
     cluster: ClusterStatus = field(default_factory=ClusterStatus)  # as of the last survey
     health: dict[str, Health] = field(default_factory=dict)  # of the nodes that nothing has changed since they reported it
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
@@ -65,11 +71,13 @@ class Step:
 
     def attempt(self, run: Run) -> Result:
         try:
-            return self.execute(run)
+            result = self.execute(run)
         except Stopped:
-            return Result(STOPPED, Outcome.STOPPED)
+            result = Result(STOPPED, Outcome.STOPPED)
         except (CommandExecutionError, SaltInvocationError, OSError) as exc:
-            return Result(self.explain(exc, run), Outcome.FAILED)
+            result = Result(self.explain(exc, run), Outcome.FAILED)
+        warnings, run.warnings = run.warnings, []
+        return replace(result, warnings=[*result.warnings, *warnings]) if warnings else result
 
     def explain(self, error: Exception, run: Run) -> str:
         if isinstance(error, PermissionError) and os.geteuid() and "pki" in run.config:

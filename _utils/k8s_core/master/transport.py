@@ -51,6 +51,7 @@ class Transport:
     on_wait: Callable[[Sequence[str], str], None] = lambda nodes, activity: None
     silent: set[str] = field(default_factory=set)  # not waited for a second time
     alive: set[str] = field(default_factory=set)
+    _listeners: dict[str, Callable[[Mapping[str, Any]], None]] = field(default_factory=dict)
     _client: Any = None
     _bus: Any = None
 
@@ -84,6 +85,15 @@ class Transport:
         keywords = {"pillar": dict(pillar), "test": test, "queue": QUEUE, **self.environment}
         responses = self._job(nodes, "state.sls", [",".join(sls)], keywords)
         return {node: responses.get(node) for node in nodes}
+
+    @contextlib.contextmanager
+    def listening(self, tag: str, listener: Callable[[Mapping[str, Any]], None]) -> Iterator[None]:
+        """Pass on the data of the events with this tag that a minion sends while its job is waited for."""
+        self._listeners[tag] = listener
+        try:
+            yield
+        finally:
+            del self._listeners[tag]
 
     def close(self) -> None:
         for connection in filter(None, (self._bus, self._client)):
@@ -119,6 +129,9 @@ class Transport:
                 elif job in probes and tag == f"salt/job/{job}/ret/{node}":
                     running = isinstance(data.get("return"), dict) and data["return"]
                     waits[node] = _Wait() if running else replace(waits[node], denials=waits[node].denials + 1)
+                elif tag in self._listeners and isinstance(data.get("data"), dict):
+                    self._listeners[tag](data["data"])
+                    waits[node] = _Wait()
                 elif job == jids[node] or (tag == PROGRESS and self._take_progress(node, data, jids[node])):
                     waits[node] = _Wait()
             # Time in which this process was suspended does not count against a minion.

@@ -39,6 +39,12 @@ def text(value: object) -> str:
     return str(value)
 
 
+def identity(value: object) -> str:
+    if "AGE-SECRET-KEY" in str(value).upper() or "PRIVATE KEY" in str(value):
+        raise ValueError("the path of a file, not the key itself")
+    return text(value)
+
+
 def names(value: object) -> list[str]:
     try:
         return [text(name) for name in (value if isinstance(value, list) and value else re.split(r"\s*,\s*", text(value)))]
@@ -110,6 +116,7 @@ Switch = Annotated[bool, boolean]
 Test = Annotated[bool | None, boolean]
 Name = Annotated[str, text]
 OptionalName = Annotated[str | None, text]
+Identity = Annotated[str, identity]
 Names = Annotated[str | list[str], names]
 Address = Annotated[str, address]
 Url = Annotated[str, https_url]
@@ -128,9 +135,8 @@ def parse(parsers: Mapping[str, Parser], values: Mapping[str, Any]) -> dict[str,
         try:
             parsed[name] = parsers[name](value)
         except ValueError as exc:
-            actual = (
-                "" if isinstance(value, (dict, list)) or name == "pillar" else f", got {value!r}"
-            )  # a pillar may have secrets
+            may_be_secret = isinstance(value, (dict, list)) or name in ("pillar", "identity")
+            actual = "" if may_be_secret else f", got {value!r}"
             errors.append(f"{name}: expected {exc}{actual}.")
     if errors:
         raise ConfigError(errors)

@@ -2,6 +2,8 @@
 
 from typing import Any, Literal, TypedDict
 
+from k8s_core.model.backup import Copy
+
 Status = Literal["running", "ok", "failed", "stopped", "paused"]
 RETCODES: dict[Status, int] = {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}
 FACTS = ("from", "to", "process", "seconds", "away_s", "result", "step")  # of a row of the table
@@ -55,6 +57,10 @@ class Record(TypedDict, total=False):
     result: Status
     retcode: int
     summary: str  # the answer to the command, beside the components that changed
+    backup: str  # the path of the backup that the run made
+    backups: list[Copy]  # of the command of this name, with ``signer`` and ``problems``
+    signer: str
+    problems: list[Any]
     rows: list[TableRow]
     steps: list[Step]
     failures: list[Message]

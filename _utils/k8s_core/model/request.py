@@ -28,7 +28,7 @@ RESTART_LOCK = "turn"  # in ``rollout:ignore``
 
 
 class Workflow(str, enum.Enum):
-    """The master's workflows. Each has an SLS of this name below ``orchestrate/``."""
+    """The master's workflows. Each that is not READ_ONLY has an SLS of this name below ``orchestrate/``."""
 
     DEPLOY = "deploy"
     RENEW = "renew"
@@ -40,9 +40,14 @@ class Workflow(str, enum.Enum):
     ROTATE_ENCRYPTION = "rotate_encryption"
     EVICT = "evict"
     BACKUP = "backup"
+    BACKUPS = "backups"
+    DRILL = "drill"
     RESTORE = "restore"
     DEFRAGMENT = "defragment"
     WORKER = "worker"
+
+
+READ_ONLY = (Workflow.BACKUPS,)  # these wait for no other run, and leave no record
 
 
 @dataclass(frozen=True)
@@ -74,6 +79,8 @@ class Request:
     since: str = ""
     source: Mapping[str, str] = field(default_factory=dict)  # of a restore: file, from or former
     token: str | None = None  # confirms a restore
+    identity: str = ""  # the file with the private key of backups
+    signer: str = ""  # of a backup, as the operator vouches
     worker: Worker | None = None
 
 

@@ -24,6 +24,7 @@ class Result:
     warnings: Sequence[str] = ()
     responses: Mapping[str, Any] = field(default_factory=dict)  # of a state run, by node; None for one that did not respond
     summary: str = ""  # the answer to the command
+    fields: Mapping[str, Any] = field(default_factory=dict)  # for the record
     pending: str = ""  # what the command has not done although nothing failed, in words that follow its name
 
     @property

@@ -33,7 +33,7 @@ SALT_STATE_FUNCTIONS = (
 MODULES = ("k8s_config", "k8s_controller", "k8s_formula", "k8s_salt")
 STATES = (
     *("k8s_binary", "k8s_component", "k8s_encryption", "k8s_endpoint", "k8s_etcd"),
-    *("k8s_health", "k8s_object", "k8s_preflight", "k8s_rehearsal", "k8s_sls"),
+    *("k8s_health", "k8s_object", "k8s_preflight", "k8s_rclone", "k8s_rehearsal", "k8s_sls"),
 )
 MODULE_FILES = ("cmdmod", "groupadd", "systemd_service", "useradd")  # disable_modules takes the name of the file
 EXECUTORS = ("docker", "splay", "sudo", "transactional_update")

@@ -1,73 +1,78 @@
 """
-Pieces of a file, sealed for those who are to read them.
+The encryption of a file on its way between the master and a controller.
 
-What the master tells minions, and what they answer, is seen by its job cache, its event bus and other minions, and a snapshot
-of etcd has secrets. So the receiver makes a key pair once, and the sender seals each piece for it.
+Other minions can read the master's file server and jobs, and the event bus has listeners. So the master makes a key for each
+window of a file, and wraps it for the public key of each controller that takes part. Each piece is authenticated with its offset.
 """
 
 import base64
-import zlib
+from collections.abc import Iterator
+from typing import IO
 
-from cryptography.fernet import Fernet, InvalidToken
+from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives import hashes, serialization
-from cryptography.hazmat.primitives.asymmetric import padding, rsa
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-BITS = 3072
-MOST = 16 << 20  # bytes of a piece; a few of those that are sent could stand for gigabytes
-OAEP = padding.OAEP(mgf=padding.MGF1(hashes.SHA256()), algorithm=hashes.SHA256(), label=None)
-
-PIECE = 600_000  # bytes: sealed, and as text, still less than the MiB that Salt's event bus takes
-MASTER = "master"  # as the reader of a piece
-
-
-def pair() -> tuple[str, str]:
-    """Return a new private and public key (PEM)."""
-    key = rsa.generate_private_key(public_exponent=65537, key_size=BITS)
-    plain = serialization.NoEncryption()
-    private = key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, plain)
-    public = key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
-    return private.decode(), public.decode()
+PIECE = 700_000  # bytes: sealed, and in base64, still less than the MiB that Salt's event bus takes
+SEALED_PIECE = PIECE + 16
+EVENT = "kubernetes_controller/transfer"
+KEY_BYTES = 32
 
 
-def seal(piece: bytes, readers: dict[str, str]) -> dict[str, str]:
-    """
-    Return a piece, encrypted for its readers: ``piece``, and the key for each reader.
-
-    piece
-        What is sent (bytes).
-    readers
-        {name: public key (PEM)}; no reader is named "piece".
-    """
-    key = Fernet.generate_key()
-    keys = {}
-    for name, public in readers.items():
-        reader = serialization.load_pem_public_key(public.encode())
-        if not isinstance(reader, rsa.RSAPublicKey):
-            raise ValueError(f"the key of {name} is no RSA key")
-        keys[name] = base64.b64encode(reader.encrypt(key, OAEP)).decode()
-    return {**keys, "piece": Fernet(key).encrypt(zlib.compress(piece, 1)).decode()}
+def new_key() -> bytes:
+    """Return the key of a window, or the private key of a controller."""
+    return AESGCM.generate_key(8 * KEY_BYTES)
 
 
-def opened(sent: dict[str, str], name: str, private: str) -> bytes:
-    """
-    Return a piece (bytes) that was sealed for one of its readers.
+def public(private: bytes) -> str:
+    raw = X25519PrivateKey.from_private_bytes(private).public_key()
+    return raw.public_bytes(serialization.Encoding.Raw, serialization.PublicFormat.Raw).hex()
 
-    sent
-        What ``seal`` returned.
-    name, private
-        The reader, and its private key (PEM).
 
-    Raises ValueError if it was sealed for another key, or is no such piece: whoever took a node over can send anything.
-    """
-    reader = serialization.load_pem_private_key(private.encode(), None)
-    if not isinstance(reader, rsa.RSAPrivateKey):
-        raise ValueError(f"the key of {name} is no RSA key")
+def wrap(key: bytes, recipient: str) -> str:
+    """Raises ValueError if ``recipient`` is no public key."""
+    ephemeral = new_key()
+    return public(ephemeral) + encrypt(_shared(ephemeral, recipient), 0, key).hex()
+
+
+def unwrap(wrapped: str, private: bytes) -> bytes:
+    return decrypt(_shared(private, wrapped[: 2 * KEY_BYTES]), 0, bytes.fromhex(wrapped[2 * KEY_BYTES :]))
+
+
+def encrypt(key: bytes, offset: int, piece: bytes) -> bytes:
+    return AESGCM(key).encrypt(offset.to_bytes(12, "big"), piece, None)
+
+
+def decrypt(key: bytes, offset: int, piece: bytes) -> bytes:
+    """Raises ValueError for a piece that was changed, or belongs to another key or offset."""
     try:
-        packed = Fernet(reader.decrypt(base64.b64decode(sent[name]), OAEP)).decrypt(sent["piece"].encode())
-        unpacked = zlib.decompressobj()
-        piece = unpacked.decompress(packed, MOST)
-    except (AttributeError, InvalidToken, KeyError, TypeError, zlib.error) as exc:
-        raise ValueError(f"no sealed piece ({type(exc).__name__})") from exc
-    if not unpacked.eof:
-        raise ValueError("the piece is too large, or not whole")
-    return piece
+        return AESGCM(key).decrypt(offset.to_bytes(12, "big"), piece, None)
+    except InvalidTag:
+        raise ValueError(f"the piece at byte {offset} cannot be decrypted") from None
+
+
+def seal(file: IO[bytes], key: bytes, offset: int, end: int) -> Iterator[bytes]:
+    """Yield the encrypted pieces of a file from ``offset`` to ``end``."""
+    file.seek(offset)
+    while offset < end and (piece := file.read(min(PIECE, end - offset))):
+        yield encrypt(key, offset, piece)
+        offset += len(piece)
+
+
+def unseal(window: IO[bytes], key: bytes, offset: int) -> Iterator[bytes]:
+    """The reverse of ``seal``. ``window`` has the pieces one after another."""
+    while piece := window.read(SEALED_PIECE):
+        yield decrypt(key, offset, piece)
+        offset += PIECE
+
+
+def as_text(piece: bytes) -> str:
+    """Returners and other listeners of Salt cannot take binary data."""
+    return base64.b64encode(piece).decode()
+
+
+def _shared(private: bytes, other: str) -> bytes:
+    secret = X25519PrivateKey.from_private_bytes(private).exchange(X25519PublicKey.from_public_bytes(bytes.fromhex(other)))
+    return HKDF(hashes.SHA256(), KEY_BYTES, salt=None, info=EVENT.encode()).derive(secret)

@@ -53,6 +53,7 @@ class NodeStatus(TypedDict, total=False):
     good: list[str]  # of these two, those with a generation that has passed its gate
     data: bool  # it has data of a managed etcd
     keys: InUse
+    backup_keys: str  # the digest of the master's part of backups that it has
     member: MemberStatus
     due: list[str]  # the components for which a run would find something to do
     converged: bool  # a test run of all else found nothing to do; missing if there was none

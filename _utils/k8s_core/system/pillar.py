@@ -89,6 +89,13 @@ def components(fresh: bool = False) -> Components:
     return cast(Components, load(fresh=fresh).get("components", {}))
 
 
+def remotes() -> dict[str, Any]:
+    """Return ``backups:remotes`` with their credentials, which the configuration leaves out."""
+    return {
+        str(name): options for name, options in (_declared(__pillar__).get("backups", {}).get("remotes") or {}).items() if options
+    }
+
+
 def api_server() -> Row:
     """Return the row of this node's API server; raise FormulaError if none is declared here."""
     row = components().get("kube-apiserver")

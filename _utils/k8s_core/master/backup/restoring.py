@@ -16,9 +16,10 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
 from k8s_core.master import cluster
-from k8s_core.master.backup import sets, transfer
+from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.step import Run, Stopped
 from k8s_core.master.transport import Transport
+from k8s_core.model.backup import Contents
 from k8s_core.model.config.rows import Config
 from k8s_core.system import files
 
@@ -34,47 +35,53 @@ def plan(directory: str) -> Plan:
     return files.load(os.path.join(directory, PLAN))
 
 
-def propose(run: Run, source: dict[str, str]) -> Plan:
+def refuse_unfinished(config: Config) -> None:
+    directory = config["backups"]["sets"]
+    if (before := plan(directory)).get("state") == BEGUN:
+        raise FormulaError(
+            f"{_unfinished(before)}\nTo abandon it and restore something else, first remove {os.path.join(directory, PLAN)}."
+        )
+
+
+def propose(run: Run, source: dict[str, str], contents: Contents | None) -> Plan:
     """
     Bring a snapshot to all controllers, let one of them try it, and return the plan with the question for the operator
     (``said``).
 
     source
-        ``file`` (a set or a snapshot on the master), ``from`` (a controller whose own data count) or ``former`` (the name of a
-        restore, whose former data count).
+        ``file`` (a path on the master, or the name of a backup), ``from`` (a controller whose own data count) or ``former`` (the
+        name of a restore, whose former data count).
+    contents
+        Of that file, whose snapshot is staged.
 
     Nothing that serves is touched. If it fails, an earlier plan can still be confirmed.
     """
     directory = run.config["backups"]["sets"]
-    sets.provide(directory)
-    before = plan(directory)
-    if before.get("state") == BEGUN:
-        raise FormulaError(
-            f"{_unfinished(before)}\nTo abandon it and restore something else, first remove {os.path.join(directory, PLAN)}."
-        )
-    while (name := time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())) == before.get("name"):
+    catalog.provide(directory)
+    while (name := time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())) == plan(directory).get("name"):
         time.sleep(0.2)
     try:
-        made = _try(run, source, name, os.path.join(directory, f"restore-{name}.db.gz"))
+        made = _try(run, source, contents, name, os.path.join(directory, f"restore-{name}.db.gz"))
         _write(directory, made)
     finally:
         _clear(directory)
     return made
 
 
-def _try(run: Run, source: dict[str, str], name: str, path: str) -> Plan:
+def _try(run: Run, source: dict[str, str], contents: Contents | None, name: str, path: str) -> Plan:
     cfg, transport, nodes = run.config, run.transport, list(run.config["controllers"])
-    found = _snapshot(transport, nodes, name, source, path)
-    transfer.deliver(transport, nodes, name, path)
+    if contents:
+        files.move(catalog.staged(run), path)
+    found = {"taken": contents.taken, "size": contents.size} if contents else _fetch_own(run, nodes, name, source, path)
+    _deliver(run, {**found, "name": name, "path": path})
     found |= transfer.ask(transport, nodes, "check", {"name": name})[nodes[0]]
     known = transfer.ask(transport, nodes, "known", {"name": name})
     live = [node for node, said in known.items() if said["whole"]]
-    if not live:
-        _refuse_unreadable(cfg, source.get("file", ""))
+    if contents and not live:
+        _refuse_unreadable(cfg, contents)
     tried = transfer.ask(transport, live[:1], "rehearse", {"name": name}) if live else {}
-    reports = {node: response["keys"] for node, response in known.items() if "keys" in response}
-    # The rehearsal used the node's keys, not the set's.
-    sets.verify(source.get("file", ""), cfg["pki"], reports)
+    if contents:  # the rehearsal used the node's keys, not the backup's
+        keys.verify(contents, cfg["pki"], {node: response["keys"] for node, response in known.items() if "keys" in response})
     for node, said in tried.items():
         found |= {**said, "node": node}
     made = {"name": name, "source": source, "state": ASKED, "at": time.time(), "path": path, **found}
@@ -85,15 +92,16 @@ def _unfinished(made: Plan) -> str:
     return f"The restore {made['name']} has begun and is not complete. To continue: {command(made['source'], made['name'])}"
 
 
-def _refuse_unreadable(cfg: Config, file: str) -> None:
-    """Raise FormulaError if nobody could read the Secrets of a set. For where no controller can try it."""
-    if lost := sets.lost_keys(file, cfg["pki"]):
+def _refuse_unreadable(cfg: Config, contents: Contents) -> None:
+    """Raise FormulaError if nobody could read the Secrets of a backup. For where no controller can try it."""
+    file = contents.label
+    if lost := keys.lost(contents, cfg["pki"]):
         raise FormulaError(
             f"{cfg['pki']['directory']} does not have the encryption keys of {file} ({', '.join(lost)}), so the "
             "Secrets in the file could not be read. Move the content of that directory away, and run this again: then the master "
             "takes all certificates and keys from the file."
         )
-    if lacking := sets.undeclared_keys(file, cfg["encryption"]):
+    if lacking := keys.undeclared(contents, cfg["encryption"]):
         raise FormulaError(
             f"kubernetes_controller:encryption lacks {', '.join(lacking)}, with which the data in {file} are encrypted, so "
             "the API servers could not read them. Name that there, too, and run this again."
@@ -172,7 +180,7 @@ def carry_out(run: Run, source: dict[str, str], confirm: str) -> Plan:
     if made["state"] == DONE:
         return made
     if made["state"] == ASKED:
-        transfer.deliver(transport, nodes, confirm, made["path"])  # a node may have been installed again since
+        _deliver(run, made)  # a node may have been installed again since
         known = transfer.ask(transport, nodes, "known", {"name": confirm})
         bump = max(0, *(said["revision"] - made["revision"] for said in known.values())) + BUMP
         whole, joining = ([node for node, said in known.items() if said[key]] for key in ("whole", "joins"))
@@ -180,7 +188,7 @@ def carry_out(run: Run, source: dict[str, str], confirm: str) -> Plan:
         _write(directory, made)
     order = {"name": confirm, "bump": made["bump"], "token": f"{cfg['cluster']['name']}-{confirm}"}
     if any(said.get("step") is None for said in transfer.ask(transport, nodes, "known", order).values()):
-        transfer.deliver(transport, nodes, confirm, made["path"])
+        _deliver(run, made)
     transfer.ask(transport, nodes, "prepare", order)
     if run.stop_requested():  # from here on, the way to a cluster that serves leads forward
         raise Stopped
@@ -215,10 +223,15 @@ def away_s(stopped: list[float | None], ready: list[float | None]) -> float | No
     return round(min(filter(None, ready)) - max(filter(None, stopped)), 1)
 
 
-def _snapshot(transport: Transport, nodes: list[str], name: str, source: dict[str, str], path: str) -> dict[str, Any]:
-    """Put the snapshot of a source at a path on the master, and return what is known of it."""
-    if source.get("file"):
-        return sets.snapshot(source["file"], path)
+def _deliver(run: Run, made: Plan) -> None:
+    """A controller needs room for the snapshot, and for the data that are made from it."""
+    order = {"name": made["name"], "what": "snapshot", "unpacked": 2 * made.get("size", 0)}
+    transfer.deliver(run, list(run.config["controllers"]), order, made["path"])
+
+
+def _fetch_own(run: Run, nodes: list[str], name: str, source: dict[str, str], path: str) -> dict[str, Any]:
+    """Put the data that a controller has, or had, at a path on the master, and return what is known of them."""
+    transport = run.transport
     order = {"name": name, "own": True, **({"former": source["former"]} if source.get("former") else {})}
     asked = [source["from"]] if source.get("from") else nodes
     unknown = set(asked) - set(nodes)
@@ -234,9 +247,9 @@ def _snapshot(transport: Transport, nodes: list[str], name: str, source: dict[st
     if not found:
         raise FormulaError("\n".join(faults))
     node = max(found, key=lambda one: found[one]["revision"])
-    transfer.fetch(transport, node, found[node], path)
+    transfer.fetch(run, node, found[node], path)
     transfer.ask(transport, [one for one in found if one != node], "clear", {"name": name})
-    return {"taken": f"what {node} has{' had before' * ('former' in source)}"}
+    return {"taken": f"what {node} {'had before' if 'former' in source else 'has'}", "size": found[node].get("totalSize", 0)}
 
 
 def _stop(transport: Transport, nodes: list[str], order: dict[str, Any], whole: list[str]) -> None:

@@ -1,104 +1,252 @@
 """
-Bring a snapshot from a node to the master and the other way round, in sealed pieces, by Salt's own way.
+Move a file between the master and controllers through Salt's own channels, in windows of sealed pieces, one job each.
 
-Neither the master nor the minions have to reach each other in another way, and no file server shows the file to others.
+| direction | channel | if the master does not offer it |
+| to the master | ``cp.push``, with ``file_recv: True`` | events |
+| to controllers | the file server, from a root that the master can write to | the arguments of jobs |
+
+A window is deleted as soon as it has arrived. Only the arguments of jobs stay, in the job cache.
 """
 
-import gzip
+import base64
+import contextlib
+import hashlib
+import os
+import secrets
 import shutil
+import time
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master import minion_keys
+from k8s_core.master.step import Run, Stopped
 from k8s_core.master.transport import Transport
-from k8s_core.model import sealed
-from k8s_core.model.sealed import MASTER, PIECE
-from k8s_core.system import checksums, files, run
+from k8s_core.model import backup, sealed
+from k8s_core.model.sealed import PIECE
+from k8s_core.system import backups, checksums, files
+from k8s_core.system.run import last_line
 
-GZIP = b"\x1f\x8b"
+WINDOW = 148 * PIECE  # sealed, it is within Salt's default file_recv_max_size
+EVENT_WINDOW = 32 * PIECE  # which is held in memory
+ATTEMPTS = 3  # of a window
+PROGRESS_S = 2
+DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
 ACTIVITIES = {  # for the operator, who waits
     "save": "making a snapshot of the data", "give": "fetching the snapshot", "take": "sending the snapshot",
     "check": "verifying the snapshot", "rehearse": "trying the snapshot", "prepare": "writing the data of the snapshot",
     "stop": "stopping all components", "replace": "exchanging the data", "start": "starting all components",
+    "drill": "starting an API server on the backup",
 }  # fmt: skip
+NO_PUSH = "This transfer uses the event bus, and slows other Salt commands. `file_recv: True` on the master is much faster."
+NO_ROOT = (
+    "The file server cannot serve this transfer, so it uses jobs: that is slow, and the ciphertext stays in the job cache. "
+    "Add a directory to file_roots that the master's user can write to."
+)
+Order = dict[str, Any]
 
 
-def ask(transport: Transport, nodes: list[str], step: str, order: dict[str, Any]) -> dict[str, dict[str, Any]]:
+def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> dict[str, dict[str, Any]]:
     """Let controllers do a step of ``k8s_backup.step``, and return their results. Raises FormulaError unless all have done it."""
-    activity = ACTIVITIES.get(step, "") + (f" ({order['offset'] >> 20} MiB by now)" if "offset" in order else "")
-    responses, errors = transport.call(nodes, "k8s_backup.step", step, order, activity=activity), []
+    results, errors = ask_any(transport, nodes, step, order)
+    if errors:
+        raise FormulaError("\n".join(errors))
+    return results
+
+
+def ask_any(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> tuple[dict[str, dict[str, Any]], list[str]]:
+    """Return the results of the controllers that have done a step, and an error for each other one."""
+    responses = transport.call(nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""))
+    results, errors = {}, []
     for node in nodes:
         if node not in responses:
             errors.append(f"{node}: {minion_keys.no_response(node, minion_keys.known(transport.opts))}")
         elif not isinstance(responses[node], dict):
-            errors.append(f"{node}: {run.last_line(str(responses[node]))}")
+            errors.append(f"{node}: {last_line(str(responses[node]))}")
         elif "fault" in responses[node]:
             errors.append(f"{node}: {responses[node]['fault']}")
-    if errors:
-        raise FormulaError("\n".join(errors))
-    return responses
+        else:
+            results[node] = responses[node]
+    return results, errors
 
 
-def fetch(transport: Transport, node: str, offered: dict[str, Any], target: str) -> str:
+class Progress:
+    """Prints size and rate now and then, and stops the transfer between two windows if the operator asks for that."""
+
+    def __init__(self, run: Run, activity: str, size: int, offset: int) -> None:
+        self._run, self._activity, self._size, self._first = run, activity, size, offset
+        self._began = self._shown = time.monotonic()
+        if offset:
+            run.say(f"{activity}: continuing after {backup.size(offset)}")
+
+    def reached(self, offset: int) -> None:
+        now = time.monotonic()
+        if now - self._shown > PROGRESS_S or (offset >= self._size and self._size > PIECE):
+            rate = backup.size((offset - self._first) / max(now - self._began, 0.001))
+            self._run.say(f"{self._activity}: {backup.size(offset)} of {backup.size(self._size)}, {rate}/s")
+            self._shown = now
+        if offset < self._size and self._run.stop_requested():
+            raise Stopped
+
+
+def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
     """
-    Fetch to the master the snapshot that a node made ready. Returns its path.
-
-    offered
-        What the node's step ``save`` found.
-    target
-        Path of the file to write, which is compressed (gzip).
+    Fetch the file that a node offers to the path ``target``. It continues with ``target``.part if that is there.
 
     Raises FormulaError if the node sends anything else: somebody may have taken it over.
     """
-    private, public = sealed.pair()
-    scratch = f"{target}.part"
+    partial = f"{target}.part"
     try:
-        with open(scratch, "wb", opener=files.private) as file:
-            while file.tell() < int(offered["size"]):
-                order = {"path": offered["path"], "offset": file.tell(), "public": public}
-                if not file.write(sealed.opened(ask(transport, [node], "give", order)[node], MASTER, private)):
-                    raise ValueError("it ended before its end")
+        size, digest = int(offer["size"]), hashlib.sha256()
+        with open(partial, "a+b", opener=files.private) as file:
+            backups.require_room(os.path.dirname(target), size - file.tell(), f"the file from {node}")
+            file.truncate(min(file.tell(), size) // PIECE * PIECE)
+            file.seek(0)
+            while block := file.read(backup.MIB):
+                digest.update(block)
+            for piece in _pieces(run, node, offer, file.tell(), size):
+                digest.update(piece)
+                file.write(piece)
+        if digest.hexdigest() != offer["sha256"]:
+            raise ValueError("its checksum differs")
     except (KeyError, TypeError, ValueError) as exc:
-        raise FormulaError(f"{node} sent no snapshot: {exc}. Run this again.") from exc
-    if _sha256(scratch) != offered.get("sha256"):
-        raise FormulaError(f"{scratch} is not what {node} sent. Run this again.")
-    files.move(scratch, target)
-    return target
+        with suppress(FileNotFoundError):
+            os.unlink(partial)
+        raise FormulaError(f"{node} did not send the file that it offered: {exc}. Run this again.") from exc
+    os.replace(partial, target)
 
 
-def deliver(transport: Transport, nodes: list[str], name: str, source: str) -> bool:
+def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: int) -> Iterator[bytes]:
+    opts, failures = run.transport.opts, 0
+    limit = int(opts.get("file_recv_max_size", 0)) * backup.MIB // sealed.SEALED_PIECE * PIECE if opts.get("file_recv") else 0
+    progress, advised = Progress(run, f"fetching from {node}", size, offset), False
+    while offset < size:
+        if not limit and not advised and size > EVENT_WINDOW:
+            run.say(NO_PUSH)
+            advised = True
+        key, before = sealed.new_key(), offset
+        end = min(size, offset + (min(WINDOW, limit) or EVENT_WINDOW))
+        order = {"path": offer["path"], "offset": offset, "end": end, "keys": {node: sealed.wrap(key, offer["public"])}}
+        for piece in (_pushed if limit else _published)(run, node, order, key):
+            if len(piece) != min(PIECE, end - offset) or not piece:
+                raise ValueError("a piece has the wrong size")
+            offset += len(piece)
+            yield piece
+        if offset == before and limit:  # such as a minion below a syndic, or a master that was not restarted
+            limit = 0
+        elif offset == before and (failures := failures + 1) == ATTEMPTS:
+            raise FormulaError(f"The events of {node} do not reach this master. Is max_event_size below its default of 1 MiB?")
+        progress.reached(offset)
+
+
+def _pushed(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
+    cache = run.transport.opts["cachedir"]
+    directory, name = os.path.join(cache, "minions", node, "files", DIRECTORY), secrets.token_hex(8)
+    shutil.rmtree(directory, ignore_errors=True)  # of a run that was killed
+    backups.require_room(cache, order["end"] - order["offset"], "the transfer")
+    try:
+        ask(run.transport, [node], "give", {**order, "upload": f"/{DIRECTORY}/{name}"})
+        path = os.path.join(directory, name)
+        if os.path.exists(path) and os.path.getsize(path) >= order["end"] - order["offset"]:
+            with open(path, "rb") as window:
+                yield from sealed.unseal(window, key, order["offset"])
+    finally:
+        shutil.rmtree(directory, ignore_errors=True)
+
+
+def _published(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
+    """Events may be lost or overtake each other. The next window begins at the first piece that is missing."""
+    offsets, pieces = range(order["offset"], order["end"], PIECE), {}
+
+    def receive(event: Mapping[str, Any]) -> None:
+        with suppress(KeyError, TypeError, ValueError):  # such as a late one of the window before
+            if event["offset"] in offsets:
+                pieces[event["offset"]] = sealed.decrypt(key, int(event["offset"]), base64.b64decode(event["piece"]))
+
+    with run.transport.listening(sealed.EVENT, receive):
+        ask(run.transport, [node], "give", {**order, "upload": ""})
+    for offset in offsets:
+        if offset not in pieces:
+            return
+        yield pieces.pop(offset)
+
+
+def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
     """
-    Bring a snapshot from the master to those controllers that lack it. Returns whether any did.
+    Bring a file of the master to those controllers that lack it. Returns whether any did.
 
-    name
-        Of the restore.
-    source
-        Path of the snapshot on the master, compressed (gzip).
+    ``order`` tells the step ``expect`` what the file is, and with ``unpacked`` how many more bytes it needs there.
     """
-    waiting = ask(transport, nodes, "expect", {"name": name, "sha256": _sha256(source)})
-    readers = {node: said["public"] for node, said in waiting.items() if said["public"]}
-    path = waiting[nodes[0]]["path"]
-    with open(source, "rb") as file:
-        while readers and (piece := file.read(PIECE)):
-            order = {"path": path, "offset": file.tell() - len(piece), "sent": sealed.seal(piece, readers)}
-            ask(transport, list(readers), "take", order)
-    return bool(readers)
+    size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
+    room = size + min(size, WINDOW) + order.get("unpacked", 0)
+    states = ask(run.transport, nodes, "expect", {**order, "size": size, "sha256": sha256, "room": room})
+    offsets = {node: int(state["offset"]) // PIECE * PIECE for node, state in states.items() if state["offset"] < size}
+    if not offsets:
+        return False
+    offset = min(offsets.values())
+    progress = Progress(run, f"sending to {', '.join(offsets)}", size, offset)
+    with _served_directory(run) as directory, open(source, "rb") as file:
+        served = directory  # until a controller does not find a window there
+        while offset < size:
+            key, end = sealed.new_key(), min(size, offset + (WINDOW if served else PIECE))
+            waiting = [node for node in offsets if offsets[node] < end]
+            window: Order = {"offset": offset, "size": size, "sha256": sha256}
+            window["keys"] = {node: sealed.wrap(key, states[node]["public"]) for node in waiting}
+            window |= {f"{name}s": {node: states[node][name] for node in waiting} for name in ("path", "target")}
+            pieces = sealed.seal(file, key, offset, end)
+            window |= _serve(*served, pieces) if served else {"data": sealed.as_text(b"".join(pieces))}
+            results = ask(run.transport, waiting, "take", window)
+            offsets |= {node: end for node in waiting if results[node]["received"]}
+            if min(offsets.values()) < end:
+                if not served:
+                    raise FormulaError(f"{', '.join(waiting)} did not take the file. Run this again.")
+                served = None
+            else:
+                offset = end
+                progress.reached(offset)
+            if not served and size > EVENT_WINDOW and NO_ROOT not in run.warnings:
+                run.say(NO_ROOT)
+                run.warnings.append(NO_ROOT)
+    return True
 
 
-def compress(source: str, target: str) -> str:
-    """Write a compressed copy (gzip) of a file on the master, unless it is compressed already. Returns its path."""
-    scratch = f"{target}.part"
-    with open(source, "rb") as file, open(scratch, "wb", opener=files.private) as copy:
-        compressed = file.read(len(GZIP)) == GZIP
-        file.seek(0)
-        if compressed:
-            shutil.copyfileobj(file, copy)
-        else:
-            with gzip.GzipFile("", "wb", 1, copy, 0) as packed:  # the same file is always the same, whenever it is packed
-                shutil.copyfileobj(file, packed)
-    files.move(scratch, target)
-    return target
+def _serve(saltenv: str, directory: str, pieces: Iterator[bytes]) -> Order:
+    """Replace the window on the file server. Each has its own name, because Salt caches checksums by path and time."""
+    for name in os.listdir(directory):
+        os.unlink(os.path.join(directory, name))
+    name = secrets.token_hex(8)
+    with open(os.path.join(directory, name), "wb") as window:
+        window.writelines(pieces)
+    return {"url": f"salt://{DIRECTORY}/{os.path.basename(directory)}/{name}", "saltenv": saltenv}
 
 
-def _sha256(path: str) -> str:
-    return checksums.digests(path)["sha256"]
+@contextlib.contextmanager
+def _served_directory(run: Run) -> Iterator[tuple[str, str] | None]:
+    """Yield the environment and the path of a new directory in a file root; None if no root can be written."""
+    by_environment = run.transport.opts.get("file_roots") or {}
+    roots = [(saltenv, root) for saltenv, paths in by_environment.items() if saltenv != "__env__" for root in paths]
+    roots.sort(key=lambda entry: os.path.isdir(f"{entry[1]}/kubernetes_controller"))  # a checkout is the last choice
+    for saltenv, root in roots:
+        parent = os.path.join(root, DIRECTORY)
+        directory = os.path.join(parent, f"run-{os.getpid()}-{secrets.token_hex(4)}")
+        try:
+            for orphan in files.orphans(f"{parent}/run-*"):
+                shutil.rmtree(orphan)
+            os.makedirs(directory)
+            backups.require_room(directory, WINDOW, "the transfer")
+        except (OSError, FormulaError) as exc:
+            log_ignored(exc)
+            _remove(directory)
+            continue
+        try:
+            yield saltenv, directory
+        finally:
+            _remove(directory)
+        return
+    yield None
+
+
+def _remove(directory: str) -> None:
+    shutil.rmtree(directory, ignore_errors=True)
+    with suppress(OSError):  # the run of another cluster may use it
+        os.rmdir(os.path.dirname(directory))

@@ -2,7 +2,7 @@
 
 import os
 from collections.abc import Iterable, Mapping
-from typing import Any
+from typing import Any, cast
 
 from k8s_core.model import result as responses
 from k8s_core.model.config.schema import ORDER
@@ -72,6 +72,7 @@ class Recorder:
             _add(record["others"], message)
         for warning in [result.message] if result.outcome is Outcome.PAUSED else result.warnings:
             _add(record["warnings"], warning.strip())
+        record.update(cast(Record, result.fields))
         if result.summary:
             record["summary"] = result.summary
         if result.pending:

@@ -48,9 +48,13 @@ class Reporter:
         return f"the {self.record['what']} of {self.record['started']}"
 
     @contextlib.contextmanager
-    def recording(self, directory: str) -> Iterator[None]:
-        """Keep the record in ``directory``. At the end, all lines are printed."""
+    def recording(self, directory: str | None) -> Iterator[None]:
+        """Keep the record in ``directory``, if there is one. At the end, all lines are printed."""
         self.record["turn"] = "" if self.record["test"] else "another run"
+        if directory is None:
+            with self._printer:
+                yield
+            return
         try:
             self._path = store.create(directory, self.record["started"])
             self.location = f"Record: {self._path}.json, log: {os.path.basename(self._path)}.log"
@@ -108,6 +112,9 @@ class Reporter:
         if self._recorder.progress(node, event, time.time()):
             text = " ".join(str(event.get("said")).split())[:MAX_LINE_CHARS]
             self._line(f"{event['component']:<23}  {word(event.get('step')):<8}  {text}", node)
+
+    def note(self, text: str) -> None:
+        self._line(text)
 
     def waiting(self, nodes: Sequence[str], activity: str, stopping: bool) -> None:
         if stopping and not self._stopping:

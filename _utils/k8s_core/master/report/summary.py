@@ -6,6 +6,7 @@ from collections.abc import Iterable, Sized
 from typing import Any, Literal
 
 from k8s_core.errors import log_ignored
+from k8s_core.master.report import terminal
 from k8s_core.model.record import UNKNOWN, Message, Record, TableRow
 from k8s_core.system import clock
 from k8s_core.system.pki import expiry
@@ -27,10 +28,17 @@ def summary(record: Record) -> str:
         nodes = [node for node in record["nodes"] if node not in listed and (node in others) is has_others]
         if nodes and (rows or has_others):
             blocks.append(f"{label}: {', '.join(nodes)}")
-    for heading, text in [*headed(record, "unknown"), *headed(record, "failures")]:
-        blocks.append("\n".join([heading, *(f"    {line}" for line in text.splitlines())]))
+    blocks += map(_section, [*headed(record, "unknown"), *headed(record, "failures")])
     ending = [_first_to_expire(record.get("certificates") or {}), verdict(record), *record.get("behind", []), *outage(record)]
     return "\n\n".join([*blocks, *record.get("warnings", []), "\n".join(filter(None, ending))])
+
+
+def failures(record: Record) -> str:
+    return "\n\n".join(map(_section, headed(record, "failures"))) or verdict(record)
+
+
+def _section(section: tuple[str, str]) -> str:
+    return "\n".join([section[0], *(f"    {line}" for line in section[1].splitlines())])
 
 
 def outage(record: Record) -> list[str]:
@@ -128,8 +136,7 @@ def _table(rows: list[TableRow], record: Record) -> str:
         )
         for row in rows
     ]  # fmt: skip
-    widths = [max(len(str(line[column])) for line in cells) for column in range(len(HEADINGS))]
-    return "\n".join("  ".join(f"{cell!s:<{width}}" for cell, width in zip(line, widths, strict=True)).rstrip() for line in cells)
+    return terminal.table(cells)
 
 
 def _running(what: object) -> str:

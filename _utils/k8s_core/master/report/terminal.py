@@ -2,7 +2,7 @@
 
 import sys
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import suppress
@@ -30,6 +30,11 @@ def printable(text: str) -> str:
 
 def line(source: str, text: str) -> str:
     return f"{time_of_day(time.time())}  {source:<12}  {' '.join(text.splitlines())}"
+
+
+def table(rows: Sequence[Sequence[object]]) -> str:
+    widths = [max(len(str(cell)) for cell in column) for column in zip(*rows, strict=True)]
+    return "\n".join("  ".join(f"{cell!s:<{width}}" for cell, width in zip(row, widths, strict=True)).rstrip() for row in rows)
 
 
 def time_of_day(seconds: float) -> str:

@@ -1,14 +1,24 @@
-"""Steps of a backup and of a restore."""
+"""Steps of backups, drills and restores."""
 
+import os
+import tempfile
+import time
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.backup import restoring, sets
+from k8s_core.master import plan
+from k8s_core.master.backup import age, catalog, drill, keys, making, part, restoring, signing, transfer
+from k8s_core.master.pki import material
+from k8s_core.master.report import backups as listing
 from k8s_core.master.step import Run, Step
+from k8s_core.model import backup, messages
+from k8s_core.model.backup import Contents
+from k8s_core.model.encryption import configuration
 from k8s_core.model.result import Outcome, Result
 
 UNTOUCHED = "Nothing was stopped, and no data were changed."
+SKIP = "backup"  # in ``rollout:ignore``
 
 
 @dataclass(frozen=True)
@@ -18,32 +28,155 @@ class WriteBackup(Step):
 
     def execute(self, run: Run) -> Result:
         if run.test:
-            message = f"A set would be written to {run.config['backups']['sets']}."
-            return Result(message, Outcome.PLANNED, warnings=sets.sources(run.config, run.cluster)[1], summary=message)
-        backup = sets.make(run)
-        message = f"{backup.path} has {backup.mib} MiB, with a snapshot by {backup.node}."
-        return Result(message, changes={backup.path: "made"}, warnings=backup.warnings, summary=message)
+            message = f"A backup would be written to {run.config['backups']['sets']}."
+            return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
+        made = making.make(run, resume=True)
+        message = f"{made.path} has {backup.size(os.path.getsize(made.path))}, with a snapshot by {made.node}."
+        try:
+            message += f" A verified copy is at {making.upload(run, made.path)}." if run.config["backups"]["destination"] else ""
+        except FormulaError as exc:
+            return Result(f"{message} It was NOT uploaded: {exc}", Outcome.FAILED, warnings=made.warnings)
+        return Result(message, changes={made.path: "made"}, warnings=made.warnings, summary=message, fields={"backup": made.path})
 
     def explain(self, error: Exception, run: Run) -> str:
         return f"There is no new backup: {error}"
 
 
 @dataclass(frozen=True)
+class BackUpFirst(Step):
+    """Before a risky change. One that repairs the cluster or locks an attacker out is not ``required`` to wait for a backup."""
+
+    title: str = "There is a backup from before the change"
+    required: bool = True
+    part = "backup"
+
+    def attempt(self, run: Run) -> Result:
+        if SKIP in run.config["rollout"]["ignore"]:
+            return Result("No backup is taken, as requested.")
+        result = super().attempt(run)
+        if result.outcome is not Outcome.FAILED:
+            return result
+        # The credentials of an external etcd need not allow a snapshot.
+        if self.required and run.config["etcd"]["managed"]:
+            return replace(result, message=f"No backup could be taken first: {result.message}\n{messages.override(SKIP)}")
+        return Result("It goes on without one.", warnings=[*result.warnings, f"No backup could be taken first: {result.message}"])
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            making.sources(run.config, run.cluster)
+            directory = run.config["backups"]["sets"]
+            return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
+        made = making.make(run, resume=False)
+        try:
+            copy = f", and at {making.upload(run, made.path)}" if run.config["backups"]["destination"] else ""
+        except FormulaError as exc:
+            copy = ""
+            made.warnings.append(f"{made.path} was not uploaded: {exc}")
+        message = f"The backup from before this change is {made.path}{copy}."
+        return Result(message, changes={made.path: "made"}, warnings=[*made.warnings, message], fields={"backup": made.path})
+
+
+@dataclass(frozen=True)
+class RefreshBackupKeys(Step):
+    """Give the controllers the master's part for their scheduled backups. A failure is a warning: the cluster works without."""
+
+    title: str = "Scheduled backups have the present keys and pillar"
+    keys_only: bool = False  # before a rollout: a pillar that may yet fail is no reason to replace the part
+    part = "backup"
+
+    def attempt(self, run: Run) -> Result:
+        result = super().attempt(run)
+        warning = f"Scheduled backups lack the present keys or pillar, so they cannot rebuild the cluster: {result.message}"
+        return Result("See the warning.", warnings=[*result.warnings, warning]) if result.outcome is Outcome.FAILED else result
+
+    def execute(self, run: Run) -> Result:
+        config, statuses = run.config, run.cluster.nodes
+        if not age.is_installed():
+            raise FormulaError(f"{age.MISSING} Then run `salt-run k8s_rollout.deploy`.")
+        if run.test and not material.begun(config["pki"]):
+            return Result("The controllers would get the keys and the pillar for backups, encrypted.", Outcome.PLANNED)
+        run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"])
+        own = part.collect(run, plan.target_releases(config, run.cluster))
+        digest, compared = own.digest(config), 1 if self.keys_only else 2
+        held = {node: status.get("backup_keys", "") for node, status in statuses.items() if status["live"] or not self.keys_only}
+        nodes = [node for node in held if held[node].split(":")[:compared] != digest.split(":")[:compared]]
+        if not nodes:
+            return Result("They have.", warnings=own.warnings)
+        changes = dict.fromkeys(nodes, "the master's part of backups")
+        if run.test:
+            return Result(f"{', '.join(nodes)} would get the keys and the pillar for backups, encrypted.", run.changed, changes)
+        making.require_keys(config, run.cluster)  # or an older master would replace the right keys with wrong ones
+        with tempfile.NamedTemporaryFile() as file:
+            file.write(part.as_archive(part.seal(config, own, part.facts(config, _live_encryption(run)))))
+            file.flush()
+            transfer.deliver(run, nodes, {"what": "keys"}, file.name)
+        for node in nodes:
+            statuses[node]["backup_keys"] = digest
+        return Result(
+            f"{', '.join(nodes)} got the keys and the pillar for backups, encrypted.", changes=changes, warnings=own.warnings
+        )
+
+
+def _live_encryption(run: Run) -> list[configuration.Entry]:
+    """Return what any controller reads with, as far as the master knows these keys. A controller must not name others."""
+    names, entries = material.key_names(run.config), list[configuration.Entry]()
+    for node, live in run.transport.call(run.cluster.nodes, "k8s_encryption.live").items():
+        if not configuration.judged({node: live}, names) and live["providers"] != configuration.flat(run.config["encryption"]):
+            entries = configuration.reading_also(entries, live["providers"])
+    return entries or run.config["encryption"]
+
+
+@dataclass(frozen=True)
+class ListBackups(Step):
+    title: str = "The backups are listed"
+    part = "backups"
+
+    def execute(self, run: Run) -> Result:
+        copies, errors = catalog.copies(run)
+        lines = [listing.table(copies, time.time()), *(f"NOT LISTED: {error}" for error in errors)]
+        if signer := signing.own_signer(run.config["pki"]["directory"]):
+            lines.append(f"Your identity file should have the line `{signing.LINE.format(signer)}`.")
+        fields = {"backups": copies, "signer": signer, "problems": errors}
+        return Result("Listed.", summary="\n".join(lines), fields=fields)
+
+
+@dataclass(frozen=True)
+class ProveBackup(Step):
+    title: str = "The backup passes a drill"
+    source: str = ""  # a file or a name; "" for the newest
+    part = "drill"
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            chosen = drill.choose(run, self.source)[0]
+            message = f"{chosen if isinstance(chosen, str) else chosen['path']} would be tried on one controller."
+            return Result(message, Outcome.PLANNED, summary=message)
+        message = drill.prove(run, self.source)
+        return Result(message, summary=message)
+
+    def explain(self, error: Exception, run: Run) -> str:
+        return f"The backup is NOT proven: {error}"
+
+
+@dataclass(frozen=True)
 class UnpackCertificates(Step):
-    """A new master gets the certificates of a set."""
+    """Opens the file before any controller is asked. A new master gets the certificates in it."""
 
     file: str  # "" if something else is restored, for which the master has to have certificates
     part = "restore"
 
     def execute(self, run: Run) -> Result:
-        pki, count = run.config["pki"], 0
-        if not run.test:
-            try:
-                sets.verify(self.file, pki)
-                count = sets.certificates(self.file, pki)
-                sets.refuse_newer(self.file, pki)
-            except ValueError as exc:
-                raise FormulaError(str(exc)) from exc
+        pki = run.config["pki"]
+        if run.test:
+            return Result("The master has certificates.")
+        try:
+            if contents := _opened(run, self.file):
+                keys.verify(contents, pki)
+            count = keys.adopt(contents, pki)
+            if contents:
+                keys.refuse_newer(contents, pki)
+        except ValueError as exc:
+            raise FormulaError(str(exc)) from exc
         if not count:
             return Result("The master has certificates.")
         return Result(
@@ -52,6 +185,22 @@ class UnpackCertificates(Step):
 
     def explain(self, error: Exception, run: Run) -> str:
         return f"{error}\n{UNTOUCHED}"
+
+
+@dataclass(frozen=True)
+class CheckConfirmation(Step):
+    """The snapshot is staged since the question, so the file and its identity are not needed again."""
+
+    source: Mapping[str, str]
+    token: str
+    part = "restore"
+
+    def execute(self, run: Run) -> Result:
+        asked = restoring.plan(run.config["backups"]["sets"])
+        if error := restoring.refusal(asked, self.token, dict(self.source), time.time()):
+            raise FormulaError(error)
+        keys.adopt(None, run.config["pki"])
+        return Result("It is.")
 
 
 @dataclass(frozen=True)
@@ -64,7 +213,8 @@ class TrySnapshot(Step):
     def execute(self, run: Run) -> Result:
         if run.test:
             return Result("The snapshot would be tried on one controller.", Outcome.PLANNED)
-        question = restoring.propose(run, dict(self.source))["said"]
+        restoring.refuse_unfinished(run.config)
+        question = restoring.propose(run, dict(self.source), _opened(run, self.source.get("file", "")))["said"]
         return Result(question, summary=question, pending="has not begun: no data were changed yet")
 
     def explain(self, error: Exception, run: Run) -> str:
@@ -84,8 +234,16 @@ class RestoreSnapshot(Step):
         if run.test:
             return Result("All members would get the data of the snapshot.", Outcome.PLANNED)
         before = restoring.plan(run.config["backups"]["sets"])
-        plan = restoring.carry_out(run, dict(self.source), self.token)
-        return Result(plan["said"], changes={} if plan == before else {"etcd": plan["taken"]}, summary=plan["said"])
+        after = restoring.carry_out(run, dict(self.source), self.token)
+        return Result(after["said"], changes={} if after == before else {"etcd": after["taken"]}, summary=after["said"])
 
     def explain(self, error: Exception, run: Run) -> str:
         return f"{error}\nCompleted steps are kept: run the same command to continue."
+
+
+def _opened(run: Run, file: str) -> Contents | None:
+    """A run reads its file once."""
+    if file and not run.backup:
+        run.backup = catalog.open_backup(run, file)
+        run.cleanup.callback(setattr, run, "backup", None)
+    return run.backup

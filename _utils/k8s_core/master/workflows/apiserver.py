@@ -6,6 +6,7 @@ from typing import Any
 from k8s_core.master import survey
 from k8s_core.master.pki import material, shared
 from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.steps.nodes import Apply, Survey, options
 from k8s_core.master.workflows import deploy
@@ -26,6 +27,7 @@ def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
 
 def _issuer_steps(config: Config, request: Request, issuers: list[str]) -> Iterator[Step]:
     if issuers:
+        yield BackUpFirst()
         yield from _api_servers("trust", config, options(config, mode="automatic"), apiserver={"settings": {ISSUER: issuers}})
     if issuers and request.test:
         message = "Not known yet: the rollout by which the new issuer signs. It begins when all API servers accept that one."
@@ -74,7 +76,9 @@ def _encryption_steps(config: Config, live: Mapping[str, Any]) -> Iterator[Step]
     if plan["fault"]:
         yield refusal("The formula can check the rotation", f"{plan['fault']} Nothing was touched.")
         return
-    yield from (IssueCertificates(), AwaitCertificates())
+    if plan["steps"]:
+        yield BackUpFirst()
+    yield from (IssueCertificates(), AwaitCertificates(), *deploy.refresh_backup_keys(config))
     if plan["notes"]:
         yield Report("A former key is used again", Result("See the warning.", warnings=plan["notes"]))
     for stage in plan["steps"]:
@@ -84,6 +88,7 @@ def _encryption_steps(config: Config, live: Mapping[str, Any]) -> Iterator[Step]
             rollout = options(config, mode="automatic", **({"drop_encryption_keys": True} if stage["step"] == "drop" else {}))
             yield from _api_servers(stage["step"], config, rollout, encryption=stage["encryption"] or config["encryption"])
     yield IssueCertificates("The former keys are no longer handed out", dropped=True, existence=("", None))
+    yield from deploy.refresh_backup_keys(config)
     if not plan["steps"]:
         yield _done("The encryption is as declared on every controller.")
     else:

@@ -23,6 +23,8 @@ WORKFLOWS = {
     Workflow.ROTATE_ENCRYPTION: Entry(apiserver.rotate_encryption, "rotation"),
     Workflow.EVICT: Entry(evict.evict, "eviction"),
     Workflow.BACKUP: Entry(maintenance.backup, "backup"),
+    Workflow.BACKUPS: Entry(maintenance.backups, "listing"),
+    Workflow.DRILL: Entry(maintenance.drill, "drill"),
     Workflow.RESTORE: Entry(maintenance.restore, "restore"),
     Workflow.DEFRAGMENT: Entry(maintenance.defragment, "defragmentation"),
     Workflow.WORKER: Entry(maintenance.worker, "preparation"),

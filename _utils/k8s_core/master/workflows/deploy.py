@@ -8,6 +8,7 @@ from k8s_core.master import plan as planning
 from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
 from k8s_core.master.step import Plan, Report, Step, refusal
+from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
@@ -34,15 +35,20 @@ def renew(config: Config, request: Request) -> Iterator[Step]:
 
 def rollout(config: Config) -> Iterator[Step]:
     """A deploy within another workflow, which has changed something and needs all of it on the controllers."""
-    return _deploy(config, Survey(), scheduled=False, force=False)
+    return _deploy(config, Survey(), scheduled=False, force=False, back_up=False)
 
 
-def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool) -> Iterator[Step]:
+def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Step]:
+    if config["backups"]["schedule"] and config["backups"]["recipients"]:
+        yield RefreshBackupKeys(keys_only=keys_only)
+
+
+def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, back_up: bool = True) -> Iterator[Step]:
     yield survey
     yield Plan("The rollout is possible", lambda run: refusals(config, run.cluster, scheduled))
     yield IssueCertificates(force=force, provisional=True)
     yield AwaitCertificates()
-    yield Plan("The controllers are rolled out", lambda run: node_steps(config, run.cluster, scheduled))
+    yield Plan("The controllers are rolled out", lambda run: node_steps(config, run.cluster, scheduled, back_up))
 
 
 def controllers(config: Config, request: Request) -> Iterator[Step]:
@@ -60,7 +66,7 @@ def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterato
         yield refusal("The operator finds the API servers", message)
 
 
-def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False) -> Iterator[Step]:
+def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False, back_up: bool = True) -> Iterator[Step]:
     """The steps once the controllers have their certificates. Pure."""
     plan = planning.rollout(config, cluster, scheduled)
     for note in plan.membership.notes:
@@ -69,7 +75,7 @@ def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False) 
         yield KeepCertificates()
         yield _up_to_date(cluster)
     elif not cluster.unsynced:
-        yield from _changes(config, cluster, plan)
+        yield from _changes(config, cluster, plan, back_up)
     outdated = plan.membership.changes or not cluster_state.is_complete(config, cluster.state)
     postponed = cluster.former and plan.mode != "automatic"  # the operator's rollout has to know which machines leave
     if outdated and not postponed and not cluster.unsynced:
@@ -78,16 +84,26 @@ def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False) 
         yield RenewWorkers()
     if config["admin"]["kubeconfig"]:
         yield WriteKubeconfig()
+    yield from refresh_backup_keys(config)
 
 
-def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan) -> Iterator[Step]:
+def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool) -> Iterator[Step]:
     """All nodes at once where nothing serves yet, one node after another where something does."""
     nodes, membership = list(config["controllers"]), plan.membership
     common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
     for_etcd = common.ignoring(RESTART_LOCK) if plan.etcd_full else common
     if plan.installed:
         yield Apply(REHEARSAL, nodes, ["rehearsal"], common)
+    if (
+        back_up
+        and plan.serving
+        and plan.mode == "automatic"
+        and (membership.changes or planning.changes_release(config, cluster))
+    ):
+        yield BackUpFirst(required=planning.is_healthy(cluster) and not membership.replace and not membership.remove_first)
     yield KeepCertificates()
+    if plan.installed:  # before any controller uses a new key
+        yield from refresh_backup_keys(config, keys_only=True)
     for node in membership.leaving if config["endpoint"]["managed"] else ():
         yield Apply(f"{node} leaves the address of the cluster to the others", [node], ["handover"], common)
     if not plan.serving:

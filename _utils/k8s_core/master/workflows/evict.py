@@ -14,6 +14,7 @@ from k8s_core.master import plan as planning
 from k8s_core.master.pki import rotation
 from k8s_core.master.step import Plan, Run, Step, question, refusal
 from k8s_core.master.steps import workers
+from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.steps.nodes import Apply, CheckHealth, StartAll, Survey, options
 from k8s_core.master.steps.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
@@ -50,6 +51,7 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
         return
     yield RejectMinion(f"The Salt key of {minion} is rejected", minion)
     yield Survey()
+    yield BackUpFirst(required=False)
     yield workers.WithdrawWorker(f"The master has no files for a worker {minion}", minion)
     yield Plan(f"{minion} is not a member of etcd", lambda run: _remove_member(config, run.cluster, minion))
     yield from replacement_steps(config, keys) if keys.names else deploy.rollout(config)
@@ -60,7 +62,7 @@ def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
     def expand(run: Run) -> list[Step]:
         keys = inspect_rotation(run, request.authority, request.until)
         obstacle = _obstacle("The rotation without overlap is confirmed", request, keys)
-        return [obstacle] if obstacle else [Survey(), *replacement_steps(config, keys)]
+        return [obstacle] if obstacle else [Survey(), BackUpFirst(required=False), *replacement_steps(config, keys)]
 
     yield Plan("The keys are replaced", expand)
 
@@ -79,6 +81,7 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     yield Apply("Every controller serves with the new keys", nodes, [], together)
     yield from deploy.rollout(cast(Config, with_overrides(config, {"rollout": {"ignore": unblocked}})))
     yield AdvanceRotation("The keys are replaced everywhere", keys.names, "end")
+    yield from deploy.refresh_backup_keys(config)
     if keys.minion_workers:
         yield update_workers(keys.minion_workers)
     if keys.other_workers:

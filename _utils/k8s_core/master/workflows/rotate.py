@@ -7,6 +7,7 @@ from typing import cast
 from k8s_core.master.pki import rotation
 from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.steps import workers
+from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
 from k8s_core.master.workflows import deploy, evict
@@ -55,6 +56,7 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
         yield CheckHealth(
             "Every controller serves before a rotation begins", list(config["controllers"]), options=options(config)
         )
+        yield BackUpFirst()
     waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
     stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]
     for stage in stages:
@@ -67,6 +69,8 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
             yield workers.WaitForWorkers("Workers that are no minions get their files by hand", todo.names, todo.other_workers)
         if stage == "sign" and not request.ignore_pods and {*todo.names} & {*USED_BY_PODS}:
             yield CheckPods("No pod depends on the former CA or key", todo.names, pause=not request.until)
+    if "end" in stages:
+        yield from deploy.refresh_backup_keys(config)
     if not stages:
         message = " ".join(todo.status.values())
         yield Report("The rotation is beyond that step already", Result(message, summary=message))

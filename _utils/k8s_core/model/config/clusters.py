@@ -22,7 +22,7 @@ PLACES = {  # of a cluster with a name, if its pillar says nothing else
     "backups": {"sets": "/srv/kubernetes_controller/clusters/{name}/backups"},
     "rollout": {"record_dir": "/var/log/kubernetes_controller/{name}"},
 }
-OWN = (("pki", "directory"), ("backups", "sets"), ("rollout", "record_dir"), ("admin", "kubeconfig"))
+OWN = (("pki", "directory"), ("backups", "sets"), ("backups", "destination"), ("rollout", "record_dir"), ("admin", "kubeconfig"))
 
 
 def names(pillar: Mapping[str, Any]) -> list[str]:
@@ -61,6 +61,12 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
     if errors := [*_common(name, named)]:
         raise ConfigError(errors)
     return _merged(named[name], once or {})
+
+
+def pillar_of(pillar: Mapping[str, Any], name: str | None) -> Any:
+    """Return the whole pillar of a cluster, as far as the master has it. See ``declared``, which checks the name."""
+    named = {str(key): own for key, own in (pillar.get(CLUSTERS) or {}).items()}
+    return named.get(str(name or pillar.get(CLUSTER) or next(iter(named), "")), pillar)
 
 
 def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:

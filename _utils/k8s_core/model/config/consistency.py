@@ -57,7 +57,18 @@ def of_keys(cfg: Declared) -> list[str]:
         The merged configuration, in which each value has at least the right type.
     """
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
-    return [fault for check in checks for fault in check(cfg)]
+    return [fault for check in (*checks, _destination) for fault in check(cfg)]
+
+
+def _destination(cfg: Declared) -> Iterator[str]:
+    backups, key = cfg["backups"], f"{PILLAR}:backups"
+    if backups["destination"] and not backups["recipients"]:
+        yield f"{key}:destination: needs {key}:recipients, because a backup has all keys of the cluster. See docs/backup.md."
+    remote = re.match(r"(\w[\w-]*):(?!//)", backups["destination"])
+    if remote and remote[1] not in backups["remotes"]:
+        yield f"{key}:destination: {key}:remotes has no remote {remote[1]}. Declare it there, with its type and credentials."
+    if backups["destination"] in (backups["directory"], backups["sets"]):
+        yield f"{key}:destination: {backups['destination']} is where backups are made. Name a place off these machines."
 
 
 def _controllers(cfg: Declared) -> Iterator[str]:

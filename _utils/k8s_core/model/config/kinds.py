@@ -301,6 +301,22 @@ def recipients(value: list[Any], here: str) -> list[str]:
     return [f"{here}: {outline(key)} is not {wanted}." for key in value if not known(key)]
 
 
+remote_name = Kind("the name of a remote: letters, digits, _ and -", _matching(r"\w[\w-]*"), IS_NOT)
+destination = Kind(
+    "an absolute path, or REMOTE:PATH with a name from kubernetes_controller:backups:remotes",
+    _matching(r"(/[^\n]*|\w[\w-]*:(?!//)[^\n]*)?"),
+    "expected {words}",  # a URL may have a password in it
+)
+
+
+def remote(value: Any, here: str) -> list[str]:
+    """The options of one of rclone's remotes. No value is shown."""
+    if not isinstance(value, dict) or not isinstance(value.get("type"), str):
+        return [f"{here}: expected the options of an rclone remote, with `type: s3` or `type: sftp`, for instance."]
+    wrong = [name for name, option in value.items() if not re.fullmatch(r"\w+", name) or isinstance(option, (dict, list))]
+    return [f"{here}:{name}: expected an option of rclone with one value, such as access_key_id." for name in wrong]
+
+
 def refusals(*names: str) -> Check:
     """Return the kind of a list of refusals that the operator may overrule, which have these ``names``."""
 

@@ -62,6 +62,7 @@ def resolve(
     else:
         cfg["pki"]["authorities"]["etcd"]["managed"] = False
     cfg["endpoint"]["host"] = cfg["endpoint"]["host"] or cfg["endpoint"]["address"]
+    cfg["backups"]["remotes"] = {name: {} for name in cfg["backups"]["remotes"]}  # the configuration is no secret
     cfg["unsaid"] = releases.unsaid(pillar)
     rows, errors = components.rows(cfg, node["id"] if node else next(iter(cfg["controllers"])), defaults)
     _refuse(errors)

@@ -15,6 +15,7 @@ class InRehearsal(TypedDict, total=False):
     unit_name: str
     stands_for: str  # the home that flags and files name
     since: float
+    replaced: dict[str, str]  # by name, the files of its generation that have another content there
 
 
 class ApiRow(InRehearsal):

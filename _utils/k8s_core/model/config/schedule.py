@@ -4,11 +4,10 @@ import posixpath
 
 from k8s_core.model import net
 from k8s_core.model.config.flags import as_text
-from k8s_core.model.config.sections import (
-    Shared,
-)
+from k8s_core.model.config.sections import Shared
 
 UNIT = "/etc/systemd/system/kubernetes-backup"
+KEYS, RCLONE = "backup-keys.tar", "backup-rclone.conf"  # in conf_dir: the master's part, and the remotes
 DELAY_S = 900  # each controller looks so much later than the one before it whether there is a new backup
 
 
@@ -20,7 +19,7 @@ def files(cfg: Shared, minion: str) -> dict[str, str]:
         Id of the controller.
     """
     backups, etcd, place = cfg["backups"], cfg["etcd"], list(cfg["controllers"]).index(minion)
-    recipients = f"{cfg['conf_dir']}/backup-recipients"
+    recipients_file = f"{cfg['conf_dir']}/backup-recipients"
     environment = {
         "NODE": minion,
         "ADDRESS": net.bracketed(cfg["controllers"][minion]),  # as in a URL
@@ -30,7 +29,10 @@ def files(cfg: Shared, minion: str) -> dict[str, str]:
         "KEY": key(cfg["rollout"]["turn"]["key"]),
         "DIRECTORY": backups["directory"],
         "KEEP": backups["keep"],
-        "RECIPIENTS": recipients,
+        "RECIPIENTS": recipients_file,
+        "MASTER_PART": f"{cfg['conf_dir']}/{KEYS}",
+        "DESTINATION": backups["destination"],
+        "RCLONE_CONFIG": f"{cfg['conf_dir']}/{RCLONE}",
         "COMMAND": backups["command"],
     }
     service = [f"Environment={_quoted(f'{name}={as_text(value)}')}" for name, value in environment.items()]
@@ -40,10 +42,14 @@ def files(cfg: Shared, minion: str) -> dict[str, str]:
         f"[Timer]\nOnCalendar={backups['schedule']}\nPersistent=true\nAccuracySec=1s\n\n[Install]\nWantedBy=timers.target\n"
     )
     return {
-        recipients: "".join(f"{recipient}\n" for recipient in backups["recipients"]),
+        recipients_file: recipients(backups["recipients"]),
         f"{UNIT}.service": f"{head}[Service]\nType=oneshot\n" + "\n".join(service) + "\n",
         f"{UNIT}.timer": head + calendar,
     }
+
+
+def recipients(keys: list[str]) -> str:
+    return "".join(f"{key}\n" for key in keys)
 
 
 def key(turn: str) -> str:

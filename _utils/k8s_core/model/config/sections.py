@@ -11,7 +11,7 @@ Mode = Literal["automatic", "manual", "renewals"]
 Override = Literal[
     "turn", "neighbours", "skew", "downgrade", "etcd", "overlap", "etcd-ports", "members", "identity", "release", "drop-ins",
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
-    "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum",
+    "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup",
 ]  # fmt: skip
 Usage = Literal["serverAuth", "clientAuth"]
 Unit = dict[str, dict[str, Any]]  # of systemd: {section: {option: value}}
@@ -106,7 +106,10 @@ class Backups(TypedDict):
     keep: int
     recipients: list[str]
     command: str
+    destination: str
+    remotes: dict[str, dict[str, Any]]  # by name; without their options, which have credentials
     max_age_h: int
+    max_proven_age_h: int
     sets: str
 
 

@@ -4,7 +4,7 @@ Configurations of encryption at rest: who can read what another one wrote, and t
 
 import json
 import re
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Any
 
 import yaml
@@ -188,6 +188,28 @@ def flat(entries: list[Entry]) -> Pairs:
         for resource in entry["resources"]:
             by_resource.setdefault(resource, pairs)
     return by_resource
+
+
+def reading_also(entries: list[Entry], others: Pairs) -> list[Entry]:
+    """Return a configuration that writes as ``entries`` do, and also reads what ``others`` wrote."""
+    own = flat(entries)
+    both = {resource: _union([own.get(resource, []), others.get(resource, [])]) for resource in {**own, **others}}
+    return entries if both == own else _nested({resource: pairs for resource, pairs in both.items() if pairs})
+
+
+def document(entries: list[Entry], secret: Callable[[str], str]) -> dict[str, Any]:
+    """Return the EncryptionConfiguration, in which ``secret`` gives the key of each name."""
+    resources = []
+    for entry in entries:
+        providers = []
+        for provider in entry["providers"]:
+            kind, options = next(iter(provider.items()))
+            options = dict(options or {})
+            if "keys" in options:
+                options["keys"] = [{"name": name, "secret": secret(name)} for name in options["keys"]]
+            providers.append({kind: options})
+        resources.append({"resources": entry["resources"], "providers": providers})
+    return {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": resources}
 
 
 def not_asked(apart: list[str]) -> str:

@@ -7,7 +7,7 @@ from typing import Any
 
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
-from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
@@ -228,6 +228,11 @@ def public_keys(text: str) -> list[str]:
             continue
         fingerprints.append(hashlib.sha256(public_bytes(key)).hexdigest())
     return fingerprints
+
+
+def fingerprint(text: str) -> str:
+    """Return the SHA-256 of the first certificate, as ``openssl x509 -fingerprint`` prints it."""
+    return certificates(text)[0].fingerprint(hashes.SHA256()).hex(":").upper()
 
 
 def authorities(text: str) -> list[str]:

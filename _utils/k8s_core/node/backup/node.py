@@ -16,21 +16,24 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config import schedule, schema
-from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.config.rows import Components, NodeConfig, Row, Settings
 from k8s_core.model.config.schema import API, ORDER
-from k8s_core.node.backup import data, objects, transfer
+from k8s_core.model.encryption import configuration
+from k8s_core.node.backup import data, objects, scheduled, transfer
 from k8s_core.node.component import endpoint, gate, identity, process
 from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, quota, snapshot
 from k8s_core.node.generation import disk
 from k8s_core.node.preflight import published
 from k8s_core.node.rehearsal import sandbox, stamps, steps
+from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.node.rollout import keys
-from k8s_core.system import files, pillar, processes, run
+from k8s_core.system import backups, files, pillar, processes, run
 
 NAME = re.compile(r"\d{8}T\d{6}Z")
 LOCK = "/run/kubernetes-backup.lock"
 RESULT = "restored"
+ENCRYPTION = ".encryption"  # after the path of the snapshot of a drill
 DISARM_S = 30  # members that have just started may be slow
 UNREADABLE = (
     "the data are encrypted with {keys}, which the API servers would not have. Name that in kubernetes_controller:encryption, "
@@ -43,20 +46,19 @@ def step(what: str, order: Order) -> dict[str, Any]:
     """
     Do one step of a backup or restore. Returns what it found, or ``fault``: why it was not done (a sentence).
 
-    what
-        One of ``STEPS`` or ``PIECES``.
-    order
-        See there.
+    ``what`` is one of STEPS, WITH_CONFIG or WINDOWS.
     """
     try:
-        if what in PIECES:  # of which there are many: the pillar is not asked for each
-            return PIECES[what](order["path"], order)
+        if what in WINDOWS:  # of which there are many: the pillar is not asked for each
+            return WINDOWS[what](order)
         cfg = pillar.valid(fresh=True)
-        if not NAME.fullmatch(order["name"]):
+        if what == "list":  # which does not wait for a restore
+            return backups.scan(cfg["backups"]["directory"])
+        if "name" in order and not NAME.fullmatch(order["name"]):
             return {"fault": f"{order['name']} is no name of a backup"}
         with open(LOCK, "w", encoding="ascii") as lock:  # one that the master no longer waits for goes to its end first
             fcntl.flock(lock, fcntl.LOCK_EX)
-            return STEPS[what](cfg["components"], order)
+            return WITH_CONFIG[what](cfg, order) if what in WITH_CONFIG else STEPS[what](cfg["components"], order)
     except OSError as exc:
         return {"fault": f"{exc.filename or what}: {exc.strerror or exc}"}
     except (CommandExecutionError, ValueError, KeyError) as exc:
@@ -69,7 +71,7 @@ def save(components: Components, order: Order) -> dict[str, Any]:
     before a restore (``former``: its name).
     """
     path = _path(components, order)
-    transfer.sweep(path)
+    transfer.sweep(os.path.dirname(path))
     if order.get("former"):
         directory = data.former(_etcd(components), order["former"])
         if not directory:
@@ -88,7 +90,11 @@ def save(components: Components, order: Order) -> dict[str, Any]:
     binaries = {name: disk.binary(row["home"]) for name, row in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = stored.configured(components[API])
-    return {**facts, **transfer.offer(path), "binaries": {name: binary._asdict() for name, binary in binaries.items() if binary}}
+    return {
+        **facts,
+        **transfer.compress(path),
+        "binaries": {name: binary._asdict() for name, binary in binaries.items() if binary},
+    }
 
 
 def check(components: Components, order: Order) -> dict[str, Any]:
@@ -132,7 +138,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
         copied.update(sandbox.inside(objects.listed, etcd, access))
         lacking: list[str] = []
         with suppress(CommandExecutionError, ValueError):  # then the rehearsal alone judges
-            lacking = sandbox.inside(stored.unread, api, access, joins)
+            lacking = sandbox.inside(stored.unread, api, access, stored.declared(api) if joins else None)
         if lacking:
             raise FormulaError(UNREADABLE.format(keys=", ".join(lacking)))
 
@@ -222,27 +228,54 @@ def clear(components: Components, order: Order) -> dict[str, Any]:
     return {}
 
 
-def expect(components: Components, order: Order) -> dict[str, Any]:
-    """Make ready to receive a snapshot; see ``transfer.expect``."""
-    path = _path(components, order)
-    transfer.sweep(path)
-    return transfer.expect(path, order["sha256"])
+def drill(components: Components, order: Order) -> dict[str, Any]:
+    """Start an API server on the snapshot with the encryption configuration that came with it, and read what is encrypted."""
+    api, path = components[API], transfer.received(_path(components, order))
+    facts, text = snapshot.facts(api, path), files.text(f"{path}{ENCRYPTION}")
+    entries, file = stored.without_secrets(configuration.parse(text, "the backup")), stored.file_name(api)
+    if not file:
+        raise FormulaError(f"its API server has no --{stored.FLAG}, so it cannot try the keys of a backup")
+
+    def look(access: etcdctl.Access) -> None:
+        if missing := sandbox.inside(stored.unread, api, access, configuration.flat(entries)):
+            raise FormulaError(f"the data are encrypted with {', '.join(missing)}, which the backup lacks.")
+
+    tried: Row = {**api, "files": {**api["files"], file: {"encryption": entries}}, "replaced": {file: text}}
+    try:
+        steps.on_snapshot({name: row for name, row in components.items() if name == "etcd"} | {API: tried}, path, look, [])
+    except Failed as exc:
+        raise FormulaError(f"{exc.component} fails on its data and keys: {exc}") from exc
+    return facts
 
 
-def give(path: str, order: Order) -> dict[str, Any]:
-    """Return a piece of the snapshot, sealed for the master; see ``transfer.piece``."""
-    return transfer.piece(path, order["offset"], order["public"])
+def expect(cfg: NodeConfig, order: Order) -> dict[str, Any]:
+    """Prepare to receive ``what``: a snapshot, the encryption configuration of a drill, or the master's part of backups."""
+    directory = _directory(cfg["components"])
+    transfer.sweep(directory)
+    if order["what"] == "keys":
+        return transfer.expect(scheduled.keys_path(cfg), directory, order)
+    suffix = {"snapshot": ".gz", "encryption": ENCRYPTION}[order["what"]]
+    return transfer.expect(_path(cfg["components"], order) + suffix, directory, order)
 
 
-def take(path: str, order: Order) -> dict[str, Any]:
-    """Take a piece of the snapshot; see ``transfer.take``."""
-    return transfer.take(path, order["offset"], order["sent"])
+def offer(cfg: NodeConfig, order: Order) -> dict[str, Any]:
+    """Offer the scheduled backup ``file``, or once more the snapshot that ``save`` made."""
+    if "file" not in order:
+        path = f"{_path(cfg['components'], order)}.gz"
+        return transfer.offer(path, files.text(f"{path}.sha256"))
+    return transfer.offer(os.path.join(cfg["backups"]["directory"], os.path.basename(order["file"])))
+
+
+def proven(cfg: NodeConfig, order: Order) -> dict[str, Any]:
+    scheduled.record_proof(cfg, order["file"], order["made"], order["at"])
+    return {}
 
 
 STEPS: dict[str, Callable[[Components, Order], dict[str, Any]]] = {
-    one.__name__: one for one in (save, check, known, rehearse, prepare, stop, replace, start, clear, expect)
+    function.__name__: function for function in (save, check, known, rehearse, drill, prepare, stop, replace, start, clear)
 }
-PIECES: dict[str, Callable[[str, Order], dict[str, Any]]] = {"give": give, "take": take}
+WITH_CONFIG: dict[str, Callable[[NodeConfig, Order], dict[str, Any]]] = {"expect": expect, "offer": offer, "proven": proven}
+WINDOWS: dict[str, Callable[[Order], dict[str, Any]]] = {"give": transfer.give, "take": transfer.take}
 
 
 def _etcd(components: Components) -> Row:
@@ -251,11 +284,15 @@ def _etcd(components: Components) -> Row:
     return components["etcd"]
 
 
-def _path(components: Components, order: Order) -> str:
-    """Return the path of the snapshot on this node, in a directory of root's alone."""
+def _directory(components: Components) -> str:
     directory = next(iter(components.values()))["snapshots"]["directory"]
     os.makedirs(directory, mode=0o700, exist_ok=True)
-    return os.path.join(directory, f"restore-{order['name']}.db")
+    return directory
+
+
+def _path(components: Components, order: Order) -> str:
+    """Return the path of the snapshot on this node, in a directory of root's alone."""
+    return os.path.join(_directory(components), f"{transfer.PREFIX}{order['name']}.db")
 
 
 def _peer_urls(flags: Settings) -> set[str]:
@@ -264,7 +301,7 @@ def _peer_urls(flags: Settings) -> set[str]:
 
 
 def _last_backup(row: Row) -> dict[str, str]:
-    """Return the key that tells of the last scheduled backup, and its value; {} if there is none, or etcd does not say."""
+    """Return the keys that tell of the last scheduled and proven backups, with their values; {} if etcd does not say."""
     with suppress(CommandExecutionError):
         return etcdctl.get(row, schedule.key(row["turn"]["key"]))
     return {}

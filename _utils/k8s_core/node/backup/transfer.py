@@ -1,99 +1,146 @@
-"""A node's end of the transfer of a snapshot, in sealed pieces."""
+"""A controller's end of a transfer. ``master.backup.transfer`` describes the channels."""
 
+import base64
 import glob
+import hashlib
+import io
 import os
 import shutil
+import tempfile
 import time
-from typing import Any
+from typing import IO, Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import sealed
-from k8s_core.model.sealed import MASTER, PIECE
+from k8s_core.model import backup, sealed
 from k8s_core.node.etcd import snapshot
-from k8s_core.system import checksums, files, run
-from k8s_core.system.loader import __opts__
+from k8s_core.system import backups, checksums, files, run
+from k8s_core.system.loader import __opts__, __salt__
 
 TIMEOUT_S = 600
 OLD_S = 7200
 PREFIX = "restore-"  # of a snapshot while it is on its way
+PRIVATE_KEY = "/run/kubernetes-backup.key"
+Order = dict[str, Any]
 
 
-def offer(path: str) -> dict[str, Any]:
-    """Compress a snapshot on a node, and return ``path``, ``size`` and ``sha256`` of what can be fetched then."""
-    _gzip("--force", "-1", path)
-    sha256 = _sha256(f"{path}.gz")
-    files.write(f"{path}.sha256", sha256)
-    return {"path": path, "size": os.path.getsize(f"{path}.gz"), "sha256": sha256}
+def public_key() -> str:
+    """The private key never leaves this node, and lasts until it reboots."""
+    if not files.text(PRIVATE_KEY):
+        files.write(PRIVATE_KEY, sealed.new_key().hex())
+    return sealed.public(bytes.fromhex(files.text(PRIVATE_KEY)))
 
 
-def piece(path: str, offset: int, public: str) -> dict[str, str]:
-    """Return a piece of what ``offer`` made ready, sealed for the master."""
-    with open(f"{path}.gz", "rb") as file:
-        file.seek(offset)
-        return sealed.seal(file.read(PIECE), {MASTER: public})
+def compress(path: str) -> dict[str, Any]:
+    """Replace a snapshot by its compressed form, and offer that."""
+    digest = hashlib.sha256()
+    with open(path, "rb") as source, open(f"{path}.gz", "wb", opener=files.private) as target:
+        while block := source.read(backup.MIB):
+            member = backup.compress(block)
+            digest.update(member)
+            target.write(member)
+    os.unlink(path)
+    files.write(f"{path}.gz.sha256", digest.hexdigest())
+    return offer(f"{path}.gz", digest.hexdigest())
 
 
-def expect(path: str, sha256: str) -> dict[str, str]:
+def offer(path: str, sha256: str = "") -> dict[str, Any]:
+    """Return what the master needs to fetch a file."""
+    return {"path": path, "size": os.path.getsize(path), "sha256": sha256 or _sha256(path), "public": public_key()}
+
+
+def give(order: Order) -> dict[str, Any]:
+    """Send the window from ``offset`` to ``end``: by ``cp.push`` to the name ``upload``, or else by events."""
+    with open(order["path"], "rb") as file:
+        pieces = sealed.seal(file, _window_key(order), order["offset"], order["end"])
+        if not order["upload"]:
+            for number, piece in enumerate(pieces):
+                # With a preload, the call waits for the master. Otherwise the pieces would pile up in the minion.
+                event = {"offset": order["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)}
+                __salt__["event.fire_master"](event, sealed.EVENT, preload={"tag": sealed.EVENT})
+            return {"sent": True}
+        with _scratch(order["path"]) as window:
+            window.writelines(pieces)
+            window.flush()
+            return {"sent": bool(__salt__["cp.push"](window.name, upload_path=order["upload"]))}
+
+
+def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
     """
-    Make a node ready to receive a file. Returns its ``path`` and ``public``, the key to seal its pieces for; "" if it is there.
+    Prepare to receive the file ``target``, and return how many of its bytes this node has (``offset``).
 
-    sha256
-        Of the compressed file.
+    The partial file is named by its checksum in the directory ``partial``. So a later command continues with it.
     """
-    if files.text(f"{path}.sha256") == sha256:
-        compressed = os.path.exists(f"{path}.gz")
-        if _sha256(f"{path}.gz") == sha256 if compressed else os.path.exists(path):
-            return {"path": path, "public": ""}
-    clear(path)
-    private, public = sealed.pair()
-    files.write(f"{path}.key", private)
-    files.write(f"{path}.sha256", sha256)
-    return {"path": path, "public": public}
+    path, unpacked = os.path.join(partial, f"{PREFIX}{order['sha256'][:16]}.db.part"), target.removesuffix(".gz")
+    was_received = files.text(f"{target}.sha256") == order["sha256"]
+    if was_received and (_sha256(target) == order["sha256"] if os.path.exists(target) else os.path.exists(unpacked)):
+        return {"offset": order["size"]}
+    present = min(os.path.getsize(path), order["size"] - 1) if os.path.exists(path) else 0
+    offset = present - present % sealed.PIECE
+    backups.require_room(partial, order["room"] - offset, "the transfer")
+    return {"offset": offset, "path": path, "target": target, "public": public_key()}
 
 
-def take(path: str, offset: int, sent: dict[str, str]) -> dict[str, int]:
-    """Write a piece of the file that ``expect`` waits for."""
-    data = sealed.opened(sent, __opts__["id"], files.text(f"{path}.key"))
-    handle = os.open(f"{path}.gz", os.O_WRONLY | os.O_CREAT, 0o600)
-    try:
-        os.pwrite(handle, data, offset)
-    finally:
-        os.close(handle)
-    return {"size": offset + len(data)}
+def take(order: Order) -> dict[str, Any]:
+    """Receive a window: the file ``url`` of the file server, or else ``data``. The last one completes the file."""
+    path, offset = order["paths"][__opts__["id"]], order["offset"]
+    if (os.path.getsize(path) if os.path.exists(path) else 0) < offset:
+        raise FormulaError(f"{path} was removed during the transfer. Run this again.")
+    with _scratch(path) as scratch, open(path, "ab", opener=files.private) as file:
+        if "url" in order and not __salt__["cp.get_file"](order["url"], scratch.name, saltenv=order["saltenv"]):
+            return {"received": False}
+        with open(scratch.name, "rb") if "url" in order else io.BytesIO(base64.b64decode(order["data"])) as window:
+            file.truncate(offset)
+            file.writelines(sealed.unseal(window, _window_key(order), offset))
+    if os.path.getsize(path) >= order["size"]:
+        _complete(path, order["targets"][__opts__["id"]], order["sha256"])
+    return {"received": True}
 
 
 def received(path: str) -> str:
-    """Return the path of a snapshot that was received, unpacked; raise FormulaError if it is not as it was sent."""
+    """Return the path of a snapshot that was received, unpacked."""
     if os.path.exists(f"{path}.gz"):  # which goes when it is unpacked
-        if _sha256(f"{path}.gz") != files.text(f"{path}.sha256"):
-            raise FormulaError("the snapshot arrived incomplete. Run this again.")
-        _gzip("--force", "--decompress", f"{path}.gz")
+        run.output(run.program(["gzip", "--force", "--decompress", f"{path}.gz"], timeout_s=TIMEOUT_S, within="system.slice"))
     if not os.path.exists(path):
         raise FormulaError("the snapshot is not on this node. Run this again.")
     return path
 
 
-def sweep(path: str) -> list[str]:
-    """Remove what interrupted backups and restores left beside a snapshot. Returns the paths."""
-    there = [one for start in (PREFIX, f"{snapshot.PLACE}{PREFIX}") for one in glob.glob(f"{os.path.dirname(path)}/{start}*.db*")]
-    left = [one for one in there if time.time() - os.path.getmtime(one) > OLD_S]
-    for one in left:
-        if os.path.isdir(one):
-            shutil.rmtree(one)
-        else:
-            os.unlink(one)
-    return left
+def sweep(directory: str) -> None:
+    """Remove what interrupted backups and restores left."""
+    patterns = (f"{PREFIX}*.db*", f"{snapshot.PLACE}{PREFIX}*.db*")
+    for path in [path for pattern in patterns for path in glob.glob(f"{glob.escape(directory)}/{pattern}")]:
+        if time.time() - os.path.getmtime(path) > OLD_S:
+            (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
 
 
 def clear(path: str) -> None:
-    """Remove a snapshot and its files of the transfer."""
-    for suffix in ("", ".gz", ".key", ".sha256"):
-        if os.path.exists(path + suffix):
-            os.unlink(path + suffix)
+    """Remove a snapshot, and the files that came with it."""
+    for file in glob.glob(f"{glob.escape(path)}*"):
+        os.unlink(file)
 
 
-def _gzip(*words: str) -> None:
-    run.output(run.program(["gzip", *words], timeout_s=TIMEOUT_S, within="system.slice"))
+def _complete(path: str, target: str, sha256: str) -> None:
+    if _sha256(path) != sha256:
+        os.unlink(path)
+        raise FormulaError("the file arrived damaged. Run this again.")
+    if os.path.dirname(path) != os.path.dirname(target):  # maybe another file system
+        path = shutil.move(path, f"{target}.part")
+    files.move(path, target)
+    files.write(f"{target}.sha256", sha256)
+
+
+def _scratch(beside: str) -> IO[bytes]:
+    """Return a temporary file. That of a killed job is removed by the next one."""
+    directory = os.path.dirname(beside)
+    for path in files.orphans(f"{glob.escape(directory)}/.window-*"):
+        os.unlink(path)
+    return tempfile.NamedTemporaryFile(prefix=f".window-{os.getpid()}-", dir=directory)
+
+
+def _window_key(order: Order) -> bytes:
+    if not files.text(PRIVATE_KEY):
+        raise FormulaError("this node was rebooted during the transfer. Run this again.")
+    return sealed.unwrap(order["keys"][__opts__["id"]], bytes.fromhex(files.text(PRIVATE_KEY)))
 
 
 def _sha256(path: str) -> str:

@@ -104,6 +104,17 @@ def collection(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> st
     return None
 
 
+def resources(ask: Callable[[str], dict[str, Any] | None]) -> list[str]:
+    """Return the resources that an API server stores, named as for ``collection``. Groups that do not answer are left out."""
+    groups = (ask("/apis") or {"groups": []})["groups"]
+    roots = [
+        ("", "/api/v1"),
+        *((f".{group['name']}", f"/apis/{version['groupVersion']}") for group in groups for version in group["versions"]),
+    ]
+    listed = [(suffix, entry) for suffix, root in roots for entry in (ask(root) or {"resources": []})["resources"]]
+    return [*dict.fromkeys(entry["name"] + suffix for suffix, entry in listed if "watch" in entry["verbs"])]
+
+
 def lease(row: Row, link: str = "live") -> str:
     """
     Return the lease by which a component elects its leader, as NAMESPACE/NAME; "" if it elects none.

@@ -5,9 +5,10 @@ import itertools
 
 from k8s_core.model.config import certificates, schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row
+from k8s_core.node.backup import scheduled
 from k8s_core.node.component import endpoint, gate, neighbours, shared, space
 from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.etcd import backups, members, quota
+from k8s_core.node.etcd import members, quota
 from k8s_core.system import files, processes
 from k8s_core.system.pki import expiry
 
@@ -40,9 +41,7 @@ def _own(cfg: NodeConfig) -> dict[str, Answer]:
         table |= {f"etcd {server}": answer for server, answer in servers.items()}
     if cfg["endpoint"]["managed"]:
         table["endpoint"] = shared.check(cfg["endpoint"], cfg["components"]["kube-apiserver"])
-    if backup := backups.state(cfg):
-        table["last backup"] = Answer(*backup)
-    return table
+    return table | {name: Answer(*verdict) for name, verdict in scheduled.checks(cfg).items()}
 
 
 def _ending(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:

@@ -9,6 +9,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.config.schema import API
+from k8s_core.node.backup import scheduled
 from k8s_core.node.component import health, shared, space
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.system import pillar
@@ -25,6 +26,8 @@ HELP = {
     "failed": "Whether that change failed its gate before, and is not tried again by itself.",
     "cut_off": "Whether the last change of a component was interrupted; the next run continues it.",
     "endpoint_holders": "How many machines hold the shared address, as this node sees it; 1 is healthy.",
+    "backup_timestamp_seconds": "When the last scheduled backup was made; 0 if there is none.",
+    "proven_backup_timestamp_seconds": "When the newest backup that passed a drill was made; 0 if none did.",
     "asked_timestamp_seconds": "When these metrics were collected.",
 }
 
@@ -68,6 +71,12 @@ def _collected() -> Iterable[Metric]:
         address = cfg["endpoint"]["address"]
         with suppress(OSError):  # the check "endpoint" reports it
             yield Metric("endpoint_holders", {"address": address}, len(shared.holders(address, cfg["components"][API])))
+    if cfg["backups"]["schedule"] and cfg["components"]:
+        with suppress(CommandExecutionError):  # the check "last backup" reports it
+            taken, proven = scheduled.last(cfg)
+            yield Metric("backup_timestamp_seconds", {}, taken.get("at", 0))
+            if proven or cfg["backups"]["recipients"]:  # otherwise scheduled backups have no keys to prove
+                yield Metric("proven_backup_timestamp_seconds", {}, proven.get("at", 0))
     yield from _of_generations(cfg["components"])
     for component, files in expiry.expiry(cfg["components"]).items():
         for file, facts in files.items():

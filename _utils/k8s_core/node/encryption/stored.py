@@ -48,8 +48,8 @@ def live() -> dict[str, Any]:
     """Return what this node's API server encrypts with; see ``k8s_encryption.live``."""
     cfg = pillar.valid(fresh=True)
     row = _api(cfg["components"])
-    providers, declared = configuration.flat(configured(row)), configuration.named(cfg["encryption"])
-    return {"serves": endpoint.serves(row), "providers": providers, "elsewhere": _elsewhere(row), "declared": declared}
+    providers, named = configuration.flat(configured(row)), configuration.named(cfg["encryption"])
+    return {"serves": endpoint.serves(row), "providers": providers, "elsewhere": _elsewhere(row), "declared": named}
 
 
 def resources(row: Row) -> list[str]:
@@ -62,18 +62,18 @@ def resources(row: Row) -> list[str]:
 def joins(row: Row) -> bool:
     """Tell whether the declared configuration differs from the live one by nothing but further keys to read with."""
     with suppress(OSError, CommandExecutionError):
-        return configuration.joins(_declared(row), configuration.flat(configured(row)))
+        return configuration.joins(declared(row), configuration.flat(configured(row)))
     return False
 
 
-def unread(row: Row, access: etcdctl.Access, declared: bool) -> list[str]:
+def unread(row: Row, access: etcdctl.Access, pairs: configuration.Pairs | None) -> list[str]:
     """
     Return the keys with which objects in an etcd are encrypted, and which an API server would lack. ``row`` is the API server's.
 
-    declared
-        Whether the API server has the declared configuration, not the live one.
+    pairs
+        What it reads with (default: the live configuration).
     """
-    pairs, missing = _declared(row) if declared else configuration.flat(configured(row)), set()
+    pairs, missing = configuration.flat(configured(row)) if pairs is None else pairs, set()
     for resource in [name for name in {"secrets", *pairs} if "*" not in name]:
         written = {_writer(value) for prefix in _prefixes(row, resource) for _, value in _stored(row, prefix, access)}
         missing |= {*configuration.unread(written, configuration.read_with(pairs, resource))}
@@ -127,7 +127,16 @@ def configured(row: Row) -> list[configuration.Entry]:
             f"{path}: {exc.strerror}. The API server was started with it; apply kubernetes_controller here, which puts the live "
             "generation right."
         ) from exc
-    entries = configuration.parse(text, path)
+    return without_secrets(configuration.parse(text, path))
+
+
+def file_name(row: Row) -> str:
+    """Return the name of the EncryptionConfiguration in the live generation; "" if that has none."""
+    directory, _, name = disk.flags(row["home"]).get(FLAG, "").rpartition("/")
+    return name if directory == f"{row['home']}/live" else ""
+
+
+def without_secrets(entries: list[configuration.Entry]) -> list[configuration.Entry]:
     for entry in entries:
         for provider in entry["providers"]:
             for options in provider.values():
@@ -136,7 +145,7 @@ def configured(row: Row) -> list[configuration.Entry]:
     return entries
 
 
-def _declared(row: Row) -> configuration.Pairs:
+def declared(row: Row) -> configuration.Pairs:
     return configuration.flat([entry for file in row["files"].values() for entry in file.get("encryption") or []])
 
 

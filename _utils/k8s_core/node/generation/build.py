@@ -10,7 +10,6 @@ import os
 import re
 import shutil
 import tempfile
-from typing import Any
 
 import yaml
 from salt.exceptions import CommandExecutionError
@@ -19,6 +18,7 @@ from k8s_core.errors import FormulaError, NotYetAvailable, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import sections
 from k8s_core.model.config.rows import Row
+from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.contents import public_part
 from k8s_core.node.generation import coming, disk, script
@@ -146,7 +146,9 @@ def _file(row: Row, name: str, file: sections.File) -> Files:
     if "kubeconfig" in file:
         return _kubeconfig(row, name, file["kubeconfig"], mode)
     if "encryption" in file:
-        text = _yaml(_encryption(row, file["encryption"]))
+        text = _yaml(
+            configuration.document(file["encryption"], lambda key: coming.secret(row, key) or _material(row, key).strip())
+        )
     elif "yaml" in file:
         text = _yaml(file["yaml"])
     elif "pillar" in file:
@@ -185,23 +187,6 @@ def _kubeconfig(row: Row, name: str, asked: sections.Kubeconfig, mode: str) -> F
         material = {part: f"{row['home']}/live/{name}.{part}" for part in material}
     text = kubeconfig.render(asked["server"], asked.get("cluster", "kubernetes"), asked["user"], **material, embed=embed)
     return {name: _entry(row, text, mode), **beside}
-
-
-def _encryption(row: Row, resources: list[sections.EncryptionRule]) -> dict[str, Any]:
-    """Return the EncryptionConfiguration with the names of keys replaced by keys."""
-    filled = []
-    for entry in resources:
-        providers = []
-        for provider in entry["providers"]:
-            kind, options = next(iter(provider.items()))
-            options = dict(options or {})
-            if "keys" in options:
-                options["keys"] = [
-                    {"name": key, "secret": coming.secret(row, key) or _material(row, key).strip()} for key in options["keys"]
-                ]
-            providers.append({kind: options})
-        filled.append({"resources": entry["resources"], "providers": providers})
-    return {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "EncryptionConfiguration", "resources": filled}
 
 
 def _material(row: Row, reference: str) -> str:

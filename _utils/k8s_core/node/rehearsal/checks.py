@@ -17,6 +17,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.config.schema import MANAGER, SCHEDULER
+from k8s_core.model.encryption import configuration
 from k8s_core.node.component import endpoint
 from k8s_core.node.generation import disk
 from k8s_core.node.rehearsal import sandbox
@@ -95,6 +96,17 @@ def unreadable(api: Row, resources: list[str], revision: int) -> str | None:
             if "StorageError" in str(exc):
                 return str(exc)
     return None
+
+
+def wildcards(api: Row, patterns: list[str], revision: int) -> None:
+    """Read all objects of the resources that patterns such as ``*.apps`` cover. Raises Failed if one cannot be decrypted."""
+    covered = (
+        [name for name in endpoint.resources(functools.partial(_found, api)) if configuration.is_among(patterns, name)]
+        if patterns
+        else []
+    )
+    if reason := unreadable(api, covered, revision):
+        raise Failed(api["name"], reason)
 
 
 def kms(api: Row) -> None:

@@ -198,6 +198,8 @@ def adapt(row: Row, generation: str, changed: dict[str, str | None]) -> Row:
     source, target = f"{row['home']}/generations/{generation}", f"{home}/generations/{generation}"
     os.makedirs(f"{home}/generations")
     shutil.copytree(source, target)
+    for name, content in row.get("replaced", {}).items():
+        files.write(f"{target}/{name}", content, "0640")
     for path in [home, f"{home}/generations", target, *(entry.path for entry in os.scandir(target))]:
         os.chmod(path, 0o750 if os.path.isdir(path) else os.stat(path).st_mode & 0o750)
         shutil.chown(path, "root", row["group"])

@@ -232,6 +232,8 @@ def _run(
         if data and not look:  # in a copy of the present data are the accounts that have tokens now
             checks.tokens(api, components["kube-apiserver"])
         checks.apiserver(api, _encrypted(components["kube-apiserver"]), revision)
+        if look:  # a snapshot has to be readable as a whole
+            checks.wildcards(api, _encrypted(components["kube-apiserver"], wildcards=True), revision)
         for name in [name for name in API_CLIENTS if name in generations]:
             _wait(rows[name], deadline)
             ready[name] = time.monotonic()
@@ -305,11 +307,11 @@ def _leases(components: Components, generations: dict[str, str]) -> list[str]:
     return [lease for lease in leases if lease]
 
 
-def _encrypted(row: Row) -> list[str]:
+def _encrypted(row: Row, wildcards: bool = False) -> list[str]:
     """Return the resources of the declared and of the live encryption configuration, whose objects must all be readable."""
     listed = [name for file in row["files"].values() for entry in file.get("encryption") or [] for name in entry["resources"]]
     listed += stored.resources(row)
-    return [name for name in dict.fromkeys(["secrets", *listed]) if "*" not in name]
+    return [name for name in dict.fromkeys(["secrets", *listed]) if ("*" in name) == wildcards]
 
 
 def _serves_the_same(row: Row, api: Row) -> None:

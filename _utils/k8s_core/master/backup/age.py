@@ -1,0 +1,87 @@
+"""Encryption by the program age, which also knows SSH keys and plugins."""
+
+import contextlib
+import os
+import shutil
+import subprocess
+import tempfile
+from collections.abc import Iterator, Sequence
+from typing import IO
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.system import files
+
+MAGIC = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE")
+MISSING = "age is not installed on this master. Install the package age, for instance with `apt-get install age`."
+
+
+def is_installed() -> bool:
+    return bool(shutil.which("age"))
+
+
+@contextlib.contextmanager
+def encrypting(recipients: Sequence[str], target: IO[bytes]) -> Iterator[IO[bytes]]:
+    """Yield a stream. What is written to it ends up encrypted in the file ``target``."""
+    command = ["--encrypt", *(f"--recipient={recipient}" for recipient in recipients)]
+    with _running(command, "age cannot encrypt the backup", stdin=subprocess.PIPE, stdout=target) as process:
+        assert process.stdin
+        with process.stdin:
+            yield process.stdin
+
+
+@contextlib.contextmanager
+def decrypting(source: IO[bytes], identity: str, label: str) -> Iterator[IO[bytes]]:
+    """
+    Yield the plain content of the file ``source``. What was read is known to be complete only when the block ends without error.
+
+    ``identity`` is the path of the private key, and ``label`` names the file in messages.
+    """
+    if not identity:
+        raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")
+    if not os.path.isfile(identity) or not os.access(identity, os.R_OK, effective_ids=True):
+        raise FormulaError(f"identity: {identity} is no file that the salt-master's user {files.account()} can read.")
+    os.lseek(source.fileno(), 0, os.SEEK_SET)
+    failure = f"{label} cannot be decrypted with {identity}"
+    with _running(["--decrypt", f"--identity={identity}"], failure, stdin=source, stdout=subprocess.PIPE) as process:
+        assert process.stdout
+        with process.stdout:
+            yield process.stdout
+            while process.stdout.read(1 << 20):
+                pass
+
+
+@contextlib.contextmanager
+def _running(
+    arguments: list[str], failure: str, stdin: IO[bytes] | int, stdout: IO[bytes] | int
+) -> Iterator[subprocess.Popen[bytes]]:
+    """If age fails, that is the cause of whatever the block raises."""
+    if not is_installed():
+        raise FormulaError(f"{failure}: {MISSING}")
+    with tempfile.TemporaryFile() as errors:
+        process = subprocess.Popen(["age", *arguments], stdin=stdin, stdout=stdout, stderr=errors, start_new_session=True)
+        try:
+            yield process
+            process.wait()
+        finally:
+            with suppress(subprocess.TimeoutExpired):
+                process.wait(5)
+            process.kill()
+            if process.wait() > 0:
+                errors.seek(0)
+                raise FormulaError(f"{failure}: {_reason(errors.read(2000).decode(errors='replace'))}.") from None
+    if process.returncode:
+        raise FormulaError(f"{failure}: age was killed.")
+
+
+def _reason(output: str) -> str:
+    """What age says of an identity file may quote it."""
+    reasons = {
+        "no identity matched": "it was encrypted for another key",
+        "passphrase": "a passphrase cannot be entered here; decrypt the file or the identity first",
+        'reading "': "that file has no private key of age or SSH",
+        "failed to read header": "it is incomplete or damaged",
+        "failed to decrypt and authenticate": "it is incomplete or damaged",
+        "EOF": "it is incomplete or damaged",
+    }
+    first = output.partition("\n")[0].removeprefix("age: error: ")
+    return next((reason for text, reason in reasons.items() if text in output), first[:200].rstrip("."))

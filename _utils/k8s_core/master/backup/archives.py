@@ -1,0 +1,63 @@
+"""The tar archives of backups."""
+
+import contextlib
+import io
+import os
+import tarfile
+import time
+from collections.abc import Iterator, Mapping
+from typing import IO
+
+from k8s_core.model import backup
+from k8s_core.model.backup import File
+from k8s_core.system import files
+
+
+@contextlib.contextmanager
+def writing(stream: IO[bytes]) -> Iterator[tarfile.TarFile]:
+    with tarfile.open(fileobj=stream, mode="w|", bufsize=backup.MIB) as archive:
+        vars(archive)["copybufsize"] = backup.MIB  # an argument that the types of tarfile.open lack
+        yield archive
+
+
+def add(archive: tarfile.TarFile, members: Mapping[str, File]) -> None:
+    """Add files, and the directories above them, which only their owner may enter."""
+    directories: set[str] = set()
+    for path, file in members.items():
+        parts = path.split("/")
+        for directory in ["/".join(parts[:depth]) for depth in range(1, len(parts))]:
+            if directory not in directories:
+                directories.add(directory)
+                archive.addfile(_entry(directory, 0o700, 0, tarfile.DIRTYPE))
+        archive.addfile(_entry(path, file.mode, len(file.data)), io.BytesIO(file.data))
+
+
+def text(content: str) -> File:
+    return File(0o600, content.encode())
+
+
+def read_directory(directory: str, parents: tuple[str, ...] = ()) -> dict[str, File]:
+    """Return the files below a directory, with what its links lead to: a link would lead nowhere on a new master."""
+    members, parents = {}, (*parents, os.path.realpath(directory))
+    for name in sorted(os.listdir(directory)):
+        path = os.path.join(directory, name)
+        if os.path.isfile(path) and not name.startswith(files.SCRATCH):
+            with open(path, "rb") as file:
+                members[name] = File(os.stat(path).st_mode & 0o777, file.read())
+        elif os.path.isdir(path) and os.path.realpath(path) not in parents:
+            members |= {f"{name}/{inner}": file for inner, file in read_directory(path, parents).items()}
+    return members
+
+
+def write_directory(directory: str, members: Mapping[str, File]) -> None:
+    for inner, file in members.items():
+        path = directory
+        for part in ["", *inner.split("/")[:-1]]:
+            os.makedirs(path := os.path.join(path, part), mode=0o700, exist_ok=True)
+        files.write(os.path.join(directory, inner), file.data.decode(errors="surrogateescape"), mode=f"{file.mode:04o}")
+
+
+def _entry(name: str, mode: int, size: int, kind: bytes = tarfile.REGTYPE) -> tarfile.TarInfo:
+    entry = tarfile.TarInfo(name)
+    entry.size, entry.mode, entry.mtime, entry.type = size, mode, int(time.time()), kind
+    return entry

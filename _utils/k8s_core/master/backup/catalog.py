@@ -1,0 +1,141 @@
+"""Which backups exist, on the master, at the destination and on the controllers, and how one is opened by its name."""
+
+import contextlib
+import json
+import os
+import shutil
+import time
+from collections.abc import Iterator, Sequence
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.backup import archives, destination, keys, reading, signing, transfer
+from k8s_core.master.backup.destination import Destination
+from k8s_core.master.step import Run
+from k8s_core.model import backup
+from k8s_core.model.backup import Contents, Copy
+from k8s_core.system import backups, clock, files
+
+MASTER, CONTROLLERS = "master", "controllers"
+PLACES = (MASTER, destination.LOCATION, CONTROLLERS)
+STAGED, FETCHED = ".staged.db.gz", ".fetched-"  # in backups:sets, under the run lock
+
+
+def provide(directory: str) -> None:
+    """Create the master's directory of backups, for the account of Salt alone."""
+    try:
+        os.makedirs(directory, mode=0o700, exist_ok=True)
+        os.chmod(directory, 0o700)
+    except OSError as exc:
+        raise FormulaError(
+            f"kubernetes_controller:backups:sets: {directory}: {exc.strerror}. As root: install -d -m 0700 -o "
+            f"{files.account()} {directory}"
+        ) from exc
+
+
+def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[str]]:
+    """Return the backups in the order of ``places``, and an error for each place that cannot be listed."""
+    settings, listed, errors = run.config["backups"], list[Copy](), list[str]()
+    for place in places:
+        try:
+            if place == MASTER:
+                listed += backup.copies(MASTER, settings["sets"], **backups.scan(settings["sets"]))
+            elif place == destination.LOCATION and settings["destination"]:
+                listed += Destination(run).copies()
+            elif place == CONTROLLERS:
+                results, failures = transfer.ask_any(run.transport, [*run.config["controllers"]], "list", {})
+                errors += failures
+                for node, result in results.items():
+                    with suppress(AttributeError, KeyError, TypeError, ValueError):
+                        sizes = {name: int(size) for name, size in result["sizes"].items()}
+                        listed += backup.copies(node, settings["directory"], sizes, result["notes"])
+        except (FormulaError, OSError) as exc:
+            errors.append(str(exc))
+    return listed, errors
+
+
+def is_name(text: str) -> bool:
+    return bool(backup.NAME.fullmatch(text) or backup.FILE.fullmatch(text))
+
+
+def as_source(file: str) -> str:
+    """Return what an operator's argument means: a file by its absolute path, or else the name of a backup."""
+    return file if is_name(file) and not os.path.exists(file) else os.path.abspath(file)
+
+
+def unpack(file: str, directory: str, identity: str, signer: str) -> None:
+    """Write the verified content of a complete backup to a new directory. It needs no pillar."""
+    os.mkdir(directory, 0o700)
+    try:
+        contents = reading.read(file, os.path.join(directory, backup.SNAPSHOT), identity, signing.trusted("", identity, signer))
+        keys.require(contents)
+        members = {f"{backup.PKI}/{path}": member for path, member in contents.pki.items()}
+        members[backup.FACTS] = archives.text(json.dumps(contents.facts, indent=1) + "\n")
+        archives.write_directory(directory, {**members, backup.PILLAR: backup.File(0o600, contents.pillar)})
+    except BaseException:
+        shutil.rmtree(directory)
+        raise
+
+
+def find(run: Run, name: str) -> Copy:
+    """Return the nearest copy of a backup."""
+    errors = []
+    for place in PLACES:
+        listed, failures = copies(run, [place])
+        errors += failures
+        for copy in listed:
+            if copy["name"] == name.partition(".")[0]:
+                return copy
+    raise FormulaError("\n".join([f"There is no backup {name}. `salt-run k8s_rollout.backups` lists those that exist.", *errors]))
+
+
+def newest(listed: Sequence[Copy]) -> Copy | None:
+    """Return the last complete backup that is not dated in the future; of several copies, the first in the list."""
+    now = clock.timestamp(time.time() + 60)
+    return max((copy for copy in listed if copy["complete"] and copy["made"] <= now), key=lambda copy: copy["made"], default=None)
+
+
+def staged(run: Run) -> str:
+    return os.path.join(run.config["backups"]["sets"], STAGED)
+
+
+def open_backup(run: Run, source: str | Copy) -> Contents:
+    """Read a file, a backup by its name, or one copy, and keep its snapshot at ``staged`` until the run ends."""
+    request, target = run.request, staged(run) if "backups" in run.config else ""
+    if target:
+        provide(os.path.dirname(target))
+        run.cleanup.callback(_remove, target)
+    signers = signing.trusted(run.config["pki"]["directory"], request.identity, request.signer)
+    if isinstance(source, str) and not is_name(source):
+        return reading.read(source, target, request.identity, signers)
+    copy = find(run, source) if isinstance(source, str) else source
+    if copy["location"] == MASTER:
+        return reading.read(copy["path"], target, request.identity, signers)
+    label = copy["path"] if copy["location"] == destination.LOCATION else f"{copy['location']}:{copy['path']}"
+    if copy["path"].endswith(".age") and not request.identity:  # before a long download
+        raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")
+    with _fetched(run, copy) as path:
+        return reading.read(path, target, request.identity, signers, label)
+
+
+@contextlib.contextmanager
+def _fetched(run: Run, copy: Copy) -> Iterator[str]:
+    directory, file = run.config["backups"]["sets"], os.path.basename(copy["path"].rpartition(":")[2])
+    path = os.path.join(directory, FETCHED + file)
+    for name in os.listdir(directory):
+        if name.startswith(FETCHED) and name != f"{FETCHED}{file}.part":
+            os.unlink(os.path.join(directory, name))
+    try:
+        if copy["location"] == destination.LOCATION:
+            run.say(f"downloading {copy['path']}: {backup.size(copy['size'])}")
+            Destination(run).download(copy, path)
+        else:
+            node = copy["location"]
+            transfer.fetch(run, node, transfer.ask(run.transport, [node], "offer", {"file": file})[node], path)
+        yield path
+    finally:
+        _remove(path)
+
+
+def _remove(path: str) -> None:
+    with suppress(FileNotFoundError):
+        os.unlink(path)

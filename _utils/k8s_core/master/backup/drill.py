@@ -1,0 +1,96 @@
+"""Prove a backup: an API server starts on it in the sandbox of one controller, with the keys from the file alone."""
+
+import os
+import re
+import tempfile
+import time
+
+import yaml
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.backup import catalog, destination, keys, transfer
+from k8s_core.master.backup.destination import Destination
+from k8s_core.master.step import Run
+from k8s_core.model import backup
+from k8s_core.model.backup import Contents, Copy
+from k8s_core.model.config.schema import API
+from k8s_core.system import clock, files
+from k8s_core.system.pki import fingerprints
+
+# A drill prefers the copy that would be left after a disaster.
+PLACES = (destination.LOCATION, catalog.MASTER, catalog.CONTROLLERS)
+
+
+def choose(run: Run, source: str) -> tuple[str | Copy, list[Copy]]:
+    """Return the file or copy that ``source`` means, "" being the newest backup, and all copies of it."""
+    if source and not catalog.is_name(source):
+        return source, [copy for copy in catalog.copies(run, [catalog.MASTER])[0] if copy["path"] == source]
+    listed, errors = catalog.copies(run, PLACES)
+    run.warnings += [f"Not all backups could be listed. {error}" for error in errors]
+    chosen = (
+        next((copy for copy in listed if copy["name"] == source.partition(".")[0]), None) if source else catalog.newest(listed)
+    )
+    if not chosen:
+        missing = f"backup {source}" if source else "complete backup"
+        raise FormulaError(f"There is no {missing}. `salt-run k8s_rollout.backups` lists what exists.")
+    return chosen, [copy for copy in listed if (copy["name"], copy["size"]) == (chosen["name"], chosen["size"])]
+
+
+def prove(run: Run, source: str) -> str:
+    """Return what was proven, and record it. Raises FormulaError if the backup fails."""
+    pki, node = run.config["pki"], _controller(run)
+    chosen, copies = choose(run, source)
+    contents = catalog.open_backup(run, chosen)
+    keys.require(contents)
+    keys.verify(contents, pki)
+    document = keys.encryption_config(contents, pki, run.config["encryption"], node)
+    order = {"name": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
+    try:
+        transfer.deliver(run, [node], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
+        with tempfile.NamedTemporaryFile("w", dir=run.config["backups"]["sets"], prefix=".") as file:
+            yaml.safe_dump(document, file)
+            file.flush()
+            transfer.deliver(run, [node], {**order, "what": "encryption"}, file.name)
+        result = transfer.ask(run.transport, [node], "drill", order)[node]
+    finally:
+        transfer.ask_any(run.transport, [node], "clear", order)
+    if errors := fingerprints.errors(pki, contents.texts, run.cluster.keys):
+        run.warnings.append(
+            f"The cluster's keys have changed since this backup, so make a new one. In its pki/: {' '.join(errors)}"
+        )
+    _record(run, contents, copies, os.path.basename(contents.label.rpartition(":")[2]))
+    resources = ", ".join(dict.fromkeys(name for entry in document["resources"] for name in entry["resources"]))
+    return (
+        f"{contents.label} is proven ({contents.taken}, revision {result.get('revision')}). With the keys in that file, an API "
+        f"server started on it in the sandbox of {node} and read all {resources}."
+    )
+
+
+def _controller(run: Run) -> str:
+    """Return a controller that has an API server, if possible a healthy one that does not lead etcd."""
+    statuses = {node: status for node, status in run.cluster.nodes.items() if API in status["live"]}
+    if not statuses:
+        raise FormulaError("\n".join(["A drill needs a controller on which an API server is installed.", *run.cluster.errors]))
+    return min(statuses, key=lambda node: (API not in statuses[node]["runs"], bool(statuses[node]["member"].get("leads"))))
+
+
+def _record(run: Run, contents: Contents, copies: list[Copy], file: str) -> None:
+    """Mark the copies, which keeps them from being pruned, and tell the controllers for their health and metrics."""
+    now = clock.timestamp(time.time())
+    for copy in copies:
+        name = copy["name"] + backup.PROOF
+        if copy["location"] == catalog.MASTER:
+            files.write(os.path.join(run.config["backups"]["sets"], name), f"{now}\n")
+        elif copy["location"] == destination.LOCATION:
+            with tempfile.TemporaryDirectory() as directory:
+                files.write(os.path.join(directory, name), f"{now}\n")
+                try:
+                    Destination(run).upload(os.path.join(directory, name))
+                except FormulaError as exc:
+                    run.warnings.append(f"The proof was not recorded at the destination. {exc}")
+    made = 0.0
+    with suppress(ValueError):
+        made = min(time.time(), clock.epoch(re.sub(r" (\S+) UTC$", r"T\1Z", str(contents.facts.get("made")))))
+    results, errors = transfer.ask_any(run.transport, [*run.cluster.nodes], "proven", {"file": file, "made": made, "at": now})
+    if not results:
+        run.warnings.append(f"Health and metrics do not know of this proof. {' '.join(errors)}")

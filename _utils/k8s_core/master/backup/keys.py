@@ -1,0 +1,149 @@
+"""The keys in a backup: whether they fit its data and this master, and how a new master takes them over."""
+
+import glob
+import os
+import shutil
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.backup import archives
+from k8s_core.master.pki import material
+from k8s_core.model.backup import Contents
+from k8s_core.model.config.certificates import encryption_keys
+from k8s_core.model.config.kinds import PROVIDERS
+from k8s_core.model.config.rows import Pki
+from k8s_core.model.encryption import configuration
+from k8s_core.model.pki.pairs import InUse
+from k8s_core.system import files
+from k8s_core.system.pki import fingerprints
+
+
+def require(contents: Contents) -> None:
+    """Raise FormulaError unless a backup has keys that only its master can have put there."""
+    if not contents.pki:
+        raise FormulaError(
+            f"{contents.label} is a snapshot without keys, and cannot rebuild a cluster by itself. `salt-run k8s_rollout.backup` "
+            "makes a complete backup, and so does the schedule if kubernetes_controller:backups:recipients is set."
+        )
+    if contents.distrust:
+        raise FormulaError(contents.distrust)
+
+
+def adopt(contents: Contents | None, pki: Pki) -> int:
+    """
+    Give a master that has nothing of a cluster the certificates of a backup. Returns how many files; 0 if it has its own.
+
+    Raises FormulaError if the backup has none either: new keys could not read what is restored.
+    """
+    if material.begun(pki):
+        return 0
+    root = pki["directory"]
+    if not contents or not contents.pki:
+        source = contents.label if contents else "what is to be restored"
+        raise FormulaError(
+            f"{root} has no certificates and keys of a cluster, and {source} has "
+            "none either. New ones could not read its Secrets. Restore a complete backup, or put the directory back first. To "
+            "bootstrap a new cluster instead: salt-run k8s_rollout.deploy"
+        )
+    require(contents)
+    unpacked = os.path.join(root, ".unpacked")
+    shutil.rmtree(unpacked, ignore_errors=True)
+    try:
+        archives.write_directory(unpacked, contents.pki)
+        for name in sorted(os.listdir(unpacked), reverse=True):  # what tells that a cluster has begun comes last
+            if os.path.isdir(os.path.join(root, name)):
+                shutil.rmtree(os.path.join(root, name))
+            os.rename(os.path.join(unpacked, name), os.path.join(root, name))
+    finally:
+        shutil.rmtree(unpacked, ignore_errors=True)
+    return len(contents.pki)
+
+
+def verify(contents: Contents, pki: Pki, live: fingerprints.Reports | None = None) -> None:
+    """
+    Raise FormulaError if a backup does not have the keys that its cluster used. A snapshot alone passes.
+
+    live
+        What controllers use now. A backup without fingerprints has only the names of the encryption keys. Its keys are compared
+        with those of the same names on the controllers, or else on the master: a rehearsal reads the data with these.
+    """
+    if not contents.pki and "encryption" not in contents.facts:
+        return
+    texts, facts = contents.texts, contents.facts
+    reports = facts.get("keys")
+    if not reports and live:
+        names = encryption_keys(facts["encryption"]) if "encryption" in facts else pki["encryption_keys"]
+        reports = _expected(pki, [name for name in names if "encryption" in facts or f"shared/{name}" in texts], live)
+    if errors := fingerprints.errors(pki, texts, reports or {}):
+        heading = f"{contents.label} does not have the keys of its data, so it cannot rebuild the cluster. In its pki/:"
+        advice = "Make a new backup. To restore only its data, with the keys of this master, restore the file etcd.db.gz in it."
+        raise FormulaError("\n".join([heading, *errors, advice]))
+
+
+def refuse_newer(contents: Contents, pki: Pki) -> None:
+    """Raise FormulaError if the master would generate an encryption key under a name that a backup has or uses."""
+    names = {path.removeprefix("shared/") for path in contents.pki} | {*encryption_keys(contents.facts.get("encryption", []))}
+    for name in pki["encryption_keys"] if pki["encryption"]["managed"] else ():
+        if name in names and not os.path.exists(f"{pki['directory']}/shared/{name}"):
+            raise FormulaError(
+                f"{pki['directory']}/shared/{name} is missing, but the cluster of {contents.label} had this key, so none was "
+                f"generated. Put it back first: {fingerprints.RUNBOOK}."
+            )
+
+
+def lost(contents: Contents, pki: Pki) -> list[str]:
+    """Return the names of the encryption keys in a backup that the master does not have."""
+    known = {files.text(path) for path in glob.glob(f"{glob.escape(pki['directory'])}/shared/*")}
+    shared = {path.removeprefix("shared/"): text for path, text in contents.texts.items() if path.startswith("shared/")}
+    return sorted(name for name, text in shared.items() if not name.startswith("service-account") and text not in known)
+
+
+def undeclared(contents: Contents, encryption: list[configuration.Entry]) -> list[str]:
+    """
+    Return the keys with which the data of a backup may be encrypted, and which the pillar's ``encryption`` does not name.
+
+    These are the key that wrote, and during a rotation also the one before or after it.
+    """
+    live, now, missing = configuration.flat(contents.facts.get("encryption", [])), configuration.flat(encryption), set()
+    declared = configuration.flat(contents.facts.get("declared", contents.facts.get("encryption", [])))
+    for resource, pairs in live.items():
+        then = configuration.read_with(declared, resource)
+        used = [pairs[0], *(pair for pair in pairs if pair not in then)]
+        used += [then[0]] if f"shared/{then[0][1]}" in contents.pki else []
+        missing |= {*configuration.unread([*map(configuration.provider_identity, used)], configuration.read_with(now, resource))}
+    return sorted(missing)
+
+
+def encryption_config(contents: Contents, pki: Pki, fallback: list[configuration.Entry], node: str) -> dict[str, Any]:
+    """
+    Return the EncryptionConfiguration that the keys in a backup give. It has these keys.
+
+    ``fallback`` stands in for a backup of an earlier release, which may not say what is encrypted.
+    """
+    texts = contents.texts
+
+    def path(name: str) -> str:
+        return fingerprints.secret_path(pki, texts, name, node)
+
+    def secret(name: str) -> str:
+        if path(name) not in texts:
+            raise FormulaError(f"{contents.label} lacks the encryption key {name} of its data, so it cannot rebuild the cluster.")
+        return texts[path(name)].strip()
+
+    declared = configuration.flat(contents.facts.get("declared", []))
+    present = {
+        resource: [[kind, name] for kind, name in pairs if not PROVIDERS.get(kind) or path(name) in texts]
+        for resource, pairs in declared.items()
+    }
+    entries = configuration.reading_also(contents.facts.get("encryption", fallback), present)
+    return configuration.document(entries or [{"resources": ["secrets"], "providers": [{"identity": {}}]}], secret)
+
+
+def _expected(pki: Pki, names: list[str], live: fingerprints.Reports) -> fingerprints.Reports:
+    texts, reports = fingerprints.read(pki["directory"]), {}
+    for node, report in live.items():
+        paths = {name: fingerprints.secret_path(pki, texts, name, node) for name in names}
+        known = {name: fingerprints.of_secret(texts[path]) for name, path in paths.items() if path in texts}
+        known |= report["encryption"]
+        reports[node] = InUse(encryption={name: known[name] for name in names if name in known}, trusted={})
+    return reports

@@ -1,0 +1,244 @@
+"""
+Open what an operator restores from: a backup of any release, a snapshot of etcdctl, or a copied ``member/snap/db``; encrypted,
+compressed or in an archive. The file is read once, as a stream, and its content tells what it is.
+"""
+
+import bz2
+import contextlib
+import gzip
+import hashlib
+import io
+import json
+import lzma
+import os
+import struct
+import tarfile
+import tempfile
+import time
+import zipfile
+import zlib
+from collections.abc import Collection
+from typing import IO, Any, cast
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.backup import age, signing
+from k8s_core.model import backup
+from k8s_core.model.backup import MIB, Contents, File
+from k8s_core.model.pki import pem
+from k8s_core.system import backups, files
+
+DECOMPRESSORS = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
+UNSUPPORTED = {b"\x28\xb5\x2f\xfd": "zstd", b"\x04\x22\x4d\x18": "lz4", b"-----BEGIN PGP": "OpenPGP"}
+DAMAGE = (EOFError, tarfile.TarError, zlib.error, lzma.LZMAError, zipfile.BadZipFile, struct.error)
+BOLT_MAGIC = {b"\xed\xda\x0c\xed": "<", b"\xed\x0c\xda\xed": ">"}  # with the byte order, at byte 16 of a database
+HASH_BYTES, SECTOR = 32, 512  # etcd appends the SHA-256 to a snapshot, and knows it by the size that is left over
+MAX_LAYERS = 4
+MAX_PART_BYTES = 512 * MIB  # all but the snapshot is held in memory
+
+
+class Stream:
+    """A source whose first bytes can be looked at. It counts what is read."""
+
+    def __init__(self, source: Any) -> None:
+        self._source, self.count = source, 0
+        self.head: bytes = source.read(SECTOR)
+        self._pending = self.head
+
+    def read(self, size: int = -1) -> bytes:
+        data, self._pending = (self._pending, b"") if size < 0 else (self._pending[:size], self._pending[size:])
+        if size < 0 or len(data) < size:
+            data += self._source.read(size - len(data) if size >= 0 else -1)
+        self.count += len(data)
+        return bytes(data)
+
+    @property
+    def is_database(self) -> bool:
+        return self.head[16:20] in BOLT_MAGIC
+
+    @property
+    def is_tar(self) -> bool:
+        return self.head[257:262] == b"ustar"
+
+
+def read(path: str, staged: str = "", identity: str = "", signers: Collection[str] = (), label: str = "") -> Contents:
+    """
+    Verify a file, and return its contents. Raises FormulaError with one sentence.
+
+    staged
+        Where to write the snapshot, compressed and with its checksum (default: nowhere).
+    signers
+        Whose signature counts. Unsigned keys count if the file is not encrypted and has no ``label``: the operator has put it
+        there. Anything else may be a controller's.
+    label
+        Names a file that was fetched from elsewhere.
+    """
+    contents = Contents(label or path)
+    try:
+        with open(path, "rb") as file, contextlib.ExitStack() as stack:
+            if not (size := os.fstat(file.fileno()).st_size):
+                raise FormulaError(f"{contents.label} is empty.")
+            if staged:
+                backups.require_room(os.path.dirname(staged), size, "the snapshot")
+            contents.taken = f"the file is of {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(os.path.getmtime(path)))}"
+            stream = Stream(file)
+            if encrypted := stream.head.lstrip().startswith(age.MAGIC):
+                stream = Stream(stack.enter_context(age.decrypting(file, identity, contents.label)))
+            elif stream.head.startswith(b"PK\x03\x04"):
+                stream = Stream(_unzipped(stack.enter_context(zipfile.ZipFile(file)), contents.label))
+            members = _read_content(_decompressed(stream, contents.label), staged, contents)
+        _read_part(members, contents, identity, signers, is_own=not encrypted and not label)
+    except PermissionError as exc:
+        if exc.filename != path:
+            raise
+        account = files.account()
+        raise FormulaError(
+            f"{path}: the salt-master runs as {account}, who cannot read it. As root, copy it to a directory of {account}: "
+            f"install -m 0600 -o {account} {path} DIRECTORY"
+        ) from exc
+    except (OSError, *DAMAGE) as exc:
+        if isinstance(exc, OSError) and exc.errno:
+            raise FormulaError(f"{exc.filename or contents.label}: {exc.strerror}") from exc
+        raise FormulaError(f"{contents.label} is incomplete or damaged.") from exc
+    return contents
+
+
+def _unzipped(archive: zipfile.ZipFile, label: str) -> IO[bytes]:
+    entries = [entry for entry in archive.infolist() if not entry.is_dir()]
+    try:
+        (entry,) = entries
+        return archive.open(entry)
+    except (ValueError, RuntimeError) as exc:  # also a password, or an unknown method
+        raise FormulaError(f"{label} is a zip archive with {len(entries)} files. Unpack it, and name the snapshot.") from exc
+
+
+def _decompressed(stream: Stream, label: str) -> Stream:
+    for _ in range(MAX_LAYERS):
+        opener: Any = next((opener for magic, opener in DECOMPRESSORS.items() if stream.head.startswith(magic)), None)
+        if not opener:
+            break
+        stream = Stream(opener(stream))
+    for magic, program in UNSUPPORTED.items():
+        if stream.head.startswith(magic):
+            raise FormulaError(f"{label} was packed with {program}. Unpack it first.")
+    return stream
+
+
+def _read_content(stream: Stream, staged: str, contents: Contents) -> dict[str, File]:
+    """Stage the snapshot, and return the other members of a backup."""
+    if stream.is_database:
+        _stage(stream, staged, contents)
+        return {}
+    if not stream.is_tar:
+        raise FormulaError(f"{contents.label} is neither a backup nor a snapshot of etcd.")
+    members, snapshots = _read_archive(stream, staged, contents)
+    if snapshots != 1:
+        raise FormulaError(f"{contents.label} is an archive with {snapshots or 'no'} snapshots of etcd in it, expected one.")
+    return members
+
+
+def _read_archive(stream: Stream, staged: str, contents: Contents) -> tuple[dict[str, File], int]:
+    members, snapshots, held = {}, 0, 0
+    with tarfile.open(fileobj=cast(IO[bytes], stream), mode="r|", bufsize=MIB) as archive:
+        for member in archive:
+            name, source = os.path.normpath(member.name), archive.extractfile(member) if member.isreg() else None
+            if source is None:
+                continue
+            if name in (backup.FACTS, backup.PILLAR, backup.KEYS, backup.SIGNATURE) or name.startswith(f"{backup.PKI}/"):
+                if (held := held + member.size) > MAX_PART_BYTES:
+                    raise FormulaError(f"{contents.label} has more than {backup.size(MAX_PART_BYTES)} of keys and pillar.")
+                members[name] = File(member.mode & 0o777, source.read())
+            elif (inner := _decompressed(Stream(source), contents.label)).is_database:
+                snapshots += 1
+                _stage(inner, staged, contents)
+        while stream.read(MIB):
+            pass
+        # tarfile takes a missing or damaged header for the end.
+        if not 2 * SECTOR <= stream.count - archive.offset <= (tarfile.RECORDSIZE + 2 * SECTOR if members else stream.count):
+            raise EOFError
+    return members, snapshots
+
+
+def _stage(stream: Stream, staged: str, contents: Contents) -> None:
+    """Verify a database, and add the checksum that a copied ``db`` lacks."""
+    digest, block = hashlib.sha256(), stream.read(MIB)
+    needed = _used_bytes(block)
+    with open(staged or os.devnull, "wb", opener=files.private) as target:
+
+        def write(data: bytes) -> None:
+            if staged:
+                backups.require_room(os.path.dirname(staged), len(data), "the snapshot")
+                target.write(backup.compress(data))
+
+        while len(following := stream.read(MIB)) > HASH_BYTES:
+            digest.update(block)
+            write(block)
+            block = following
+        block += following
+        has_checksum = stream.count % SECTOR == HASH_BYTES
+        data, checksum = (block[:-HASH_BYTES], block[-HASH_BYTES:]) if has_checksum else (block, None)
+        digest.update(data)
+        if stream.count < needed or (checksum != digest.digest() if has_checksum else stream.count % SECTOR):
+            raise EOFError
+        write(data + digest.digest())
+    contents.size = stream.count
+
+
+def _used_bytes(head: bytes) -> int:
+    """Return the size that the newer of a database's two meta pages claims (go.etcd.io/bbolt, internal/common/meta.go)."""
+    order = BOLT_MAGIC[head[16:20]]
+    (page_size,) = struct.unpack_from(f"{order}I", head, 24)
+    metas = [
+        struct.unpack_from(f"{order}QQ", head, start + 56)
+        for start in (0, page_size)
+        if head[start + 16 : start + 20] in BOLT_MAGIC
+    ]
+    pages, _ = max(metas, key=lambda meta: meta[1])
+    return int(pages * page_size)
+
+
+def _read_part(members: dict[str, File], contents: Contents, identity: str, signers: Collection[str], is_own: bool) -> None:
+    """Take facts, keys and pillar from the members. Beside a signed part, unsigned keys and pillars are ignored."""
+    contents.facts, signer = _facts(members, contents.label), ""
+    if made := contents.facts.get("made"):
+        contents.taken = f"a backup of {str(made)[:40]}"
+    if backup.KEYS in members:
+        sealed = members[backup.KEYS].data
+        signer = signing.signer(sealed, members.get(backup.SIGNATURE, File(0, b"")).data, contents.label)
+        with tempfile.TemporaryFile() as file:
+            file.write(sealed)
+            file.flush()
+            with age.decrypting(file, identity, f"The master's part of {contents.label}") as plain:
+                members, _ = _read_archive(Stream(io.BytesIO(plain.read())), "", contents)
+        contents.facts = {"made": contents.facts.get("made"), **_facts(members, contents.label)}
+    prefix = f"{backup.PKI}/"
+    contents.pki = {name.removeprefix(prefix): file for name, file in members.items() if name.startswith(prefix)}
+    contents.pillar = members.get(backup.PILLAR, File(0, b"")).data
+    if signer and signer not in signers:
+        raise FormulaError(_unknown_signer(contents, signer))
+    if not signer and not is_own and signing.UNSIGNED not in signers:
+        contents.distrust = (
+            f"The keys and the pillar in {contents.label} are not signed, so a controller could have forged them. If you made "
+            f"this file yourself from a backup of the master, add signer={signing.UNSIGNED}."
+        )
+
+
+def _unknown_signer(contents: Contents, signer: str) -> str:
+    texts = contents.texts
+    certificate, key = (texts.get(f"authorities/kubernetes-ca.{suffix}", "") for suffix in ("crt", "key"))
+    proof = ""
+    if (keys := pem.public_keys(certificate)) and keys[:1] == pem.public_keys(key)[:1]:
+        proof = (
+            f" If you have no record of it: the file has the private key of the CA {pem.fingerprint(certificate)}, which no "
+            'controller ever gets. Compare that with a kubeconfig from before (docs/backup.md, "Check the signer").'
+        )
+    return (
+        f"The keys in {contents.label} are signed by {signer}, whom neither this master nor your identity file knows. A "
+        f"controller could have forged them.{proof} If it was your master, add signer={signer}"
+    )
+
+
+def _facts(members: dict[str, File], label: str) -> dict[str, Any]:
+    try:
+        return dict(json.loads(members[backup.FACTS].data)) if backup.FACTS in members else {}
+    except (TypeError, ValueError, RecursionError) as exc:
+        raise FormulaError(f"{label}: its {backup.FACTS} is damaged.") from exc

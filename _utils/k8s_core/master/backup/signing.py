@@ -1,0 +1,87 @@
+"""
+The signature of the master's part of a backup.
+
+Every controller knows the recipients, and age does not tell who encrypted a file. So one that was taken over could write a backup
+with keys and a pillar of its own. It cannot sign them: the key for that is on the master alone.
+"""
+
+import hashlib
+import json
+import os
+import re
+from collections.abc import Collection
+from typing import Any
+
+from cryptography.exceptions import InvalidSignature
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey, Ed25519PublicKey
+
+from k8s_core.errors import FormulaError
+from k8s_core.system import files
+
+KEY = "backup-signing.key"  # in pki:directory, so a master that was restored goes on with it
+LABEL = b"kubernetes_controller backup\0"
+LINE = "# signer: {}"  # in an identity file, where age ignores it
+UNSIGNED = "none"
+
+
+def own_signer(directory: str) -> str:
+    """Return the fingerprint of this master's signing key; "" if it has none yet."""
+    return _fingerprint(_public(_load(directory))) if os.path.exists(os.path.join(directory, KEY)) else ""
+
+
+def ensure_key(directory: str) -> list[str]:
+    """Generate the signing key if there is none. Returns what the operator has to do then."""
+    if own_signer(directory):
+        return []
+    encoding = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    files.write(os.path.join(directory, KEY), Ed25519PrivateKey.generate().private_bytes(*encoding).decode())
+    return [
+        "This master now signs the keys in its backups. Append this line to your identity file, so that a new master can tell "
+        f"them from forged ones:\n    {LINE.format(own_signer(directory))}"
+    ]
+
+
+def sign(directory: str, data: bytes) -> dict[str, str]:
+    key = _load(directory)
+    signature = key.sign(LABEL + hashlib.sha256(data).digest())
+    return {"sha256": hashlib.sha256(data).hexdigest(), "public": _public(key).hex(), "signature": signature.hex()}
+
+
+def signer(data: bytes, document: bytes, label: str) -> str:
+    """Return the fingerprint of who signed ``data``. Raises FormulaError if ``document`` does not have its signature."""
+    try:
+        fields: dict[str, Any] = json.loads(document)
+        public = bytes.fromhex(fields["public"])
+        Ed25519PublicKey.from_public_bytes(public).verify(
+            bytes.fromhex(fields["signature"]), LABEL + hashlib.sha256(data).digest()
+        )
+    except (InvalidSignature, KeyError, TypeError, ValueError, RecursionError) as exc:
+        raise FormulaError(f"{label}: the signature of its keys is wrong, so they were damaged or replaced.") from exc
+    return _fingerprint(public)
+
+
+def trusted(directory: str, identity: str, named: str) -> Collection[str]:
+    """Return the signers that count: this master, those in the identity file, and the one that the operator names."""
+    lines = re.findall(r"^#\s*signer:\s*(\S+)", files.text(identity), re.M) if identity else []
+    return {*lines, named, own_signer(directory) if directory else ""} - {""}
+
+
+def _load(directory: str) -> Ed25519PrivateKey:
+    path = os.path.join(directory, KEY)
+    error = FormulaError(f"{path} is not the key that signs backups. Restore it from one, or remove it to get a new signer.")
+    try:
+        key = serialization.load_pem_private_key(files.text(path).encode(), None)
+    except (TypeError, ValueError):
+        raise error from None
+    if not isinstance(key, Ed25519PrivateKey):
+        raise error
+    return key
+
+
+def _public(key: Ed25519PrivateKey) -> bytes:
+    return key.public_key().public_bytes(serialization.Encoding.Raw, serialization.PublicFormat.Raw)
+
+
+def _fingerprint(public: bytes) -> str:
+    return f"sha256-{hashlib.sha256(public).hexdigest()[:40]}"

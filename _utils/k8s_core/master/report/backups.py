@@ -1,0 +1,44 @@
+"""The list of backups."""
+
+from collections.abc import Sequence
+
+from k8s_core.errors import suppress
+from k8s_core.master.report import terminal
+from k8s_core.model import backup
+from k8s_core.model.backup import Copy
+from k8s_core.system import clock
+
+HEADINGS = ("NAME", "AGE", "SIZE", "REVISION", "RELEASE", "KEYS", "PROVEN", "WHERE")
+
+
+def table(copies: Sequence[Copy], now: float) -> str:
+    """Return a line for each backup, the newest last, and what the places stand for."""
+    if not copies:
+        return "There is no backup. `salt-run k8s_rollout.backup` makes one."
+    by_name: dict[str, list[Copy]] = {}
+    for copy in sorted(copies, key=lambda copy: copy["made"]):
+        by_name.setdefault(copy["name"], []).append(copy)
+    rows = [_row(name, group, now) for name, group in by_name.items()]
+    places = {copy["location"]: copy["path"].rpartition(copy["name"])[0] for copy in copies}
+    return "\n".join([terminal.table([HEADINGS, *rows]), "", *(f"{name}: {path}" for name, path in places.items())])
+
+
+def _row(name: str, copies: list[Copy], now: float) -> list[str]:
+    proven = max((copy["proven"] or "" for copy in copies), default="")
+    return [
+        name,
+        _ago(copies[0]["made"], now),
+        backup.size(copies[0]["size"]),
+        str(next((copy["revision"] for copy in copies if copy["revision"]), "-")),
+        next((copy["release"] for copy in copies if copy["release"]), "-"),
+        "yes" if copies[0]["complete"] else "no",
+        f"{_ago(proven, now)} ago" if proven else "never",
+        ", ".join(copy["location"] for copy in copies),
+    ]
+
+
+def _ago(timestamp: str, now: float) -> str:
+    with suppress(ValueError):  # a name may have a 13th month
+        seconds = now - clock.epoch(timestamp)
+        return backup.age(max(seconds, 0)) if seconds > -60 else "future"
+    return "-"
