@@ -18,6 +18,7 @@ from k8s_core.system.loader import __opts__, __salt__
 
 TIMEOUT_S = 600
 OLD_S = 7200
+PUSH_BYTES = 2 << 20
 PREFIX = "restore-"  # of a snapshot while it is on its way
 PRIVATE_KEY = "/run/kubernetes-backup.key"
 Order = dict[str, Any]
@@ -61,7 +62,7 @@ def give(order: Order) -> dict[str, Any]:
         with _scratch(order["path"]) as window:
             window.writelines(pieces)
             window.flush()
-            return {"sent": bool(__salt__["cp.push"](window.name, upload_path=order["upload"]))}
+            return {"sent": _push(window.name, order["upload"])}
 
 
 def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
@@ -117,6 +118,16 @@ def clear(path: str) -> None:
     """Remove a snapshot, and the files that came with it."""
     for file in glob.glob(f"{glob.escape(path)}*"):
         os.unlink(file)
+
+
+def _push(path: str, name: str) -> bool:
+    """With the minion's default of 256 KiB for a request, most of the time goes into authenticating requests."""
+    usual = __opts__["file_buffer_size"]
+    __opts__["file_buffer_size"] = max(usual, PUSH_BYTES)
+    try:
+        return bool(__salt__["cp.push"](path, upload_path=name))
+    finally:
+        __opts__["file_buffer_size"] = usual
 
 
 def _complete(path: str, target: str, sha256: str) -> None:

@@ -22,6 +22,7 @@ from k8s_core.system import https, pillar, run
 FLAG = "encryption-provider-config"
 MARK = b"k8s:enc:"
 PAGE, MOST_MIB = 200, 512  # an object has at most 1.5 MiB, and etcdctl writes it in base64
+SMALL_PAGE, PAGE_BYTES = 16, 16 << 20  # large objects come in smaller pages
 TRIES = 3
 # Where what the API server has compiled in lies in etcd, if not under its plural (k8s.io/kubernetes 1.37.2,
 # pkg/kubeapiserver/default_storage_factory_builder.go, SpecialDefaultResourcePrefixes).
@@ -222,9 +223,9 @@ def _prefixes(row: Row, resource: str) -> list[bytes]:
 
 def _stored(row: Row, prefix: bytes, access: etcdctl.Access | None = None) -> Iterator[tuple[bytes, bytes]]:
     """Yield key and value of all that etcd, or one that is reached by ``access``, holds below a prefix, page by page."""
-    end, last = prefix[:-1] + bytes([prefix[-1] + 1]), b""
+    end, last, limit = prefix[:-1] + bytes([prefix[-1] + 1]), b"", min(PAGE, SMALL_PAGE)
     while True:  # each page begins with the last key of the one before: what follows it at once is no argument of a process
-        command: run.Command = [row["etcdctl"], "get", last or prefix, end, f"--limit={PAGE}", "--write-out=json"]
+        command: run.Command = [row["etcdctl"], "get", last or prefix, end, f"--limit={limit}", "--write-out=json"]
         try:
             access = access or etcdctl.environment(row)
             page = run.output(run.program(command, access, timeout_s=60, most_mib=MOST_MIB, account=etcdctl.reader(access)))
@@ -235,9 +236,9 @@ def _stored(row: Row, prefix: bytes, access: etcdctl.Access | None = None) -> It
             key = base64.b64decode(pair["key"])
             if key != last:
                 yield key, base64.b64decode(pair.get("value", ""))
-        if len(pairs) < PAGE:
+        if len(pairs) < limit:
             return
-        last = key
+        last, limit = key, min(PAGE, 4 * limit, max(SMALL_PAGE, limit * PAGE_BYTES // len(page)))
 
 
 def _collection(row: Row, resource: str, session: https.Session) -> str:
