@@ -14,7 +14,9 @@ rclone() { command rclone --contimeout=10s --timeout=2m --retries=1 --low-level-
 # Reads the names of files, and prints those that expire. Only backups with a file that matches $1 count. model/backup.py has the rule.
 expired() {
   files=$(grep -E "^$NAME\.(tar|db\.gz|tar\.age|db\.gz\.age|json|proven)$" || true)
-  ordered=$(echo "$files" | grep -E "$1" | cut -d. -f1 | sort -u | sort -t- -k2 | awk -F- -v now="$stamp" '$2 <= now')
+  stored=$(echo "$files" | grep -E '\.(tar|gz|age)$' | cut -d. -f1)  # a note may have outlived its backup
+  ordered=$(echo "$files" | grep -E "$1" | cut -d. -f1 | grep -xF "$stored" | sort -u | sort -t- -k2 |
+    awk -F- -v now="$stamp" '$2 <= now')
   proven=$(echo "$files" | sed -n 's/\.proven$//p' | grep -xF "$ordered" | sort -t- -k2 | tail -n 1)
   complete=$(echo "$ordered" | grep ^kubernetes- | tail -n 1)
   for old in $(echo "$ordered" | head -n "-$KEEP"); do

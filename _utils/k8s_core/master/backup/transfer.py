@@ -98,6 +98,8 @@ def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
     partial = f"{target}.part"
     try:
         size, digest = int(offer["size"]), hashlib.sha256()
+        if size < 0:
+            raise ValueError("its size is negative")
         with open(partial, "a+b", opener=files.private) as file:
             backups.require_room(os.path.dirname(target), size - file.tell(), f"the file from {node}")
             file.truncate(min(file.tell(), size) // PIECE * PIECE)
