@@ -129,7 +129,9 @@ def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve
         declared = (pillar or {}).get("kubernetes_controller")
         if declared:
             layer = {key: value for key, value in declared.items() if key not in ("controllers", "interface")}
-            assert list(values_without_effect(layer, resolve(layer))) == []  # resolve raises if it refuses the pillar
+            lost = values_without_effect(layer, resolve(layer))  # resolve raises if it refuses the pillar
+            # The configuration leaves out the options of remotes, which have credentials.
+            assert [path for path in lost if path[:2] != ("backups", "remotes")] == []
 
 
 def test_the_reference_has_each_override_and_no_other():
