@@ -50,7 +50,7 @@ JSON_SOURCES = {
     "k8s_etcd.members": [f"{CORE}/etcd/members.py:status"],
     "k8s_etcd.members.members": [f"{CORE}/etcd/types.py:Member"],
     "k8s_health.status": [f"{CORE}/component/health.py:{name}" for name in ("status", "answers", "_own")]
-    + ["_modules/k8s_health.py:status"],
+    + [f"{CORE}/node/backup/scheduled.py:checks", "_modules/k8s_health.py:status"],
     "k8s_rollout.fleet": [
         f"{CORE}/master/workflows/fleet.py:deploy",
         f"{CORE}/master/runner.py:Runner.failed",

@@ -1,9 +1,12 @@
 """The master never generates a key that the cluster has, and a backup has the keys that the cluster uses."""
 
 import base64
+import gzip
+import hashlib
 import io
 import json
 import shutil
+import struct
 import tarfile
 from pathlib import Path
 from types import SimpleNamespace
@@ -18,6 +21,8 @@ from k8s_core.master.declaration import Declaration
 PKI = "kubernetes_controller_pki"
 KEY2 = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2"]}}, {"identity": {}}]}]}
 WRONG = base64.b64encode(bytes(32)).decode()
+DATABASE = struct.pack("<16xIII28xQQ", 0xED0CDAED, 2, 4096, 2, 1).ljust(8192, b"\0")  # bbolt's meta page: two pages of 4 KiB
+SNAPSHOT = gzip.compress(DATABASE + hashlib.sha256(DATABASE).digest())
 
 
 @pytest.fixture
@@ -61,7 +66,8 @@ def cluster(node, minions, resolve, rows, tmp_path):
 
     minions.functions |= {"k8s_controller.survey": survey, "k8s_controller.holds": survey}
     node.fake("master.backup.transfer.ask", side_effect=step)
-    node.fake("master.backup.transfer.fetch", side_effect=lambda *arguments: Path(arguments[-1]).write_bytes(b"\x1f\x8bdata"))
+    node.fake("master.backup.transfer.ask_any", side_effect=lambda *arguments: (step(*arguments), []))
+    node.fake("master.backup.transfer.fetch", side_effect=lambda *arguments: Path(arguments[-1]).write_bytes(SNAPSHOT))
     node.fake("master.backup.transfer.deliver", side_effect=lambda *arguments: bool(Path(arguments[-1]).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back
     this.copy = lambda: shutil.copytree(root, tmp_path / "old")

@@ -6,12 +6,17 @@ from pathlib import Path
 import pytest
 
 from k8s_core.model import salt_settings
-from k8s_core.model.request import Workflow
+from k8s_core.model.request import READ_ONLY, Workflow
 
 FORMULA = Path(__file__).parents[2] / "kubernetes_controller"
 EVERYTHING = {
     "endpoint": {"managed": True, "address": "10.8.0.100"},
-    "backups": {"schedule": "hourly", "recipients": ["age1" + "q" * 58]},
+    "backups": {
+        "schedule": "hourly",
+        "recipients": ["age1" + "q" * 58],
+        "destination": "offsite:backups",
+        "remotes": {"offsite": {"type": "local"}},
+    },
 }
 WORKER = {"bootstrap.kubeconfig": "a", "client-ca.crt": "b", "kubelet.service": "c"}
 SETTINGS = {
@@ -116,7 +121,8 @@ def test_each_orchestration_is_one_state(master, declared, name):
     with configured(master, SETTINGS.get(name, {})):
         states = {path.stem: compiled(master, f"orchestrate.{path.stem}") for path in FORMULA.glob("orchestrate/*")}
     calls = {sls: [(chunk["state"], chunk["fun"], chunk.get("workflow")) for chunk in chunks] for sls, chunks in states.items()}
-    assert calls == {workflow.value: [("k8s_workflow", "run", workflow.value)] for workflow in Workflow}
+    names = [workflow.value for workflow in Workflow if workflow not in READ_ONLY]
+    assert calls == {name: [("k8s_workflow", "run", name)] for name in names}
 
 
 def test_every_sls_and_state_module_is_covered(compile_all):

@@ -21,6 +21,7 @@ import yaml
 
 from k8s_core import errors
 from k8s_core.master import engine, minion_keys
+from k8s_core.master.backup import making
 from k8s_core.master.step import Plan, Run
 from k8s_core.master.steps.nodes import Apply
 from k8s_core.master.workflows.catalog import WORKFLOWS
@@ -123,7 +124,7 @@ class Cluster:
         self.pillar = with_overrides({"release": "1.37.2", "interface": "tap0", "etcd": {"managed": True}}, pillar or {})
         self.machines, self.members, self.ids = {}, {}, itertools.count(1)  # members: ids by node
         self.leader, self.etcd_full, self.rejected = None, False, set()
-        self.responses = dict(RESPONSES)
+        self.responses, self.backup_error = dict(RESPONSES), ""
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations = {}, []
         self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
@@ -144,7 +145,7 @@ class Cluster:
         plan = Plan("The workflow is planned", lambda _: WORKFLOWS[request.workflow].steps(self.config, request))
         self.trace, self.rehearsed = trace, {}
         keys = {"_list": lambda opts: self.salt_keys, "reject": lambda opts, node: self.rejected.add(node)}
-        with mock.patch.multiple(minion_keys, **keys), _fast():
+        with mock.patch.multiple(minion_keys, **keys), mock.patch.object(making, "make", self._back_up), _fast():
             try:
                 trace.outcome = engine.execute([plan], run, trace)
             except Killed:
@@ -219,6 +220,13 @@ class Cluster:
             state = State.ANSWERS if runs else State.REFUSES
             asked[client] = {"state": state, "healthy": runs, "leads": node == self.leader, "said": ""}
         return {"members": members, "asked": asked}
+
+    def _back_up(self, run, resume):
+        """The simulated etcd has no data, so no file is written."""
+        nodes, warnings = making.sources(run.config, run.cluster)
+        if self.backup_error:
+            raise errors.FormulaError(self.backup_error)
+        return making.Backup("/backups/kubernetes.tar", nodes[0], warnings)
 
     def _member_changes(self, lost=()):
         known = bootstrap.traces(bootstrap.parsed((self.directory / bootstrap.FILE).read_text()))

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.master.backup import sets
+from k8s_core.master.backup import making
 from k8s_core.master.declaration import RECORD_DIR, Declaration
 from k8s_core.master.report import store
 from k8s_core.model.config.schema import ORDER
@@ -40,6 +40,15 @@ def cluster(runner, minions, node_status, capsys):
     minions.jobs.clear()
     capsys.readouterr()
     return fields
+
+
+@pytest.fixture
+def backup_file(tmp_path, monkeypatch):
+    """What each backup results in. The minions have no etcd."""
+    path = tmp_path / "a.tar"
+    path.write_bytes(b"data")
+    monkeypatch.setattr(making, "make", lambda run, resume: making.Backup(str(path), NODES[0], []))
+    return str(path)
 
 
 def test_idle_deploy_is_one_job_and_at_most_8_lines(cluster, runner, minions, capsys):
@@ -126,11 +135,10 @@ def test_result_does_not_depend_on_the_last_health_query(cluster, runner, minion
     assert runner.deploy()["result"] == "ok"
 
 
-def test_backup_ends_with_its_file(cluster, runner, monkeypatch, capsys):
-    monkeypatch.setattr(sets, "make", lambda run: SimpleNamespace(path="/sets/a.tar", mib=3, node=NODES[0], warnings=[]))
+def test_backup_ends_with_its_file(cluster, runner, backup_file, capsys):
     assert runner.backup()["retcode"] == 0
     text = capsys.readouterr().out
-    assert ("/sets/a.tar" in text.splitlines()[-1], text.count("/sets/a.tar"), "component" in text) == (True, 1, False)
+    assert (backup_file in text.splitlines()[-1], text.count(backup_file), "component" in text) == (True, 1, False)
 
 
 @pytest.mark.parametrize(
@@ -141,7 +149,7 @@ def test_backup_ends_with_its_file(cluster, runner, monkeypatch, capsys):
         ("defragment", [], "member"),
     ],
 )
-def test_command_ends_with_its_own_result(cluster, runner, capsys, command, arguments, fact):
+def test_command_ends_with_its_own_result(cluster, runner, backup_file, capsys, command, arguments, fact):
     assert getattr(runner, command)(*arguments)["failures"] == []
     last = capsys.readouterr().out.splitlines()[-1]
     assert (fact in last, "0 components" in last) == (True, False)

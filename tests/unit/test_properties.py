@@ -142,7 +142,7 @@ def test_deploy_keeps_quorum_and_converges(healthy, situation):
 
 
 @seeded(12)
-@given(situations(), interruptions(20))
+@given(situations(), interruptions(21))
 def test_interrupted_deploy_resumes(healthy, situation, interruption):
     cluster = arrange(healthy, situation)
     assert_no_later_step(cluster.run("deploy", interruption))
@@ -158,7 +158,7 @@ AUTHORITIES = st.lists(st.sampled_from([name.partition(".")[0].removesuffix("-ca
 def test_interrupted_rotation_resumes(healthy, names, overlap, data):
     cluster, arguments = healthy(2), {"authority": names, "overlap": overlap, "confirm": True}
     before = cluster.share("c1")
-    trace = cluster.run("rotate_ca", data.draw(interruptions(44 if overlap else 18)), **arguments)
+    trace = cluster.run("rotate_ca", data.draw(interruptions(45 if overlap else 19)), **arguments)
     assert_no_later_step(trace)
     if trace.outcome is not Outcome.OK:
         assert cluster.run("rotate_ca", **arguments).errors == []
@@ -185,7 +185,7 @@ def commands(kinds, count):
 @given(commands(ROTATIONS, 1), commands(st.sampled_from([REMOVE, EVICT]) | ROTATIONS, 3), commands(ROTATIONS, 1))
 @example([], [(REMOVE, None), (rotate("all", "sign"), None)], [])
 @example([(rotate("etcd", "trust"), None)], [], [])
-@example([(rotate("all", overlap=False), Interruption("stop", 5))], [], [])
+@example([(rotate("all", overlap=False), Interruption("stop", 6))], [], [])
 def test_no_evicted_key_is_trusted(healthy, while_declared, after_removal, after_eviction):
     """Commands on the way may be refused. The eviction at the end has to succeed, and to last."""
     cluster = healthy(2)

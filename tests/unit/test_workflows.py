@@ -27,10 +27,23 @@ ALIASES = {
     "holders,overlap,client-ca,service-account-key,etcd,turn,neighbours": "confirmed",
     **{address(node): node for node in NODES},
 }
+FAKED = [  # the simulated etcd has no data, and the nodes store no backups
+    backup.CheckConfirmation,
+    backup.ListBackups,
+    backup.ProveBackup,
+    backup.RefreshBackupKeys,
+    backup.RestoreSnapshot,
+    backup.TrySnapshot,
+    backup.UnpackCertificates,
+    backup.WriteBackup,
+]
 DETAILS = {  # the fields that the table shows of a step
     "AdvanceRotation": ["stage"],
+    "BackUpFirst": ["required"],
     "CheckPods": ["pause"],
     "IssueCertificates": ["force", "dropped"],
+    "ProveBackup": ["source"],
+    "RefreshBackupKeys": ["keys_only"],
     "RejectMinion": ["minion"],
     "ReplaceKeys": ["names"],
     "ReportCutOffWorkers": ["names"],
@@ -87,6 +100,7 @@ def prepare(directory, workflow, case, authority):
         assert cluster.run(workflow, **arguments).errors == []
     cluster.declare(case.get("nodes", NODES), **case.get("pillar", {}))
     cluster.leader, cluster.etcd_full = case.get("leader"), case.get("etcd_full", False)
+    cluster.backup_error = case.get("backup_error", "")
     cluster.machines |= {node: Machine() for node in case.get("lost", ())}
     for node, components in case.get("stopped", {}).items():
         cluster.machines[node].running -= {*components}
@@ -97,14 +111,34 @@ def prepare(directory, workflow, case, authority):
 
 @pytest.mark.parametrize("name", CASES)
 def test_steps(name, tmp_path, monkeypatch, authorities):
-    for step in (backup.WriteBackup, backup.UnpackCertificates, backup.TrySnapshot, backup.RestoreSnapshot):
-        monkeypatch.setattr(step, "execute", lambda self, run: Result())  # the simulated etcd has no data
+    for step in FAKED:
+        monkeypatch.setattr(step, "execute", lambda self, run: Result())
     workflow, case = name.partition(":")[0], CASES[name]
     cluster = prepare(tmp_path / "pki", workflow, case, authorities["etcd"])
     trace = cluster.run(workflow, **case.get("arguments", {}))
     assert [describe(step, cluster.config) for step in trace.steps] == flat(case["steps"]), trace.errors
     assert trace.outcome is Outcome[case.get("outcome", "ok").upper()], trace.errors
     assert cluster.violations == []
+
+
+@pytest.mark.parametrize(
+    "name",
+    [
+        "deploy: repair first",
+        "deploy: external etcd",
+        "deploy: lost controller",
+        "deploy: dead controller leaves",
+        "evict: controller",
+        "evict: worker",
+        "rotate_ca: without overlap",
+    ],
+)
+def test_failed_backup_only_warns(name, tmp_path, authorities):
+    workflow, case = name.partition(":")[0], CASES[name]
+    cluster = prepare(tmp_path / "pki", workflow, {**case, "backup_error": "disk full"}, authorities["etcd"])
+    trace = cluster.run(workflow, **case.get("arguments", {}))
+    assert (trace.outcome, [describe(step, cluster.config) for step in trace.steps]) == (Outcome.OK, flat(case["steps"]))
+    assert len([warning for result in trace.results for warning in result.warnings if "disk full" in warning]) == 1
 
 
 @pytest.fixture
@@ -120,6 +154,27 @@ def test_machine_that_cannot_be_cleaned_is_not_forgotten(cluster):
     assert [bool(machine.live) for machine in cluster.machines.values()] == [True, True, False]
     assert cluster.run("deploy").errors == []
     assert [bool(machine.live) for machine in cluster.machines.values()] == [True, False, False]
+
+
+def test_failed_backup_blocks_an_upgrade_unless_ignored(cluster):
+    def releases():
+        return {machine.live["kube-apiserver"].release for machine in cluster.machines.values()}
+
+    cluster.declare(release="1.37.3")
+    cluster.backup_error = "disk full"
+    ((message, _),) = cluster.run("deploy").errors
+    assert ("disk full" in message, "ignore" in message, releases()) == (True, True, {"1.37.2"})
+    cluster.declare(rollout={"ignore": ["backup"]})
+    assert (cluster.run("deploy").errors, releases()) == ([], {"1.37.3"})
+
+
+def test_resumed_upgrade_takes_no_second_backup(cluster):
+    cluster.declare(release="1.37.3")
+    titles = [describe(step, cluster.config) for step in cluster.run("deploy", test=True).steps]
+    assert "BackUpFirst required" in titles
+    cluster.run("deploy", Interruption("kill", titles.index("apiserver on c2")))
+    cluster.backup_error = "disk full"
+    assert cluster.run("deploy").errors == []
 
 
 def test_unresolvable_endpoint_ends_before_any_change(cluster, monkeypatch):

@@ -2,11 +2,13 @@
 #   founded: the controllers of that cluster ([] for none)    before: its pillar
 #   nodes, pillar: what is declared now                       workers: that have joined; w1 is a minion
 #   stopped, lost, silent, leader, etcd_full: what has happened to it
+#   backup_error: why no backup can be made
 #   earlier: commands that ran before                         responses: of the nodes, by function
 # A step is a class of master/steps, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
 parts:
   - &certificates [Survey, IssueCertificates, AwaitCertificates]
   - &rehearsal [rehearsal on c1 c2 c3, KeepCertificates]
+  - &rehearsal-and-backup [rehearsal on c1 c2 c3, BackUpFirst required, KeepCertificates]
   - &etcd [etcd on c1, etcd on c2, etcd on c3]
   - &apiservers [apiserver on c1, apiserver on c2, apiserver on c3]
   - &clients [clients on c1, clients on c2, clients on c3]
@@ -16,10 +18,11 @@ parts:
   - &trust [AdvanceRotation trust, *rollout]
   - &sign [AdvanceRotation sign, *rollout]
   - &drop [AdvanceRotation drop, *rollout, AdvanceRotation end]
-  - &begin [Survey, health on c1 c2 c3]
+  - &begin [Survey, health on c1 c2 c3, BackUpFirst required]
   - &upgrade {release: 1.37.3, etcd: {settings: {snapshot-count: 5000}}}
   - &flag {apiserver: {settings: {v: 3}}}
   - &endpoint {endpoint: {managed: true, address: 10.8.0.100}}
+  - &scheduled {backups: {schedule: daily, recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]}}
   - &external {etcd: {managed: false, servers: ["https://10.8.0.9:2379"]}}
 
 deploy:
@@ -30,7 +33,27 @@ deploy:
     steps: [*certificates, KeepCertificates, Report, WriteKubeconfig]
   upgrade:
     pillar: *upgrade
-    steps: *rollout
+    steps: [*certificates, *rehearsal-and-backup, *etcd, *apiservers, *clients, *health, WriteKubeconfig]
+  upgrade, failed backup:
+    pillar: *upgrade
+    backup_error: disk full
+    outcome: failed
+    steps: [*certificates, rehearsal on c1 c2 c3, BackUpFirst required]
+  upgrade, scheduled backups:
+    pillar: {<<: [*upgrade, *scheduled]}
+    steps:
+      - [*certificates, *rehearsal-and-backup, RefreshBackupKeys keys_only, *etcd, *apiservers, *clients, *health]
+      - [WriteKubeconfig, RefreshBackupKeys]
+  first rollout, scheduled backups:
+    founded: []
+    pillar: *scheduled
+    steps: [*certificates, KeepCertificates, everything on c1 c2 c3, RecordCluster, WriteKubeconfig, RefreshBackupKeys]
+  nothing to do, scheduled backups:
+    pillar: *scheduled
+    steps: [*certificates, KeepCertificates, Report, WriteKubeconfig, RefreshBackupKeys]
+  scheduled backups without recipients:
+    pillar: {<<: *flag, backups: {schedule: daily}}
+    steps: *idle-rollout
   one flag:
     pillar: *flag
     steps: *idle-rollout
@@ -41,24 +64,29 @@ deploy:
   etcd leader last:
     pillar: *upgrade
     leader: c1
-    steps: [*certificates, *rehearsal, etcd on c2, etcd on c3, etcd on c1, *apiservers, *clients, *health, WriteKubeconfig]
+    steps:
+      - [*certificates, *rehearsal-and-backup, etcd on c2, etcd on c3, etcd on c1]
+      - [*apiservers, *clients, *health, WriteKubeconfig]
   repair first:
     pillar: *upgrade
     leader: c1
     stopped: {c3: [etcd, kube-apiserver]}
     steps:
-      - [*certificates, *rehearsal, etcd on c3, etcd on c2, etcd on c1, apiserver on c3, apiserver on c1, apiserver on c2]
+      - [*certificates, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
+      - [etcd on c3, etcd on c2, etcd on c1, apiserver on c3, apiserver on c1, apiserver on c2]
       - [clients on c3, clients on c1, clients on c2, *health, WriteKubeconfig]
   patch downgrade:
     pillar: {release: 1.37.1}
-    steps: [*certificates, *rehearsal, *apiservers, *clients, *health, WriteKubeconfig]
+    steps: [*certificates, *rehearsal-and-backup, *apiservers, *clients, *health, WriteKubeconfig]
   minor downgrade:
     pillar: {release: 1.36.3}
-    steps: [*certificates, *rehearsal, *clients, *apiservers, *health, WriteKubeconfig]
+    steps: [*certificates, *rehearsal-and-backup, *clients, *apiservers, *health, WriteKubeconfig]
   minor downgrade with a stopped API server:
     pillar: {release: 1.36.3}
     stopped: {c1: [kube-apiserver]}
-    steps: [*certificates, *rehearsal, *apiservers, *clients, *health, WriteKubeconfig]
+    steps:
+      - [*certificates, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
+      - [*apiservers, *clients, *health, WriteKubeconfig]
   no API server runs:
     stopped: {c1: [kube-apiserver], c2: [kube-apiserver], c3: [kube-apiserver]}
     steps: &all-at-once [*certificates, *rehearsal, everything on c1 c2 c3, WriteKubeconfig]
@@ -73,7 +101,7 @@ deploy:
   external etcd:
     before: *external
     pillar: {release: 1.37.3}
-    steps: [*certificates, *rehearsal, *apiservers, *clients, *health, WriteKubeconfig]
+    steps: [*certificates, *rehearsal-and-backup, *apiservers, *clients, *health, WriteKubeconfig]
   silent controller:
     silent: [c2]
     outcome: failed
@@ -82,7 +110,8 @@ deploy:
     founded: [c1, c2]
     before: *endpoint
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 c3 (replace=c3), KeepCertificates, etcd on c3 (replace=c3)]
+      - [*certificates, Report, rehearsal on c1 c2 c3 (replace=c3), BackUpFirst required, KeepCertificates]
+      - etcd on c3 (replace=c3)
       - [apiserver on c3 (replace=c3), apiserver on c1 (replace=c3), apiserver on c2 (replace=c3), clients on c3 (replace=c3)]
       - [endpoint on c3 (replace=c3 introduced), health on c1 c2 c3 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
   stopped member starts before another joins:
@@ -90,21 +119,23 @@ deploy:
     nodes: [c1, c2, c3, c4]
     stopped: {c4: [etcd]}
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 c3 c4 (replace=c3), KeepCertificates]
+      - [*certificates, Report, rehearsal on c1 c2 c3 c4 (replace=c3), BackUpFirst, KeepCertificates]
       - [etcd on c4 (replace=c3), etcd on c3 (replace=c3), apiserver on c3 (replace=c3), apiserver on c1 (replace=c3)]
       - [apiserver on c2 (replace=c3), apiserver on c4 (replace=c3), clients on c3 (replace=c3)]
       - [health on c1 c2 c3 c4 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
   lost controller:
     lost: [c1]
     steps:
-      - [*certificates, Report, Report, rehearsal on c1 c2 c3 (replace=c1), KeepCertificates, members on c2 (replace=c1)]
+      - [*certificates, Report, Report, rehearsal on c1 c2 c3 (replace=c1), BackUpFirst, KeepCertificates]
+      - members on c2 (replace=c1)
       - [etcd on c1 (replace=c1), apiserver on c1 (replace=c1), apiserver on c2 (replace=c1), apiserver on c3 (replace=c1)]
       - [clients on c1 (replace=c1), health on c1 c2 c3 (replace=c1 repaired), RecordCluster, WriteKubeconfig]
   leaving controller:
     before: *endpoint
     nodes: [c1, c2]
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 (vacated=c3), KeepCertificates, handover on c3 (vacated=c3)]
+      - [*certificates, Report, rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates]
+      - handover on c3 (vacated=c3)
       - [apiserver on c1 (vacated=c3), apiserver on c2 (vacated=c3), clean on c3 (vacated=c3)]
       - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, WriteKubeconfig]
   dead controller leaves:
@@ -112,7 +143,8 @@ deploy:
     silent: [c3]
     stopped: {c3: [etcd, kube-apiserver]}
     steps:
-      - [*certificates, Report, Report, rehearsal on c1 c2, KeepCertificates, members on c1, apiserver on c1, apiserver on c2]
+      - [*certificates, Report, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates]
+      - [members on c1, apiserver on c1, apiserver on c2]
       - [members on c1 (remove_members), health on c1 c2 (repaired), RecordCluster, WriteKubeconfig]
   workers depend on the leaving controller:
     workers: [w1]
@@ -156,6 +188,21 @@ rotate_ca:
   etcd:
     arguments: {authority: etcd}
     steps: [*begin, *trust, *sign, *drop]
+  failed backup:
+    arguments: {authority: etcd}
+    backup_error: disk full
+    outcome: failed
+    steps: *begin
+  scheduled backups:
+    pillar: *scheduled
+    arguments: {authority: etcd}
+    steps:
+      - [*begin, AdvanceRotation trust]
+      - &refreshing-rollout
+        - [*certificates, *rehearsal, RefreshBackupKeys keys_only, *etcd, *apiservers, *clients, *health]
+        - [WriteKubeconfig, RefreshBackupKeys]
+      - [AdvanceRotation sign, *refreshing-rollout, AdvanceRotation drop, *refreshing-rollout]
+      - [AdvanceRotation end, RefreshBackupKeys]
   pods before drop:
     arguments: {authority: [kubernetes, etcd]}
     steps: [*begin, *trust, *sign, CheckPods pause, *drop]
@@ -205,7 +252,7 @@ rotate_ca:
     before: *endpoint
     arguments: {authority: [signer, service-account], overlap: false, confirm: true}
     steps:
-      - [Survey, ReplaceKeys signer service-account]
+      - [Survey, BackUpFirst, ReplaceKeys signer service-account]
       - &replacement
         - [IssueCertificates, AwaitCertificates, rehearsal on c1 c2 c3 (ignore=confirmed together)]
         - [switch on c1 c2 c3 (ignore=confirmed together), StartAll, everything on c1 c2 c3 (ignore=confirmed together)]
@@ -236,7 +283,7 @@ evict:
     nodes: [c1, c2]
     arguments: {evict: c3, confirm: true}
     steps:
-      - [RejectMinion c3, Survey, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
+      - [RejectMinion c3, Survey, BackUpFirst, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
       - [ReplaceKeys kubernetes signer etcd front-proxy service-account, IssueCertificates, AwaitCertificates]
       - [rehearsal on c1 c2 (ignore=confirmed together), switch on c1 c2 (ignore=confirmed together), StartAll]
       - [everything on c1 c2 (ignore=confirmed together), *certificates, Report]
@@ -247,13 +294,15 @@ evict:
     workers: [w1, w2]
     arguments: {evict: w1, confirm: true}
     steps:
-      - [RejectMinion w1, Survey, WithdrawWorker w1, members on c1 (ignore=turn remove_members), ReplaceKeys kubernetes signer]
-      - [*replacement, ReportCutOffWorkers w2, ListAccess]
+      - [RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
+      - [ReplaceKeys kubernetes signer, *replacement, ReportCutOffWorkers w2, ListAccess]
   again:
     workers: [w1]
     earlier: [{evict: w1, confirm: true}]
     arguments: {evict: w1, confirm: true}
-    steps: [RejectMinion w1, Survey, WithdrawWorker w1, members on c1 (ignore=turn remove_members), *idle-rollout, ListAccess]
+    steps:
+      - [RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
+      - [*idle-rollout, ListAccess]
   unconfirmed:
     nodes: [c1, c2]
     arguments: {evict: c3}
@@ -270,7 +319,7 @@ rotate_issuer:
     responses: {k8s_controller.issuers: ["https://former"]}
     steps:
       - &issuer-trusted
-        - [*certificates, "rehearsal on c1 c2 c3 (issuers=https://former,https://new)"]
+        - [*certificates, BackUpFirst required, "rehearsal on c1 c2 c3 (issuers=https://former,https://new)"]
         - apiserver alone on c1 (issuers=https://former,https://new)
         - apiserver alone on c2 (issuers=https://former,https://new)
         - apiserver alone on c3 (issuers=https://former,https://new)
@@ -291,7 +340,8 @@ rotate_encryption:
     pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
     responses: &live {k8s_encryption.live: {serves: true, providers: {secrets: [[secretbox, old], [identity, ""]]}}}
     steps:
-      - [*certificates, "rehearsal on c1 c2 c3 (keys=old,new)", "apiserver alone on c1 (keys=old,new)"]
+      - [Survey, BackUpFirst required, IssueCertificates, AwaitCertificates]
+      - ["rehearsal on c1 c2 c3 (keys=old,new)", "apiserver alone on c1 (keys=old,new)"]
       - ["apiserver alone on c2 (keys=old,new)", "apiserver alone on c3 (keys=old,new)"]
       - ["rehearsal on c1 c2 c3 (keys=new,old)", "apiserver alone on c1 (keys=new,old)"]
       - ["apiserver alone on c2 (keys=new,old)", "apiserver alone on c3 (keys=new,old)", encryption on c1]
@@ -302,6 +352,11 @@ rotate_encryption:
     before: *old-key
     responses: *live
     steps: [*certificates, IssueCertificates dropped, Report]
+  scheduled backups:
+    before: *old-key
+    pillar: *scheduled
+    responses: *live
+    steps: [*certificates, RefreshBackupKeys, IssueCertificates dropped, RefreshBackupKeys, Report]
   cannot be checked:
     before: *old-key
     pillar: {encryption: [{resources: ["*."], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
@@ -330,13 +385,26 @@ backup:
     silent: [c2]
     steps: [Survey, WriteBackup]
 
+backups:
+  without any controller:
+    silent: [c1, c2, c3]
+    steps: [ListBackups]
+
+drill:
+  newest backup:
+    steps: [Survey, ProveBackup]
+  named file, with a silent controller:
+    silent: [c2]
+    arguments: {source: {file: /backup.tar}}
+    steps: [Survey, ProveBackup /backup.tar]
+
 restore:
   unconfirmed:
     arguments: {source: {file: /backup.tar}}
     steps: [UnpackCertificates, *certificates, binaries on c1 c2 c3, TrySnapshot]
   confirmed:
     arguments: {source: {file: /backup.tar}, token: name}
-    steps: [UnpackCertificates, *certificates, RestoreSnapshot, *idle-rollout]
+    steps: [CheckConfirmation, *certificates, RestoreSnapshot, *idle-rollout]
   no source:
     outcome: failed
     steps: [Report]
