@@ -1,13 +1,8 @@
-"""Scheduled backups, sets on the master, and restores, as far as they are decisions and files."""
+"""The pillar and the health of backups, and restores, as far as they are decisions and files."""
 
 import base64
-import contextlib
 import json
 import os
-import re
-import shutil
-import subprocess
-import tarfile
 import time
 from pathlib import Path
 from types import SimpleNamespace
@@ -15,126 +10,20 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.master.backup import restoring, sets, transfer
+from k8s_core.errors import ConfigError
+from k8s_core.master.backup import restoring
 from k8s_core.master.step import Run, Stopped
-from k8s_core.model import sealed
 from k8s_core.model.config import schedule
 from k8s_core.model.request import Request, Workflow
-from k8s_core.node.backup import objects
-from k8s_core.node.etcd import backups
+from k8s_core.node.backup import objects, scheduled
+from k8s_core.node.component import metrics
 
 NAME, HOUR = "20261217T201500Z", 3600
-MEMBER = """\
-#!/bin/sh
-# A member of etcd for one caller: its keys are files.
-here=$(dirname "$0")
-case " $* " in
-  *" get "*) cat "$here/told" 2>/dev/null ;;
-  *" endpoint status "*) echo '[{"Status":{"dbSize":4096}}]' ;;
-  *" snapshot save "*) [ ! -e "$here/down" ] && echo data > "${5:-$4}" && echo "$ETCDCTL_ENDPOINTS" > "$here/asked" ;;
-  *" put "*) for told; do :; done; echo "$told" > "$here/told" ;;
-esac
-"""
+RECIPIENT = "age1" + "q" * 58
+REMOTES = {"store": {"type": "s3", "secret_access_key": "hunter2", "env_auth": False, "pem": "a\nb\n", "region": None}}
 
 
 # -- on schedule ------------------------------------------------------------------------------------------------------
-
-
-@pytest.fixture
-def take(resolve, disk, tmp_path):
-    """Return a function: run the scheduled backup as a controller's unit does, and return the finished process."""
-    tools = tmp_path / "opt/etcd/3.7.3/bin"
-    tools.mkdir(parents=True)
-    (tools / "etcdctl").write_text(MEMBER)
-    (tools / "etcdutl").write_text('#!/bin/sh\necho \'{"hash":1,"revision":7,"totalKey":5,"totalSize":4096}\'\n')
-    for path in tools.iterdir():
-        path.chmod(0o755)
-    tools.chmod(0o777)  # they run as nobody, and write down here what they are told
-    start = tmp_path / "lib/kubernetes/live/start"
-    start.parent.mkdir(parents=True)
-    servers = "https://10.8.0.102:2379,https://10.8.0.101:2379"
-    start.write_text(f"#!/bin/sh\nexec kube-apiserver \\\n  --etcd-cafile=/ca \\\n  --etcd-servers={servers} \\\n  --v=1\n")
-
-    def run(node="controller-1", **declared):
-        settings = {"schedule": "02:00", "directory": str(tmp_path / "backups"), **declared}
-        cfg = resolve(disk, {"backups": settings}, node=node)
-        recipients, service, _ = cfg["scheduled"]
-        Path(recipients).write_text(cfg["scheduled"][recipients])
-        lines = [line for line in cfg["scheduled"][service].splitlines() if line.startswith("Environment=")]
-        told = dict(json.loads(line.removeprefix("Environment=")).replace("%%", "%").split("=", 1) for line in lines)
-        script = Path(__file__).parents[2] / "kubernetes_controller/files/backup.sh"
-        words = {**told, "TOOLS": str(tools), "DELAY_S": "0", "PATH": os.environ["PATH"]}
-        return subprocess.run(["sh", script], env=words, capture_output=True, text=True, check=False)
-
-    run.tools, run.kept = tools, tmp_path / "backups"
-    return run
-
-
-def test_the_first_controller_takes_the_backup_and_the_others_see_it(take):
-    done = take(command='test -s "$1" && echo "$1" 50% > ' + str(take.tools / "copied"))
-    assert done.returncode == 0, done.stderr
-    (kept,) = take.kept.iterdir()
-    assert kept.stat().st_mode & 0o777 == 0o600
-    assert take.kept.stat().st_mode & 0o777 == 0o700
-    assert subprocess.run(["gzip", "-dc", kept], capture_output=True, check=True).stdout == b"data\n"
-    assert (take.tools / "copied").read_text() == f"{kept} 50%\n"
-    assert (take.tools / "asked").read_text().strip() == "https://10.8.0.101:2379", "not the member of this node"
-    told = json.loads((take.tools / "told").read_text())
-    assert (told["node"], told["file"], told["keys"]) == ("controller-1", str(kept), 5)
-    second = take("controller-2")
-    assert second.returncode == 0
-    assert "another controller has taken" in second.stderr
-    assert len(list(take.kept.iterdir())) == 1
-
-
-@pytest.mark.parametrize("at", ["4102444800", "99999999999999999999999"])
-def test_a_backup_of_a_wrong_clock_does_not_end_all_others(take, at):
-    (take.tools / "told").write_text(f'{{"at": {at}, "node": "controller-2"}}')
-    (take.tools / "told").chmod(0o666)
-    done = take()
-    assert done.returncode == 0
-    assert "another controller" not in done.stderr
-    assert json.loads((take.tools / "told").read_text())["node"] == "controller-1"
-
-
-def test_a_backup_whose_copy_failed_does_not_count_and_the_next_controller_takes_it(take):
-    failed = take(command="exit 3")
-    assert failed.returncode == 1
-    assert "kubernetes_controller:backups:command failed with status 3" in failed.stderr
-    assert not (take.tools / "told").exists()
-    assert take("controller-2").returncode == 0
-    assert json.loads((take.tools / "told").read_text())["node"] == "controller-2"
-
-
-def test_where_no_member_gives_its_data_nothing_is_left_and_nothing_told(take):
-    (take.tools / "down").touch()
-    failed = take()
-    assert failed.returncode == 1
-    assert "no member of etcd gives its data" in failed.stderr
-    assert not list(take.kept.iterdir())
-
-
-def test_only_so_many_backups_are_kept(take):
-    take.kept.mkdir()
-    for day in range(10, 15):
-        (take.kept / f"etcd-202611{day}T020000Z.db.gz").touch()
-    (take.kept / "somebody-elses").touch()
-    assert take(keep=3).returncode == 0
-    names = sorted(path.name for path in take.kept.iterdir())
-    assert names[:2] == ["etcd-20261113T020000Z.db.gz", "etcd-20261114T020000Z.db.gz"]
-    assert len(names) == 4
-
-
-@pytest.mark.skipif(not shutil.which("age"), reason="the package age is not installed")
-def test_a_backup_is_encrypted_to_the_operators_key(take, tmp_path):
-    key = tmp_path / "operator.key"
-    subprocess.run(["age-keygen", "-o", key], check=True, capture_output=True)
-    public = subprocess.run(["age-keygen", "-y", key], check=True, capture_output=True, text=True).stdout.strip()
-    assert take(recipients=[public]).returncode == 0
-    (kept,) = take.kept.iterdir()
-    assert kept.name.endswith(".db.gz.age")
-    plain = subprocess.run(["age", "--decrypt", "-i", key, kept], check=True, capture_output=True).stdout
-    assert subprocess.run(["gzip", "-dc"], input=plain, check=True, capture_output=True).stdout == b"data\n"
 
 
 def test_a_recipient_that_is_no_public_key_is_refused(resolve):
@@ -148,7 +37,7 @@ def test_a_recipient_that_is_no_public_key_is_refused(resolve):
 def test_health_knows_the_age_of_the_last_backup(age_h, scheduled_h, ok):
     now = time.time()
     found = {} if age_h is None else {"at": now - age_h * HOUR, "node": "controller-2", "file": "/b/etcd.db.gz"}
-    good, said = backups.assess(found, now - scheduled_h * HOUR, now, 26)
+    good, said = scheduled.assess(found, now - scheduled_h * HOUR, now, 26)
     assert good is ok
     assert said.startswith("none was taken yet" if age_h is None else f"{age_h}.0 h old: /b/etcd.db.gz on controller-2")
     assert ("max_age_h" in said) is not ok
@@ -158,11 +47,123 @@ def test_health_knows_the_age_of_the_last_backup(age_h, scheduled_h, ok):
 def test_a_backup_of_a_wrong_clock_is_none(scheduled_h):
     now = time.time()
     found = {"at": now + 72 * HOUR, "node": "controller-2", "file": "/b/etcd.db.gz"}
-    good, said = backups.assess(found, now - scheduled_h * HOUR, now, 26)
+    good, said = scheduled.assess(found, now - scheduled_h * HOUR, now, 26)
     assert good is (scheduled_h < 26)
     assert "Check the clock of controller-2" in said
-    assert backups.assess({**found, "at": now + 2}, now - scheduled_h * HOUR, now, 26)[0]
-    assert not backups.assess({}, now + 72 * HOUR, now, 26)[0]
+    assert scheduled.assess({**found, "at": now + 2}, now - scheduled_h * HOUR, now, 26)[0]
+    assert not scheduled.assess({}, now + 72 * HOUR, now, 26)[0]
+
+
+@pytest.mark.parametrize(
+    ("settings", "key"),
+    [
+        ({"destination": "/mnt/backups", "recipients": []}, "backups:recipients"),
+        ({"destination": "other:bucket"}, "no remote other"),
+        ({"destination": "relative/path"}, "backups:destination"),
+        ({"destination": "sftp://user:hunter2@host/path"}, "backups:destination"),
+        ({"destination": ":s3,secret_access_key=hunter2:bucket"}, "backups:destination"),
+        ({"destination": "/b", "directory": "/b"}, "backups:destination"),
+        ({"destination": "/b", "sets": "/b"}, "backups:destination"),
+        ({"remotes": {"store": {"pass": "hunter2"}}}, "remotes:store"),
+        ({"remotes": {"store": "hunter2"}}, "remotes:store"),
+        ({"remotes": {"store": {"type": "s3", "pass": ["hunter2"]}}}, "remotes:store:pass"),
+        ({"remotes": {"a b": {"type": "s3", "pass": "hunter2"}}}, "backups:remotes"),
+    ],
+)
+def test_invalid_destination(resolve, settings, key):
+    with pytest.raises(ConfigError, match=key) as error:
+        resolve({"backups": {"recipients": [RECIPIENT], "remotes": REMOTES, **settings}})
+    assert "hunter2" not in str(error.value)
+
+
+@pytest.mark.parametrize("minion", [None, "controller-1"])
+def test_config_has_no_credentials(resolve, minion):
+    settings = {"schedule": "02:00", "recipients": [RECIPIENT], "remotes": REMOTES, "destination": "store:bucket"}
+    config = resolve({"backups": settings}, node=minion)
+    assert config["backups"]["remotes"] == {"store": {}}
+    assert "hunter2" not in repr(config)
+
+
+@pytest.mark.parametrize("before", [None, "outdated", "readable"])
+def test_rclone_configured(node, declared, apply, testmode, tmp_path, before):
+    node.reset({"kubernetes_controller": {**declared, "backups": {"remotes": REMOTES}}})
+    path, text = tmp_path / "rclone.conf", "[store]\ntype = s3\nsecret_access_key = hunter2\nenv_auth = false\npem = a\\nb\n"
+    if before:
+        path.write_text(text if before == "readable" else "[old]\n")
+        path.chmod(0o644 if before == "readable" else 0o600)
+    result = apply(testmode, node, "k8s_rclone.configured", str(path))
+    assert (result.result, [*result.changes]) == (None if testmode else True, [str(path)])
+    assert "hunter2" not in repr(result)
+    if not testmode:
+        assert (path.read_text(), path.stat().st_mode & 0o777) == (text, 0o600)
+
+
+def test_rclone_config_cannot_be_written(node, declared, tmp_path):
+    node.reset({"kubernetes_controller": {**declared, "backups": {"remotes": REMOTES}}})
+    result = node.state("k8s_rclone.configured", str(tmp_path / "missing/rclone.conf"))
+    assert (result.result, result.changes) == (False, {})
+
+
+@pytest.fixture
+def controller(node, resolve, disk, tmp_path, monkeypatch):
+    """A controller whose schedule is 100 hours old. ``values`` is its etcd."""
+    monkeypatch.setattr(schedule, "UNIT", str(tmp_path / "backup"))
+    (tmp_path / "backup.timer").touch()
+    os.utime(tmp_path / "backup.timer", (time.time() - 100 * HOUR,) * 2)
+    values = {}
+    get = node.fake("node.etcd.etcdctl.get", return_value=values)
+    node.fake("node.etcd.etcdctl.put", side_effect=lambda _, key, value: values.update({key: value}))
+
+    def configure(**settings):
+        return resolve(disk, {"backups": {"schedule": "02:00", "directory": str(tmp_path), **settings}})
+
+    return SimpleNamespace(config=configure, values=values, get=get, key=schedule.key(configure()["rollout"]["turn"]["key"]))
+
+
+@pytest.mark.parametrize(("proven_h", "limit_h", "ok"), [(None, 0, True), (None, 50, False), (49, 50, True), (51, 50, False)])
+def test_health_of_proven_backup(controller, proven_h, limit_h, ok):
+    config = controller.config(recipients=[RECIPIENT], max_proven_age_h=limit_h)
+    controller.values[controller.key] = json.dumps({"at": time.time(), "file": f"/b/kubernetes-{NAME}.tar.age"})
+    if proven_h:
+        scheduled.record_proof(config, f"kubernetes-{NAME}.tar.age", time.time() - proven_h * HOUR, "now")
+    checks = scheduled.checks(config)
+    assert (checks["last backup"][0], checks["last proven backup"][0]) == (True, ok)
+    assert "no keys" not in checks["last backup"][1]
+    assert ("max_proven_age_h" in checks["last proven backup"][1]) is not ok
+
+
+def test_health_lines(controller):
+    controller.values[controller.key] = json.dumps({"at": time.time(), "file": f"/b/etcd-{NAME}.db.gz.age"})
+    assert scheduled.checks(controller.config(schedule="")) == {}
+    assert [*scheduled.checks(controller.config())] == ["last backup"]
+    assert "no keys" in scheduled.checks(controller.config(recipients=[RECIPIENT]))["last backup"][1]
+    for garbage in ("{", "[]", '{"at": "now"}'):
+        controller.values[controller.key] = garbage
+        assert not scheduled.checks(controller.config())["last backup"][0]
+    controller.get.side_effect = CommandExecutionError("timeout")
+    assert not scheduled.checks(controller.config())["last backup"][0]
+
+
+def test_older_proof_does_not_replace_newer(controller, tmp_path):
+    config, file = controller.config(), f"kubernetes-{NAME}.tar.age"
+    (tmp_path / file).touch()
+    scheduled.record_proof(config, file, 2000, "2026-12-18T00:00:00Z")
+    scheduled.record_proof(config, "kubernetes-20260101T000000Z.tar.age", 1000, "2026-12-19T00:00:00Z")
+    assert scheduled.last(config)[1] == {"at": 2000, "file": file}
+    assert [path.read_text() for path in tmp_path.glob("*.proven")] == ["2026-12-18T00:00:00Z\n"]
+
+
+@pytest.mark.parametrize(("recipients", "proven", "expected"), [([], 0, None), ([RECIPIENT], 0, 0), ([], 1000, 1000)])
+def test_backup_metrics(node, controller, recipients, proven, expected):
+    controller.values[controller.key] = '{"at": 2000}'
+    controller.values[controller.key + scheduled.PROVEN] = json.dumps({"at": proven}) if proven else ""
+    node.fake("system.pillar.refresh")
+    node.fake("system.pillar.valid", return_value=controller.config(recipients=recipients))
+    node.fake("node.component.health.answers", return_value={})
+    node.fake("node.component.metrics._of_generations", return_value=[])
+    node.fake("system.pki.expiry.expiry", return_value={})
+    values = {metric.name: metric.value for metric in metrics._collected()}
+    assert (values["backup_timestamp_seconds"], values.get("proven_backup_timestamp_seconds")) == (2000, expected)
 
 
 def test_every_word_of_a_command_reaches_the_shell(resolve):
@@ -173,37 +174,6 @@ def test_every_word_of_a_command_reaches_the_shell(resolve):
 
 
 # -- restores ---------------------------------------------------------------------------------------------------------
-
-
-def test_pieces_of_a_snapshot_can_be_read_by_those_they_are_for_alone():
-    pairs = {name: sealed.pair() for name in ("controller-1", "controller-2")}
-    sent = sealed.seal(b"secret" * 100, {name: public for name, (_, public) in pairs.items()})
-    assert "secret" not in json.dumps(sent)
-    for name, (private, _) in pairs.items():
-        assert sealed.opened(sent, name, private) == b"secret" * 100
-    with pytest.raises(ValueError, match=r".*"):
-        sealed.opened(sent, "controller-1", pairs["controller-2"][0])
-
-
-@pytest.mark.parametrize(
-    "answer",
-    [
-        lambda public: {}, lambda public: {"master": 7, "piece": "x"},
-        lambda public: sealed.seal(b"x", {"master": sealed.pair()[1]}),
-        lambda public: {**sealed.seal(b"x", {"master": public}), "piece": "x"},
-        lambda public: sealed.seal(b"", {"master": public}),
-        lambda public: sealed.seal(bytes(sealed.MOST + 1), {"master": public}),
-    ],
-    ids=["nothing", "no text", "for another", "no cipher text", "empty for ever", "17 KB that are 16 MiB"],
-)  # fmt: skip
-def test_a_controller_that_sends_no_snapshot_ends_its_part_of_a_backup_in_a_sentence(node, tmp_path, monkeypatch, answer):
-    monkeypatch.setattr(sealed, "BITS", 1024)  # which is made at once
-    node.fake("master.backup.transfer.ask", side_effect=lambda _, nodes, step, order: {nodes[0]: answer(order["public"])})
-    offered = {"path": "/x", "size": 9, "sha256": ""}
-    with pytest.raises(CommandExecutionError, match=r"^controller-2 sent no snapshot: .*\. Run this again\.$"):
-        transfer.fetch(None, "controller-2", offered, str(tmp_path / "a"))
-    with pytest.raises(CommandExecutionError, match="controller-2 sent no snapshot: 'size'"):
-        transfer.fetch(None, "controller-2", {}, str(tmp_path / "a"))
 
 
 def test_the_question_says_what_would_be_lost():
@@ -514,94 +484,3 @@ def test_a_snapshot_of_files_is_one_as_etcd_makes_it(node, member, tmp_path):
     assert target.read_bytes()[:7] == b"present"
     assert len(target.read_bytes()) == 7 + 32
     assert target.stat().st_mode & 0o777 == 0o600
-
-
-@pytest.mark.parametrize("fails", ["fetch", "_write", None])
-def test_a_backup_that_fails_leaves_the_masters_disk_as_it_was(node, resolve, tmp_path, monkeypatch, fails):
-    cfg = resolve({"backups": {"sets": str(tmp_path)}}, node=None)
-    others = {"restore-20261217T201500Z.db.gz", "kubernetes-20261217T201500Z.tar", "kubernetes-20261217T201501Z.tar.part"}
-    killed = {"kubernetes-20261216T201500Z.tar.part", ".20261216T201500Z.db.gz", ".20261216T201500Z.db.gz.part"}
-    for name in others | killed:
-        (tmp_path / name).touch()
-    for name in killed:
-        os.utime(tmp_path / name, (1, 1))
-
-    def writes(step):
-        def write(*arguments):
-            target = arguments[3] if step == "fetch" else arguments[2]
-            Path(f"{target}.part").touch()
-            if step == fails:
-                raise OSError(28, "No space left on device")
-            os.rename(f"{target}.part", target)
-
-        return write
-
-    node.fake("master.backup.sets.sources", return_value=(list(cfg["controllers"]), []))
-    monkeypatch.setattr(transfer, "ask", lambda _, nodes, *__: dict.fromkeys(nodes, {}))
-    monkeypatch.setattr(transfer, "fetch", writes("fetch"))
-    monkeypatch.setattr(sets, "_write", writes("_write"))
-    with contextlib.nullcontext() if fails is None else pytest.raises(OSError, match="No space left"):
-        sets.make(Run(Request(Workflow.BACKUP), cfg, SimpleNamespace(stored={}), None))
-    left = {path.name for path in tmp_path.iterdir()}
-    assert others <= left
-    assert len(left - others) == (fails is None)
-
-
-# -- sets -------------------------------------------------------------------------------------------------------------
-
-
-def test_a_new_master_gets_the_certificates_of_a_set_and_one_that_has_some_keeps_them(node, resolve, tmp_path):
-    cfg = resolve({"pki": {"directory": str(tmp_path / "pki")}}, node=None)
-    authorities = tmp_path / "pki/authorities"
-    authorities.mkdir(parents=True)
-    (authorities / "kubernetes-ca.key").write_text("key")
-    (authorities / "kubernetes-ca.key").chmod(0o600)
-    (tmp_path / "pki/shared").mkdir()
-    (tmp_path / "pki/shared/encryption-key1").write_text("secret")
-    (tmp_path / "pki/cluster.json").write_text("{}")
-    snapshot, target = tmp_path / "etcd.gz", tmp_path / "set.tar"
-    snapshot.write_bytes(b"\x1f\x8bdata")
-    facts = {"made": "2026-12-17", "node": "controller-1", "revision": 7, "totalKey": 5, "hash": 1, "binaries": {}}
-    facts["encryption"] = cfg["encryption"]
-    sets._write(cfg, {}, str(target), str(snapshot), facts)
-    assert target.stat().st_mode & 0o777 == 0o600
-    assert sets.certificates(str(target), cfg["pki"]) == 0
-    assert sets.lost_keys(str(target), cfg["pki"]) == []
-    (tmp_path / "pki/shared/encryption-key1").write_text("another")
-    assert sets.lost_keys(str(target), cfg["pki"]) == ["encryption-key1"]
-    default = cfg["encryption"][0]["providers"][0]["secretbox"]["keys"]
-    for declared, lacking in {(*default, "new"): [], ("new", *default): [], ("new",): [f"secretbox {default[0]}"]}.items():
-        assert sets.undeclared_keys(str(target), keys(*declared)["encryption"]) == lacking
-    shutil.rmtree(tmp_path / "pki")
-    assert sets.certificates(str(target), cfg["pki"]) == 3
-    assert (authorities / "kubernetes-ca.key").read_text() == "key"
-    assert (authorities / "kubernetes-ca.key").stat().st_mode & 0o777 == 0o600
-    assert sets.snapshot(str(target), str(tmp_path / "out.gz")) == {"taken": "a set of 2026-12-17"}
-    assert (tmp_path / "out.gz").read_bytes() == b"\x1f\x8bdata"
-    with tarfile.open(target) as archive:
-        assert {"facts.json", "pillar.sls", "etcd.db.gz", "pki"} <= set(archive.getnames())
-
-
-@pytest.mark.parametrize(
-    ("content", "said"),
-    [
-        (None, "No such file"),
-        (b"age-encryption.org/v1", "is encrypted"),
-        (b"\x1f\x8ba snapshot", "could not read its Secrets"),
-        ("", "what is to be restored has none either"),
-        ("cut off", "Is the file complete?"),
-    ],
-)
-def test_a_master_without_certificates_gets_no_new_ones_for_a_file_that_has_none(node, resolve, tmp_path, content, said):
-    cfg, file = resolve({"pki": {"directory": str(tmp_path / "pki")}}, node=None), tmp_path / "file"
-    if isinstance(content, bytes):
-        file.write_bytes(content)
-    elif content:
-        (tmp_path / "key").write_bytes(b"key" * 9999)
-        with tarfile.open(file, "w") as archive:
-            archive.add(tmp_path / "key", "pki/authorities/kubernetes-ca.key")
-        os.truncate(file, 9999)
-    (tmp_path / "pki").mkdir()
-    with pytest.raises(CommandExecutionError, match=re.escape(said)):
-        sets.certificates("" if content == "" else str(file), cfg["pki"])
-    assert not list((tmp_path / "pki").iterdir())

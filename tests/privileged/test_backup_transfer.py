@@ -1,0 +1,307 @@
+"""Transfers between the master's code and that of controllers. Only Salt's channels and etcd are replaced."""
+
+import base64
+import contextlib
+import gzip
+import json
+import os
+import random
+import shutil
+import tarfile
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.backup import making, transfer
+from k8s_core.master.step import Run, Stopped
+from k8s_core.model import sealed
+from k8s_core.model.request import Request, Workflow
+from k8s_core.model.sealed import PIECE
+from k8s_core.model.status import ClusterStatus
+from k8s_core.node.backup import node as node_steps
+from k8s_core.node.backup import transfer as node_transfer
+
+DATA = random.Random(1).randbytes(4 * PIECE + 123)  # three windows
+NODES = ["controller-1", "controller-2"]
+
+
+class Network:
+    """The master's transport. ``wire`` has all that Salt has carried, and ``alter`` changes it on its way."""
+
+    def __init__(self, root, monkeypatch):
+        self.root, self._monkeypatch, self._listener = root, monkeypatch, None
+        self.opts = {"cachedir": str(root / "cache"), "file_recv": True, "file_recv_max_size": 100}
+        self.opts["file_roots"] = {"base": [str(root / "served")]}
+        self.jobs, self.wire, self.channels, self.alter, self.refuses = [], [], set(), lambda data: data, False
+        for name in ("cache", "served", "master", *NODES):
+            (root / name).mkdir()
+        functions = {"cp.push": self._push, "cp.get_file": self._get_file, "event.fire_master": self._fire}
+        monkeypatch.setattr(node_transfer, "__salt__", functions)
+
+    def call(self, nodes, function, step, order, activity=""):
+        return {node: self.step(node, step, json.loads(json.dumps(order))) for node in nodes}
+
+    def step(self, node, step, order):
+        self.jobs.append((step, order.get("offset")))
+        self._monkeypatch.setattr(node_transfer, "__opts__", {"id": node, "file_buffer_size": 1})
+        self._monkeypatch.setattr(node_transfer, "PRIVATE_KEY", str(self.root / f"{node}.key"))
+        path = self.root / node / "snapshot"
+        if "data" in order:
+            order["data"] = sealed.as_text(self._carry("jobs", base64.b64decode(order["data"])))
+        if step == "save":
+            path.write_bytes(DATA)
+            return {"revision": 7, **node_transfer.compress(str(path))}
+        if step == "offer":
+            return node_transfer.offer(f"{path}.gz")
+        if step == "clear":
+            return node_transfer.clear(str(path)) or {}
+        if step == "expect":
+            return node_transfer.expect(str(path), str(path.parent), order)
+        return node_steps.step(step, order)
+
+    @contextlib.contextmanager
+    def listening(self, tag, listener):
+        self._listener = listener
+        yield
+
+    def files(self, *directories):
+        return sorted(path.name for name in directories for path in (self.root / name).rglob("*") if path.is_file())
+
+    def offsets(self, step):
+        return [offset // PIECE for name, offset in self.jobs if name == step]
+
+    def _carry(self, channel, data):
+        self.channels.add(channel)
+        self.wire.append(data)
+        return self.alter(data)
+
+    def _push(self, path, upload_path):
+        if not self.refuses:
+            target = self.root / "cache/minions" / node_transfer.__opts__["id"] / f"files{upload_path}"
+            target.parent.mkdir(parents=True, exist_ok=True)
+            target.write_bytes(self._carry("push", Path(path).read_bytes()))
+        return not self.refuses
+
+    def _get_file(self, url, target, saltenv):
+        if not self.refuses:
+            Path(target).write_bytes(self._carry("served", (self.root / "served" / url.removeprefix("salt://")).read_bytes()))
+        return "" if self.refuses else target
+
+    def _fire(self, event, tag, preload):
+        assert len(json.dumps(event)) < 1 << 20  # Salt's max_event_size
+        self._listener({**event, "piece": sealed.as_text(self._carry("events", base64.b64decode(event["piece"])))})
+
+
+@pytest.fixture
+def network(tmp_path, monkeypatch):
+    monkeypatch.setattr(transfer, "WINDOW", 2 * PIECE)
+    monkeypatch.setattr(transfer, "EVENT_WINDOW", 2 * PIECE)
+    return Network(tmp_path, monkeypatch)
+
+
+@pytest.fixture
+def run(network, resolve, declared, tmp_path):
+    (tmp_path / "pki").mkdir()
+    config = resolve({"backups": {"sets": str(tmp_path / "master")}, "pki": {"directory": str(tmp_path / "pki")}}, node=None)
+    status = {"live": {"kube-apiserver": "1.37.2"}, "runs": ["etcd"], "member": {}, "keys": {"encryption": {}, "trusted": {}}}
+    cluster = ClusterStatus(nodes=dict.fromkeys(NODES, status))
+    declaration = SimpleNamespace(stored={"kubernetes_controller": declared})
+    return Run(Request(Workflow.BACKUP), config, declaration, network, cluster=cluster)
+
+
+@pytest.fixture(params=["push", "events"])
+def fetch(request, run, network, tmp_path):
+    """Return a function that fetches a file of the first controller, and returns its content."""
+    network.opts["file_recv"] = request.param == "push"
+    (tmp_path / NODES[0] / "snapshot.gz").write_bytes(DATA)
+    offer, target = network.step(NODES[0], "offer", {}), tmp_path / "master/file"
+
+    def fetch(**changes):
+        transfer.fetch(run, NODES[0], {**offer, **changes}, str(target))
+        return target.read_bytes()
+
+    fetch.channel = request.param
+    return fetch
+
+
+@pytest.fixture(params=["served", "jobs"])
+def deliver(request, run, network, tmp_path):
+    if request.param == "jobs":
+        network.opts["file_roots"] = {}
+    (tmp_path / "source").write_bytes(DATA)
+
+    def deliver():
+        return transfer.deliver(run, NODES, {}, str(tmp_path / "source"))
+
+    deliver.channel, deliver.received = request.param, lambda: [(tmp_path / node / "snapshot").read_bytes() for node in NODES]
+    return deliver
+
+
+def interrupt(run, function):
+    run.stop_requested = lambda: True
+    with pytest.raises(Stopped):
+        function()
+    run.stop_requested = lambda: False
+    run.transport.jobs.clear()
+
+
+def flipped(data):
+    return bytes([data[0] ^ 1]) + data[1:]
+
+
+def fill_disk(monkeypatch):
+    monkeypatch.setattr(shutil, "disk_usage", lambda _: SimpleNamespace(free=PIECE))
+
+
+def test_window_is_for_its_recipient_and_offset():
+    key, private = sealed.new_key(), sealed.new_key()
+    wrapped = sealed.wrap(key, sealed.public(private))
+    assert sealed.unwrap(wrapped, private) == key
+    with pytest.raises(ValueError, match="decrypted"):
+        sealed.unwrap(wrapped, sealed.new_key())
+    with pytest.raises(ValueError, match="decrypted"):
+        sealed.decrypt(key, PIECE, sealed.encrypt(key, 0, b"piece"))
+
+
+def test_fetch(fetch, network, tmp_path):
+    assert fetch() == DATA
+    assert network.channels == {fetch.channel}
+    assert DATA[:32] not in b"".join(network.wire)
+    assert network.files("cache", "master", NODES[0]) == ["file", "snapshot.gz"]
+    assert (tmp_path / "master/file").stat().st_mode & 0o777 == 0o600
+
+
+def test_fetch_resumes(fetch, run, network, tmp_path):
+    interrupt(run, fetch)
+    assert network.files("cache") == []
+    with open(tmp_path / "master/file.part", "ab") as file:
+        file.write(b"half a piece")
+    assert fetch() == DATA
+    assert network.offsets("give") == [2, 4]
+
+
+@pytest.mark.parametrize("fetch", ["push"], indirect=True)
+def test_fetch_falls_back_to_events(fetch, network):
+    network.refuses = True
+    assert fetch() == DATA
+    assert network.channels == {"events"}
+
+
+@pytest.mark.parametrize("fetch", ["events"], indirect=True)
+def test_lost_event_is_repeated(fetch, network):
+    network.alter = lambda data: b"" if len(network.wire) == 2 else data
+    assert fetch() == DATA
+    assert network.offsets("give") == [0, 1, 3]
+
+
+def test_fetch_refuses_garbage(fetch, network):
+    network.alter = flipped
+    with pytest.raises(FormulaError, match=NODES[0]):
+        fetch()
+    assert "file" not in network.files("master")
+    assert network.files("cache") == []
+
+
+@pytest.mark.parametrize(
+    "offer", [{"sha256": "0"}, {"size": None}, {"size": -1}, {"size": 5}, {"size": len(DATA) + 1}, {"public": "x"}], ids=str
+)
+def test_fetch_refuses_false_offer(fetch, network, offer):
+    with pytest.raises(FormulaError, match=NODES[0]):
+        fetch(**offer)
+    assert network.files("cache", "master") == []
+
+
+def test_fetch_on_full_disk(fetch, network, monkeypatch, tmp_path):
+    fill_disk(monkeypatch)
+    with pytest.raises(FormulaError, match=f"{tmp_path}/master has 0.7 MiB free"):
+        fetch()
+    assert network.wire == []
+
+
+def test_deliver(deliver, run, network, tmp_path):
+    assert deliver()
+    assert deliver.received() == [DATA, DATA]
+    assert network.channels == {deliver.channel}
+    assert run.warnings == [transfer.NO_ROOT] * (deliver.channel == "jobs")
+    assert DATA[:32] not in b"".join(network.wire)
+    assert (os.listdir(tmp_path / "served"), network.files(NODES[0])) == ([], ["snapshot", "snapshot.sha256"])
+    assert not deliver()
+
+
+def test_deliver_resumes(deliver, run, network, tmp_path):
+    interrupt(run, deliver)
+    assert os.listdir(tmp_path / "served") == []
+    assert deliver()
+    assert min(network.offsets("take")) == (2 if deliver.channel == "served" else 1)
+    assert deliver.received() == [DATA, DATA]
+
+
+def test_deliver_to_reinstalled_node(deliver, run, tmp_path):
+    interrupt(run, deliver)
+    for path in [*(tmp_path / NODES[1]).iterdir(), tmp_path / f"{NODES[1]}.key"]:
+        path.unlink()
+    assert deliver()
+    assert deliver.received() == [DATA, DATA]
+
+
+@pytest.mark.parametrize("deliver", ["served"], indirect=True)
+def test_deliver_falls_back_to_jobs(deliver, network):
+    network.refuses = True
+    assert deliver()
+    assert (deliver.received(), network.channels) == ([DATA, DATA], {"jobs"})
+
+
+def test_node_refuses_garbage(deliver, network, tmp_path):
+    network.alter = flipped
+    with pytest.raises(FormulaError, match="cannot be decrypted"):
+        deliver()
+    assert "snapshot" not in network.files(*NODES)
+    assert os.listdir(tmp_path / "served") == []
+    network.alter = lambda data: data
+    assert deliver()
+    assert deliver.received() == [DATA, DATA]
+
+
+def test_deliver_to_full_disk(deliver, network, monkeypatch):
+    fill_disk(monkeypatch)
+    with pytest.raises(FormulaError, match=f"{NODES[0]} has 0.7 MiB free"):
+        deliver()
+    assert network.files("served", *NODES) == []
+
+
+@pytest.mark.parametrize("case", ["recent", "old", "other keys", "not asked"])
+def test_make_resumes(run, network, tmp_path, case):
+    interrupt(run, lambda: making.make(run, True))
+    path = tmp_path / "master" / making.PENDING
+    changes = {"old": {"at": 1}, "other keys": {"keys": {}}}.get(case, {})
+    path.write_text(json.dumps(json.loads(path.read_text()) | changes))
+    result = making.make(run, case != "not asked")
+    assert network.offsets("give") == ([2, 4] if case == "recent" else [0, 2, 4])
+    with tarfile.open(result.path) as archive:
+        assert gzip.decompress(archive.extractfile("etcd.db.gz").read()) == DATA
+        assert json.load(archive.extractfile("facts.json"))["revision"] == 7
+    name = Path(result.path).stem
+    assert network.files("cache", "master", *NODES) == [f"{name}.json", f"{name}.tar"]
+    assert os.stat(result.path).st_mode & 0o777 == 0o600
+
+
+def test_make_asks_next_node(run, network):
+    network.alter = lambda data: flipped(data) if node_transfer.__opts__["id"] == NODES[0] else data
+    result = making.make(run, True)
+    assert result.node == NODES[1]
+    assert [NODES[0] in warning for warning in result.warnings] == [True]
+
+
+def test_failed_make_leaves_nothing(run, network, monkeypatch):
+    def add(*_, **__):
+        raise OSError(28, "No space left on device")
+
+    monkeypatch.setattr(tarfile.TarFile, "add", add)
+    with pytest.raises(OSError, match="No space"):
+        making.make(run, True)
+    fill_disk(monkeypatch)
+    with pytest.raises(FormulaError, match="free"):
+        making.make(run, True)
+    assert network.files("cache", "master", *NODES) == []
