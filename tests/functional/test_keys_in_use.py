@@ -189,7 +189,7 @@ def test_set_with_wrong_key_fails_its_test(cluster, key, earlier_release):
     rewrite(path, {"pki/shared/encryption-key1": key}, earlier_release)
     ret = cluster.ask(path)
     assert (ret.result, "shared/encryption-key1" in ret.comment, cluster.plan()) == (False, True, {})
-    assert list(path.parent.iterdir()) == [path]
+    assert {*path.parent.iterdir()} == {path, path.with_suffix(".json")}
 
 
 @pytest.mark.parametrize("earlier_release", [False, True])
