@@ -12,7 +12,8 @@ def told(node, monkeypatch):
     """Return a function: {metric with its labels: value} of a node with these components."""
 
     def ask(components, **cfg):
-        node.fake("system.pillar.load", return_value={"components": components, "endpoint": {"managed": False}, **cfg})
+        config = {"components": components, "endpoint": {"managed": False}, "backups": {"schedule": ""}, **cfg}
+        node.fake("system.pillar.load", return_value=config)
         node.fake(
             "node.component.health.answers", return_value={NAME: Answer(True, "ok"), "members of etcd (1)": Answer(False, "a")}
         )
