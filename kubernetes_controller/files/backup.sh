@@ -20,7 +20,7 @@ expired() {
   proven=$(echo "$files" | sed -n 's/\.proven$//p' | grep -xF "$ordered" | sort -t- -k2 | tail -n 1)
   complete=$(echo "$ordered" | grep ^kubernetes- | tail -n 1)
   for old in $(echo "$ordered" | head -n "-$KEEP"); do
-    [ "$old" = "$proven" ] || [ "$old" = "$complete" ] || [ "$old" = "$name" ] || echo "$files" | grep -F "$old."
+    [ "$old" = "$proven" ] || [ "$old" = "$complete" ] || [ "$old" = "$name" ] || echo "$files" | grep -F "$old." | sort -r
   done
 }
 upload() {

@@ -107,7 +107,8 @@ def expired(files: Collection[str], keep: int, newest: str) -> list[str]:
     ordered = sorted((name for name in names if name + INDEX in files and made(name) <= made(newest)), key=made)
     proven = [name for name in ordered if name + PROOF in files]
     kept = {newest, *ordered[-keep:], *proven[-1:], *[*filter(is_complete, ordered)][-1:]}
-    return sorted(file for file in files if file.partition(".")[0] in {*ordered} - kept and is_ours(file))
+    old = [file for file in files if file.partition(".")[0] in {*ordered} - kept and is_ours(file)]
+    return sorted(old, key=lambda file: (file.endswith(INDEX), file))  # without its index, a file that is left would never expire
 
 
 def is_ours(file: str) -> bool:

@@ -17,7 +17,7 @@ from k8s_core.system import backups, clock, files
 
 MASTER, CONTROLLERS = "master", "controllers"
 PLACES = (MASTER, destination.LOCATION, CONTROLLERS)
-STAGED, FETCHED = ".staged.db.gz", ".fetched-"  # in backups:sets, under the run lock
+STAGED, ENCRYPTION, FETCHED = ".staged.db.gz", ".encryption.yaml", ".fetched-"  # in backups:sets, under the run lock
 
 
 def provide(directory: str) -> None:
@@ -103,13 +103,13 @@ def open_backup(run: Run, source: str | Copy) -> Contents:
     request, target = run.request, staged(run) if "backups" in run.config else ""
     if target:
         provide(os.path.dirname(target))
-        run.cleanup.callback(_remove, target)
+        run.cleanup.callback(remove, target)
     signers = signing.trusted(run.config["pki"]["directory"], request.identity, request.signer)
     if isinstance(source, str) and not is_name(source):
         return reading.read(source, target, request.identity, signers)
     copy = find(run, source) if isinstance(source, str) else source
-    if copy["location"] == MASTER:
-        return reading.read(copy["path"], target, request.identity, signers)
+    if copy["location"] == MASTER:  # where only the master writes, so that a plain backup is its own
+        return reading.read(copy["path"], target, request.identity if copy["path"].endswith(".age") else "", signers)
     label = copy["path"] if copy["location"] == destination.LOCATION else f"{copy['location']}:{copy['path']}"
     if copy["path"].endswith(".age") and not request.identity:  # before a long download
         raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")
@@ -133,9 +133,9 @@ def _fetched(run: Run, copy: Copy) -> Iterator[str]:
             transfer.fetch(run, node, transfer.ask(run.transport, [node], "offer", {"file": file})[node], path)
         yield path
     finally:
-        _remove(path)
+        remove(path)
 
 
-def _remove(path: str) -> None:
+def remove(path: str) -> None:
     with suppress(FileNotFoundError):
         os.unlink(path)

@@ -15,13 +15,14 @@ from k8s_core.system import backups, files, run
 KEY = "kubernetes_controller:backups:destination"
 LOCATION = "destination"
 OPTIONS = ("--contimeout=10s", "--timeout=2m", "--retries=1", "--low-level-retries=3", "--stats=0")  # as in backup.sh
-TIMEOUT_S = 6 * 3600
+TIMEOUT_S, URGENT_S = 6 * 3600, 60  # of one call
 NOT_FOUND = 3  # rclone's exit status for a directory
 ENVIRONMENT = re.compile(r"(?i)(https?|no)_proxy|HOME|SSL_CERT_\w+|AWS_\w+|SSH_AUTH_SOCK")
 
 
 class Destination:
-    def __init__(self, run: Run) -> None:
+    def __init__(self, run: Run, urgent: bool = False) -> None:
+        self._timeout_s = URGENT_S if urgent else TIMEOUT_S
         self.path = run.config["backups"]["destination"]
         declared = run.declaration.declared(run.request.cluster, run.request.pillar)  # the configuration has no credentials
         self._config = backup.rclone_config(declared.get("backups", {}).get("remotes") or {})
@@ -69,7 +70,9 @@ class Destination:
         with tempfile.TemporaryDirectory() as directory:
             files.write(f"{directory}/rclone.conf", self._config)
             environment = {name: value for name, value in os.environ.items() if ENVIRONMENT.fullmatch(name)}
-            process = run.program(["rclone", f"--config={directory}/rclone.conf", *OPTIONS, *arguments], environment, TIMEOUT_S)
+            process = run.program(
+                ["rclone", f"--config={directory}/rclone.conf", *OPTIONS, *arguments], environment, self._timeout_s
+            )
         if process.returncode in tolerated:
             return ""
         if process.returncode:

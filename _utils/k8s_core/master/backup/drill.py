@@ -45,12 +45,12 @@ def prove(run: Run, source: str) -> str:
     keys.verify(contents, pki)
     document = keys.encryption_config(contents, pki, run.config["encryption"], node)
     order = {"name": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
+    path = os.path.join(run.config["backups"]["sets"], catalog.ENCRYPTION)
+    run.cleanup.callback(catalog.remove, path)
     try:
         transfer.deliver(run, [node], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
-        with tempfile.NamedTemporaryFile("w", dir=run.config["backups"]["sets"], prefix=".") as file:
-            yaml.safe_dump(document, file)
-            file.flush()
-            transfer.deliver(run, [node], {**order, "what": "encryption"}, file.name)
+        files.write(path, yaml.safe_dump(document))
+        transfer.deliver(run, [node], {**order, "what": "encryption"}, path)
         result = transfer.ask(run.transport, [node], "drill", order)[node]
     finally:
         transfer.ask_any(run.transport, [node], "clear", order)

@@ -20,7 +20,7 @@ from k8s_core.system import backups, files
 from k8s_core.system.pki import fingerprints
 
 PENDING = ".pending.json"  # the snapshot that is being fetched
-UNFINISHED = ("kubernetes-*.part", ".*Z.db.gz", ".*Z.db.gz.part", PENDING)
+UNFINISHED = ("kubernetes-*.part", ".*Z.db.gz", ".*Z.db.gz.part", PENDING, catalog.STAGED, catalog.ENCRYPTION)
 RESUME_S = 3600  # an older snapshot is not what the operator asks for now
 NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"
 
@@ -63,7 +63,7 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
     return nodes, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
 
 
-def make(run: Run, resume: bool) -> Backup:
+def make(run: Run, resume: bool, prune: bool = True) -> Backup:
     """With ``resume``, the snapshot of an interrupted backup is fetched to its end, if it is recent and no key has changed."""
     settings = run.config["backups"]
     nodes, warnings = sources(run.config, run.cluster)
@@ -79,20 +79,21 @@ def make(run: Run, resume: bool) -> Backup:
     finally:
         _remove_unfinished(settings["sets"])
     name = os.path.basename(path).partition(".")[0]
-    for file in backup.expired(os.listdir(settings["sets"]), settings["keep"], name):
+    for file in backup.expired(os.listdir(settings["sets"]), settings["keep"], name) if prune else ():
         os.unlink(os.path.join(settings["sets"], file))
     return Backup(path, pending["node"], warnings)
 
 
-def upload(run: Run, path: str) -> str:
-    """Copy a backup to the destination, and prune there once it is verified. Returns its path there."""
+def upload(run: Run, path: str, urgent: bool = False) -> str:
+    """Copy a backup to the destination, and unless it is ``urgent``, prune there once it is verified. Returns its path there."""
     directory, file = os.path.split(path)
-    name, destination = file.partition(".")[0], Destination(run)
+    name, destination = file.partition(".")[0], Destination(run, urgent)
     run.say(f"uploading to {destination.path}: {backup.size(os.path.getsize(path))}")
     target = destination.upload(path)
     destination.upload(os.path.join(directory, name + backup.INDEX))
     try:
-        destination.prune(run.config["backups"]["keep"], name)
+        if not urgent:
+            destination.prune(run.config["backups"]["keep"], name)
     except FormulaError as exc:  # a bucket may forbid it on purpose
         run.warnings.append(f"Old backups were not pruned: {exc}")
     return target

@@ -67,7 +67,7 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
     staged
         Where to write the snapshot, compressed and with its checksum (default: nowhere).
     signers
-        Whose signature counts. Unsigned keys count if the file is not encrypted and has no ``label``: the operator has put it
+        Whose signature counts. Unsigned keys count only in a plain file that the operator knows to be plain, and has put
         there. Anything else may be a controller's.
     label
         Names a file that was fetched from elsewhere.
@@ -86,7 +86,7 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
             elif stream.head.startswith(b"PK\x03\x04"):
                 stream = Stream(_unzipped(stack.enter_context(zipfile.ZipFile(file)), contents.label))
             members = _read_content(_decompressed(stream, contents.label), staged, contents)
-        _read_part(members, contents, identity, signers, is_own=not encrypted and not label)
+        _read_part(members, contents, identity, signers, is_own=not (encrypted or label or identity or path.endswith(".age")))
     except PermissionError as exc:
         if exc.filename != path:
             raise
@@ -228,8 +228,8 @@ def _unknown_signer(contents: Contents, signer: str) -> str:
     proof = ""
     if (keys := pem.public_keys(certificate)) and keys[:1] == pem.public_keys(key)[:1]:
         proof = (
-            f" If you have no record of it: the file has the private key of the CA {pem.fingerprint(certificate)}, which no "
-            'controller ever gets. Compare that with a kubeconfig from before (docs/backup.md, "Check the signer").'
+            f" If you have no record of it: the file has the private key of the CA {pem.fingerprint(certificate)}, which the "
+            'formula gives to no controller. Compare that with a kubeconfig from before (docs/backup.md, "Check the signer").'
         )
     return (
         f"The keys in {contents.label} are signed by {signer}, whom neither this master nor your identity file knows. A "

@@ -3,10 +3,10 @@
 import os
 import tempfile
 import time
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from dataclasses import dataclass, replace
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, origin
 from k8s_core.master import plan
 from k8s_core.master.backup import age, catalog, drill, keys, making, part, restoring, signing, transfer
 from k8s_core.master.pki import material
@@ -44,7 +44,10 @@ class WriteBackup(Step):
 
 @dataclass(frozen=True)
 class BackUpFirst(Step):
-    """Before a risky change. One that repairs the cluster or locks an attacker out is not ``required`` to wait for a backup."""
+    """
+    Before a risky change. For a repair or an eviction it is not ``required``: these wait only briefly for the destination, and
+    prune nothing, because the older backups may be the last good ones.
+    """
 
     title: str = "There is a backup from before the change"
     required: bool = True
@@ -53,7 +56,7 @@ class BackUpFirst(Step):
     def attempt(self, run: Run) -> Result:
         if SKIP in run.config["rollout"]["ignore"]:
             return Result("No backup is taken, as requested.")
-        result = super().attempt(run)
+        result = _survive(super().attempt, run)
         if result.outcome is not Outcome.FAILED:
             return result
         # The credentials of an external etcd need not allow a snapshot.
@@ -66,9 +69,10 @@ class BackUpFirst(Step):
             making.sources(run.config, run.cluster)
             directory = run.config["backups"]["sets"]
             return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
-        made = making.make(run, resume=False)
+        made = making.make(run, resume=False, prune=self.required)
         try:
-            copy = f", and at {making.upload(run, made.path)}" if run.config["backups"]["destination"] else ""
+            has_destination = run.config["backups"]["destination"]
+            copy = f", and at {making.upload(run, made.path, urgent=not self.required)}" if has_destination else ""
         except FormulaError as exc:
             copy = ""
             made.warnings.append(f"{made.path} was not uploaded: {exc}")
@@ -81,11 +85,11 @@ class RefreshBackupKeys(Step):
     """Give the controllers the master's part for their scheduled backups. A failure is a warning: the cluster works without."""
 
     title: str = "Scheduled backups have the present keys and pillar"
-    keys_only: bool = False  # before a rollout: a pillar that may yet fail is no reason to replace the part
+    keys_only: bool = False  # a pillar that is not rolled out yet is no reason to replace the part
     part = "backup"
 
     def attempt(self, run: Run) -> Result:
-        result = super().attempt(run)
+        result = _survive(super().attempt, run)
         warning = f"Scheduled backups lack the present keys or pillar, so they cannot rebuild the cluster: {result.message}"
         return Result("See the warning.", warnings=[*result.warnings, warning]) if result.outcome is Outcome.FAILED else result
 
@@ -96,7 +100,7 @@ class RefreshBackupKeys(Step):
         if run.test and not material.begun(config["pki"]):
             return Result("The controllers would get the keys and the pillar for backups, encrypted.", Outcome.PLANNED)
         run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"])
-        own = part.collect(run, plan.target_releases(config, run.cluster))
+        own = part.collect(run, plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster))
         digest, compared = own.digest(config), 1 if self.keys_only else 2
         held = {node: status.get("backup_keys", "") for node, status in statuses.items() if status["live"] or not self.keys_only}
         nodes = [node for node in held if held[node].split(":")[:compared] != digest.split(":")[:compared]]
@@ -115,6 +119,14 @@ class RefreshBackupKeys(Step):
         return Result(
             f"{', '.join(nodes)} got the keys and the pillar for backups, encrypted.", changes=changes, warnings=own.warnings
         )
+
+
+def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
+    """Not even a bug in these steps, or nonsense from a controller, may stop an eviction or a repair."""
+    try:
+        return attempt(run)
+    except Exception as exc:  # noqa: BLE001
+        return Result(f"Internal error of the formula: {origin(exc)}.", Outcome.FAILED)
 
 
 def _live_encryption(run: Run) -> list[configuration.Entry]:

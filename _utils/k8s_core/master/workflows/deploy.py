@@ -84,7 +84,7 @@ def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False, 
         yield RenewWorkers()
     if config["admin"]["kubeconfig"]:
         yield WriteKubeconfig()
-    yield from refresh_backup_keys(config)
+    yield from refresh_backup_keys(config, keys_only=plan.mode != "automatic")
 
 
 def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool) -> Iterator[Step]:
@@ -100,7 +100,8 @@ def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up:
         and plan.mode == "automatic"
         and (membership.changes or planning.changes_release(config, cluster))
     ):
-        yield BackUpFirst(required=planning.is_healthy(cluster) and not membership.replace and not membership.remove_first)
+        lost = membership.remove_first or {*membership.replace} & {*(cluster.state.get("members") or nodes)}
+        yield BackUpFirst(required=planning.is_healthy(cluster) and not lost)
     yield KeepCertificates()
     if plan.installed:  # before any controller uses a new key
         yield from refresh_backup_keys(config, keys_only=True)

@@ -1,5 +1,5 @@
 """
-Compare the keys that controllers use with those of the master, or of a backup set. Only fingerprints travel.
+Compare the keys that controllers use with those of the master, or of a backup. Only fingerprints travel.
 
 A master that was restored from an old backup lacks keys that the cluster got since. It must neither generate others in their
 place, nor write a backup without them.
