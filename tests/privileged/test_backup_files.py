@@ -276,8 +276,12 @@ def test_forged_keys_are_never_adopted(read, pack, master, new_master, empty_pki
     assert not (tmp_path / "out").exists()
 
 
-def test_unsigned_set_counts_only_from_the_operator(read, identity):
-    assert not read(OLD_SET).distrust
+def test_unsigned_set_counts_only_from_the_operator(read, identity, tmp_path):
+    for name in ("set.tar", "set.tar.age"):
+        (tmp_path / name).write_bytes(OLD_SET)
+    assert not reading.read(str(tmp_path / "set.tar")).distrust
+    assert reading.read(str(tmp_path / "set.tar"), identity=identity.path).distrust  # the operator takes it for encrypted
+    assert reading.read(str(tmp_path / "set.tar.age")).distrust
     assert read(OLD_SET, label="controller-1:/backups/set.tar").distrust
     assert read(identity.encrypt(OLD_SET)).distrust
     assert not read(identity.encrypt(OLD_SET), signers=[signing.UNSIGNED]).distrust
@@ -529,4 +533,4 @@ def test_timer_and_master_agree(helpers):
             files += [f"{name}.{suffix}" for suffix, chance in chances.items() if generator.random() < chance]
         script = f"{lines}\nKEEP={keep} stamp={stamp} name={newest}\nexpired '\\.json$'"
         process = subprocess.run(["sh", "-c", script], input="\n".join(files), capture_output=True, text=True, check=True)
-        assert sorted(process.stdout.split()) == backup.expired(files, keep, newest)
+        assert sorted(process.stdout.split()) == sorted(backup.expired(files, keep, newest))

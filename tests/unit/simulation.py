@@ -221,7 +221,7 @@ class Cluster:
             asked[client] = {"state": state, "healthy": runs, "leads": node == self.leader, "said": ""}
         return {"members": members, "asked": asked}
 
-    def _back_up(self, run, resume):
+    def _back_up(self, run, resume, prune=True):
         """The simulated etcd has no data, so no file is written."""
         nodes, warnings = making.sources(run.config, run.cluster)
         if self.backup_error:
