@@ -21,13 +21,27 @@ from k8s_core.master.report import plan as planned
 from k8s_core.master.runner import Runner
 from k8s_core.master.workflows import fleet as several
 from k8s_core.model import arguments, request
-from k8s_core.model.arguments import Address, Identity, Name, Names, OptionalName, Overrides, PastTime, Switch, Test, Until, Url
+from k8s_core.model.arguments import (
+    Address,
+    Identity,
+    Name,
+    Names,
+    OptionalName,
+    OptionalNames,
+    Overrides,
+    PastTime,
+    Seconds,
+    Switch,
+    Test,
+    Until,
+    Url,
+)
 from k8s_core.model.config import clusters
 from k8s_core.model.record import Record
-from k8s_core.model.request import Request, Worker, Workflow
+from k8s_core.model.request import Request, User, Worker, Workflow
 from k8s_core.system import rendering
 from k8s_core.system.loader import __context__, __opts__, __salt__
-from k8s_core.system.pki import kubeconfig
+from k8s_core.system.pki.kubeconfig import EMERGENCY
 
 RUNNER = Runner("k8s_rollout", __opts__, __context__, __salt__)
 Count = Annotated[int, arguments.integer(1, 1000)]
@@ -570,6 +584,182 @@ def restore(
 
 
 @RUNNER.command()
+def status(cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None) -> Record:
+    """
+    Show the cluster on one screen, and each problem with its cause and the next command. It changes nothing.
+
+    cluster
+        Its name. Without it, a master with several clusters prints a line for each.
+    saltenv, pillarenv
+        See ``deploy``.
+
+    The exit status is 1 if there is a problem. ``--out=json`` has them in ``problems``, and the rest in ``status``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.status
+    """
+    wanted, declaration = _prepare(Workflow.STATUS, cluster, None, True, saltenv, pillarenv)
+    if not cluster and len(clusters.names(declaration.stored)) > 1:
+        return RUNNER.answer(several.status(wanted, declaration))
+    return RUNNER.answer(commands.query(wanted, declaration))
+
+
+@RUNNER.command()
+def repair(
+    confirm: Switch = False,
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Repair what is safe to repair: rebuild a broken etcd member from a healthy quorum, and restore Kubernetes' RBAC defaults.
+
+    confirm
+        True: do it. Without it the run says what it would do, changes nothing, and fails.
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``, as for all that is printed and kept.
+
+    A member's data are moved aside, never deleted. Without a quorum nothing is done.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.repair
+        salt-run k8s_rollout.repair confirm=True
+    """
+    return _run(Workflow.REPAIR, cluster, pillar, test, saltenv, pillarenv, confirm=confirm)
+
+
+@RUNNER.command()
+def reboot(
+    nodes: OptionalNames = None,
+    confirm: Switch = False,
+    if_required: Switch = False,
+    sls: OptionalNames = None,
+    timeout_s: Seconds = 900,
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Reboot the controllers one at a time, each after it was drained, and wait until it serves again.
+
+    nodes
+        Minion ids (list, or joined by commas; default: all).
+    confirm
+        True: do it. Without it the run says what it would do, changes nothing, and fails.
+    if_required
+        True: only where the system requires a reboot.
+    sls
+        Your own SLS to apply to each node before its reboot, such as package upgrades.
+    timeout_s
+        How long a node may take to return (default 900).
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``, as for all that is printed and kept.
+
+    It stops at the first node that does not return. The same command resumes there.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.reboot confirm=True
+        salt-run k8s_rollout.reboot sls=patches if_required=True confirm=True
+    """
+    options = request.parse_reboot({"nodes": nodes, "if_required": if_required, "sls": sls, "timeout_s": timeout_s})
+    return _run(Workflow.REBOOT, cluster, pillar, test, saltenv, pillarenv, confirm=confirm, reboot=options)
+
+
+@RUNNER.command()
+def migrate(
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Migrate all stored objects to their current storage version. Run it after an upgrade to another minor release.
+
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``, as for all that is printed and kept.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.migrate
+    """
+    return _run(Workflow.MIGRATE, cluster, pillar, test, saltenv, pillarenv)
+
+
+@RUNNER.command()
+def support(
+    path: OptionalName = None, cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
+) -> Record:
+    """
+    Write one archive for a bug report: status, the last records, versions, the configuration without secrets, and recent journals.
+
+    path
+        Where to write it (default: below ``rollout:record_dir``).
+    cluster, saltenv, pillarenv
+        See ``deploy``.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.support
+    """
+    prepared = _prepare(Workflow.SUPPORT, cluster, None, True, saltenv, pillarenv, path=os.path.abspath(path) if path else "")
+    return RUNNER.answer(commands.query(*prepared))
+
+
+@RUNNER.command()
+def kubeconfig(
+    user: Name,
+    groups: OptionalNames = None,
+    days: Days = 1,
+    path: OptionalName = None,
+    cluster: OptionalName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Write a short-lived kubeconfig for a colleague, without a rollout. RBAC decides what it may do.
+
+    user, groups
+        The name that the cluster sees, and its groups (list, or joined by commas). ``system:masters`` is refused.
+    days
+        How long it is valid (1 to 30, default 1). It cannot be revoked.
+    path
+        Where to write it (default: ``kubeconfigs/USER`` below ``rollout:record_dir``).
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``, as for all that is printed and kept.
+
+    The record of the run says who got one.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.kubeconfig alice groups=developers days=7
+    """
+    values = {"user": User(user, tuple(groups or ()), days), "path": os.path.abspath(path) if path else ""}
+    return _run(Workflow.KUBECONFIG, cluster, pillar, test, saltenv, pillarenv, **values)
+
+
+@RUNNER.command()
 def emergency_kubeconfig(
     path: OptionalName = None,
     days: Days = 1,
@@ -602,7 +792,7 @@ def emergency_kubeconfig(
         admin.emergency(config, path, days)
     except (OSError, ValueError) as exc:
         return RUNNER.failed(str(exc))
-    RUNNER.show(kubeconfig.EMERGENCY.format(hours=24 * days), aside=True)
+    RUNNER.show(EMERGENCY.format(hours=24 * days), aside=True)
     return path
 
 

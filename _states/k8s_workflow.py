@@ -61,7 +61,7 @@ def _declaration(typed: dict[str, Any]) -> Declaration:
 
 
 def _request(workflow: str, declaration: Declaration, positional: list[Any], typed: dict[str, Any]) -> Request:
-    if workflow not in (names := [name for name in Workflow if name not in request.READ_ONLY]):
+    if workflow not in (names := [name for name in Workflow if name not in request.RUNNER_ONLY]):
         raise ConfigError([f"workflow: expected one of {', '.join(names)}."])
     overrides = typed["pillar"] if isinstance(typed.get("pillar"), dict) else {}
     # Without the stored values, the run sees the present pillar after a wait for the lock.
@@ -81,6 +81,8 @@ def _request(workflow: str, declaration: Declaration, positional: list[Any], typ
         values |= arguments.parse(parsers, {name: restore[name] for name in parsers if restore.get(name)})
     if worker := __pillar__.get("kubernetes_controller_worker"):
         values["worker"] = Worker(str(worker.get("name", "")), str(worker.get("address", "")), worker.get("server") or "")
+    if options := __pillar__.get("kubernetes_controller_reboot"):
+        values["reboot"] = request.parse_reboot(options)
     return Request(
         Workflow(workflow),
         cluster=__pillar__.get(clusters.CLUSTER),

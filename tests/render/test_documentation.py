@@ -21,7 +21,7 @@ FUNCTIONS = [
 ]
 MODULES = sorted({(kind, module) for kind, module, _ in FUNCTIONS})
 # Only the master, or an orchestration of release 0.2.0, calls these. They need a docstring, but no example.
-INTERNAL = re.compile(r"k8s_orchestration\.\w+|k8s_controller\.(?!survey|call)\w+")
+INTERNAL = re.compile(r"k8s_(orchestration|reboot|repair|support|upgrade)\.\w+|k8s_controller\.(?!survey|call)\w+")
 EACH = pytest.mark.parametrize(("kind", "module"), MODULES, ids=["/".join(one) for one in MODULES])
 
 

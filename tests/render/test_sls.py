@@ -9,14 +9,14 @@ from pathlib import Path
 import pytest
 import yaml
 
-from k8s_core.model.request import READ_ONLY, Options, Workflow
+from k8s_core.model.request import RUNNER_ONLY, Options, Workflow
 
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
 SLS = {
     path.relative_to(path.parents[1]).with_suffix("") for path in Path(__file__).parents[2].glob("kubernetes_controller/*.sls")
 }
 SLS = sorted(str(name).replace("/", ".").removesuffix(".init") for name in SLS)
-ORCHESTRATE = [f"kubernetes_controller.orchestrate.{workflow.value}" for workflow in Workflow if workflow not in READ_ONLY]
+ORCHESTRATE = [f"kubernetes_controller.orchestrate.{workflow.value}" for workflow in Workflow if workflow not in RUNNER_ONLY]
 CONFIGURED = [*(sls for sls in SLS if sls != "kubernetes_controller.worker"), *ORCHESTRATE]  # a worker has no configuration
 RESERVED = {"include", "extend"}
 

@@ -112,12 +112,15 @@ def overrides(value: object) -> dict[str, Any]:
     return value
 
 
+SECONDS = integer(1, 86400)
 Switch = Annotated[bool, boolean]
 Test = Annotated[bool | None, boolean]
 Name = Annotated[str, text]
 OptionalName = Annotated[str | None, text]
 Identity = Annotated[str, identity]
 Names = Annotated[str | list[str], names]
+OptionalNames = Annotated[list[str] | None, names]
+Seconds = Annotated[int, SECONDS]
 Address = Annotated[str, address]
 Url = Annotated[str, https_url]
 PastTime = Annotated[str, past_time]

@@ -28,7 +28,7 @@ RESTART_LOCK = "turn"  # in ``rollout:ignore``
 
 
 class Workflow(str, enum.Enum):
-    """The master's workflows. Each that is not READ_ONLY has an SLS of this name below ``orchestrate/``."""
+    """The master's workflows. Each that is not RUNNER_ONLY has an SLS of this name below ``orchestrate/``."""
 
     DEPLOY = "deploy"
     RENEW = "renew"
@@ -45,9 +45,16 @@ class Workflow(str, enum.Enum):
     RESTORE = "restore"
     DEFRAGMENT = "defragment"
     WORKER = "worker"
+    STATUS = "status"
+    REPAIR = "repair"
+    REBOOT = "reboot"
+    MIGRATE = "migrate"
+    SUPPORT = "support"
+    KUBECONFIG = "kubeconfig"
 
 
-READ_ONLY = (Workflow.BACKUPS,)  # these wait for no other run, and leave no record
+READ_ONLY = (Workflow.BACKUPS, Workflow.STATUS, Workflow.SUPPORT)  # these wait for no other run, and leave no record
+RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG)
 
 
 @dataclass(frozen=True)
@@ -55,6 +62,21 @@ class Worker:
     name: str
     address: str
     server: str = ""
+
+
+@dataclass(frozen=True)
+class Reboot:
+    nodes: tuple[str, ...] = ()  # none for all
+    if_required: bool = False
+    sls: tuple[str, ...] = ()  # of the operator's, applied first
+    timeout_s: int = 900  # for a node to return
+
+
+@dataclass(frozen=True)
+class User:
+    name: str
+    groups: tuple[str, ...] = ()
+    days: int = 1
 
 
 @dataclass(frozen=True)
@@ -82,6 +104,9 @@ class Request:
     identity: str = ""  # the file with the private key of backups
     signer: str = ""  # of a backup, as the operator vouches
     worker: Worker | None = None
+    reboot: Reboot = Reboot()
+    user: User | None = None
+    path: str = ""  # of the file that the command writes
 
 
 @dataclass(frozen=True)
@@ -120,6 +145,13 @@ def parse_arguments(pillar: Mapping[str, Any], **explicit: Any) -> dict[str, Any
     if conflicts := [name for name in values if explicit.get(name, values[name]) != values[name]]:
         raise ConfigError([f"pillar: {name} is an argument of this command. Pass it as {name}=…" for name in conflicts])
     return values | explicit
+
+
+def parse_reboot(options: Mapping[str, Any]) -> Reboot:
+    """Raises ConfigError."""
+    parsers = {"nodes": arguments.names, "if_required": arguments.boolean, "sls": arguments.names, "timeout_s": arguments.SECONDS}
+    values = arguments.parse(parsers, {name: value for name, value in options.items() if value is not None})
+    return Reboot(**values | {name: tuple(values.get(name, ())) for name in ("nodes", "sls")})
 
 
 def passed(merged: Mapping[str, Any], stored: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:

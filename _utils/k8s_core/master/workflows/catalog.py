@@ -3,7 +3,7 @@
 from typing import NamedTuple
 
 from k8s_core.master.engine import Steps
-from k8s_core.master.workflows import apiserver, deploy, evict, maintenance, rotate
+from k8s_core.master.workflows import access, apiserver, deploy, evict, maintenance, reboot, repair, rotate, support, upgrade
 from k8s_core.model.request import Workflow
 
 
@@ -28,4 +28,10 @@ WORKFLOWS = {
     Workflow.RESTORE: Entry(maintenance.restore, "restore"),
     Workflow.DEFRAGMENT: Entry(maintenance.defragment, "defragmentation"),
     Workflow.WORKER: Entry(maintenance.worker, "preparation"),
+    Workflow.STATUS: Entry(repair.status, "status"),
+    Workflow.REPAIR: Entry(repair.repair, "repair"),
+    Workflow.REBOOT: Entry(reboot.reboot, "reboot"),
+    Workflow.MIGRATE: Entry(upgrade.migrate, "migration"),
+    Workflow.SUPPORT: Entry(support.support, "support archive"),
+    Workflow.KUBECONFIG: Entry(access.kubeconfig, "kubeconfig"),
 }

@@ -11,7 +11,7 @@ Mode = Literal["automatic", "manual", "renewals"]
 Override = Literal[
     "turn", "neighbours", "skew", "downgrade", "etcd", "overlap", "etcd-ports", "members", "identity", "release", "drop-ins",
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
-    "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup",
+    "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
 ]  # fmt: skip
 Usage = Literal["serverAuth", "clientAuth"]
 Unit = dict[str, dict[str, Any]]  # of systemd: {section: {option: value}}

@@ -1,0 +1,12 @@
+#!jinja|yaml
+{# The controllers are rebooted one at a time. It needs `confirm` in the pillar. The key kubernetes_controller_reboot has
+    `nodes`, `if_required`, `sls` and `timeout_s`, as k8s_rollout.reboot takes them. #}
+{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% if not cfg %}
+{{ unready }}
+{% else %}
+
+The controllers are rebooted:
+  k8s_workflow.run:
+    - workflow: reboot
+{% endif %}
