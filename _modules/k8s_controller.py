@@ -10,8 +10,9 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.model.config import schema
-from k8s_core.model.status import Health, NodeStatus, TrustReport
+from k8s_core.model.status import Diagnosis, Health, NodeStatus, TrustReport
 from k8s_core.node.component import pods as running
+from k8s_core.node.diagnosis import report as diagnosis
 from k8s_core.node.generation import disk
 from k8s_core.node.preflight import trust as trusted
 from k8s_core.node.rollout import status
@@ -91,6 +92,11 @@ def report() -> dict[str, Any]:
 def health() -> Health:
     """Whether the API server is ready, and how long the certificates last."""
     return status.health(pillar.components(fresh=True))
+
+
+def diagnose(timeout_s: float | None = None) -> Diagnosis:
+    """This controller's part of ``k8s_rollout.status``. Checks that take longer than ``timeout_s`` are reported as such."""
+    return diagnosis.diagnose(timeout_s)
 
 
 def trust() -> TrustReport:

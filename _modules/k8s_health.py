@@ -11,13 +11,14 @@ from k8s_core.errors import ConfigError
 from k8s_core.node.component import health
 from k8s_core.node.component import metrics as as_metrics
 from k8s_core.system import files, https, pillar
-from k8s_core.system.loader import __context__
+from k8s_core.system.loader import __context__, __opts__
 
 
 def status() -> dict[str, Any]:
     """
     Return a table of this node's components: what each says of itself at the address it really binds, and certificates
-    that end within ``pki:days_warning`` days (of short-lived ones, in the last sixth of their time).
+    that end within ``pki:days_warning`` days (of short-lived ones, in the last sixth of their time). What a component would not
+    survive at its next restart is a row, too. Each row that is not OK has its cause and the next command.
 
     The return code is not zero when something is not healthy. ``kubectl get componentstatuses`` should have shown
     this, but asks 127.0.0.1 whatever the flags say.
@@ -34,7 +35,10 @@ def status() -> dict[str, Any]:
         __context__["retcode"] = 1
         return {"pillar": exc.errors}
     __context__["retcode"] = int(not all(answer.ok for answer in answers.values()))
-    return {name: f"{'ok' if answer.ok else 'NOT OK'}  {answer.message}" for name, answer in answers.items()}
+    return {
+        name: f"NOT OK  {answer.finding.explain(__opts__['id'], answer.message)}" if answer.finding else f"ok  {answer.message}"
+        for name, answer in answers.items()
+    }
 
 
 def metrics(path: str | None = None) -> str:

@@ -706,7 +706,7 @@ def support(
     path: OptionalName = None, cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> Record:
     """
-    Write one archive for a bug report: status, the last records, versions, the configuration without secrets, and recent journals.
+    Write one archive for a bug report: status, the last records, versions, the configuration without secrets, and journals.
 
     path
         Where to write it (default: below ``rollout:record_dir``).

@@ -3,6 +3,7 @@
 from typing import Any, Literal, TypedDict
 
 from k8s_core.model.backup import Copy
+from k8s_core.model.status import Overview
 
 Status = Literal["running", "ok", "failed", "stopped", "paused"]
 RETCODES: dict[Status, int] = {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}
@@ -61,6 +62,7 @@ class Record(TypedDict, total=False):
     backups: list[Copy]  # of the command of this name, with ``signer`` and ``problems``
     signer: str
     problems: list[Any]
+    status: Overview  # of the command of this name
     rows: list[TableRow]
     steps: list[Step]
     failures: list[Message]

@@ -7,6 +7,8 @@ from typing import Any, TypedDict
 
 from cryptography import x509
 
+from k8s_core.model.backup import Copy
+from k8s_core.model.causes import Finding, Problem
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.pki.pairs import InUse
 
@@ -60,6 +62,37 @@ class NodeStatus(TypedDict, total=False):
     health: Health
 
 
+class EtcdStatus(TypedDict):
+    role: str  # leader, follower or learner
+    has_leader: bool
+    size: int  # in bytes, as the quota; 0 for no quota
+    quota: int
+
+
+class Diagnosis(TypedDict, total=False):
+    """A controller's part of the status. With an invalid pillar it has only ``findings``, which arrive as lists."""
+
+    findings: list[Finding]
+    components: dict[str, str]  # leader, follower, standby, ready or FAILED
+    releases: dict[str, str]
+    etcd: EtcdStatus
+    certificates: dict[str, Any]  # as ``k8s_certificate.expiry`` returns them
+    backups: dict[str, int]  # the sizes of its files
+    drift: dict[str, str]  # by component, what differs from the pillar
+
+
+class Overview(TypedDict):
+    """The field ``status`` of ``k8s_rollout.status``. None stands for what is not known."""
+
+    nodes: dict[str, dict[str, str] | None]  # as ``Diagnosis.components``
+    releases: dict[str, list[str]]
+    etcd: dict[str, int] | None  # size and quota of the largest member
+    certificate: dict[str, Any] | None  # the next to expire
+    backup: Copy | None  # the last one, on the master or a controller
+    drift: dict[str, dict[str, str]]
+    unfinished: list[str]
+
+
 @dataclass(frozen=True)
 class FormerController:
     """A machine that the cluster had, and that the pillar does not declare any more."""
@@ -80,6 +113,7 @@ class ClusterStatus:
     errors: list[str] = field(default_factory=list)  # on the other controllers
     state: dict[str, Any] = field(default_factory=dict)  # cluster.json on the master
     former: dict[str, FormerController] = field(default_factory=dict)
+    problems: list[Problem] = field(default_factory=list)  # if a step has diagnosed them
     has_workers: bool = False  # that a rollout brings their certificates; a rotation does that itself
 
     @property

@@ -16,6 +16,8 @@ PROPERTIES = "LoadState,ActiveState,MainPID,NRestarts,ExecMainStartTimestampMono
 # What a component says when it gives up, and what else may tell why.
 VERDICT = re.compile(r"command failed|^Error: |^error: |^panic: |cannot bind socket")
 TELLING = re.compile(r"fatal|unknown flag|not defined|No such file|Permission denied|^F\d{4} ")
+ERROR = re.compile(r'^E\d{4} |"level":"error"')
+STEADY_S, RECENT_S = 10, 60
 
 # Time and process of a line, which differ on each controller: in the words of Kubernetes and of etcd.
 CHANGING = re.compile(r'^[IWEF]\d{4} [\d:.]+ +\d+ |(?<=[{,])"ts":"[^"]*",')
@@ -116,25 +118,40 @@ def restart(name: str) -> None:
     systemctl("restart", "--no-block", f"{name}.service")
 
 
-def complaint(name: str, since: float | None = None) -> str:
-    """
-    Return the last line of the unit's journal that tells why it failed (str), or "" when none does.
-
-    since
-        Look only at lines from then on (in seconds of ``time.monotonic``).
-
-    name
-        The component, which is also the name of its unit.
-    """
+def journal(name: str, since: float | None = None) -> list[str]:
+    """Return the last lines that a unit logged, from ``since`` on (in seconds of ``time.monotonic``)."""
     command = ["journalctl", "--no-pager", "-o", "cat", "-n", "300", "-u", f"{name}.service"]
     if since:
         command.append(f"--since=@{int(time.time() - time.monotonic() + since)}")
-    lines = [line for line in run.program(command).stdout.splitlines() if line[:1].strip()]  # help texts are indented
+    return [line for line in run.program(command).stdout.splitlines() if line[:1].strip()]  # help texts are indented
+
+
+def complaint(name: str, since: float | None = None) -> str:
+    """
+    Return the last line of the unit's journal that tells why it failed, or "". ``since`` is as for ``journal``.
+
+    By default, what earlier processes logged does not count once the present one has run for a while.
+    """
+    lines = journal(name, since or _steady_since(name))
     for pattern in (VERDICT, TELLING):
-        matches = [line for line in lines if pattern.search(line)]
-        if matches:
-            return CHANGING.sub("", matches[-1]).partition(',"stacktrace":')[0][:500]  # etcd's own
+        if matches := [line for line in lines if pattern.search(line)]:
+            return _quote(matches[-1])
     return ""
+
+
+def last_error(name: str) -> str:
+    """Return the last error that the running process logged in the last minute, or ""."""
+    since = max(of_unit(name).started or 0, time.monotonic() - RECENT_S)
+    return next((_quote(line) for line in reversed(journal(name, since)) if ERROR.search(line)), "")
+
+
+def _steady_since(name: str) -> float | None:
+    started = of_unit(name).started
+    return started if started and time.monotonic() - started > STEADY_S else None
+
+
+def _quote(line: str) -> str:
+    return CHANGING.sub("", line).partition(',"stacktrace":')[0][:500]  # etcd's own
 
 
 def systemctl(*arguments: str, check: bool = True) -> str:

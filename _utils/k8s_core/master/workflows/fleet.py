@@ -1,5 +1,5 @@
 """
-Rollouts of several clusters: some at once, and no further one after a failure.
+Several clusters: their status, and rollouts of some at once, with no further one after a failure.
 
 Each cluster has a process of its own, which does what ``k8s_rollout.deploy`` does, and leaves the same record.
 """
@@ -17,6 +17,7 @@ from multiprocessing.process import BaseProcess
 from k8s_core.errors import FormulaError
 from k8s_core.master import commands, engine
 from k8s_core.master.declaration import Declaration
+from k8s_core.master.report import status as overview
 from k8s_core.master.report import summary, terminal
 from k8s_core.model.config import clusters
 from k8s_core.model.record import Record
@@ -47,6 +48,24 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
         show(f"Not begun: {', '.join(left)}")
     verdicts = {name: ended[name][1] if name in ended else "was not begun" for name in chosen}
     return {"retcode": int(bool(left) or not all(passed for passed, _ in ended.values())), "clusters": verdicts}
+
+
+def status(request: Request, declaration: Declaration) -> Record:
+    """Ask all clusters at once, and print a line for each. Returns ``retcode``, and these lines as ``clusters``."""
+
+    def ask(name: str) -> Outcome:
+        record = commands.query(replace(request, cluster=name), declaration.reload())
+        if "status" not in record:
+            return False, f"unknown: {' '.join(summary.failures(record).split())}"
+        return not record["retcode"], overview.line(record["status"], record["problems"])
+
+    names = clusters.names(declaration.stored)
+    outcomes = roll(names, len(names), ask, lambda _: None)
+    lines = {name: outcomes.get(name, (False, "not asked"))[1] for name in names}
+    unhealthy = [name for name in names if not outcomes.get(name, (False, ""))[0]]
+    hints = [f"Next: salt-run k8s_rollout.status {name}" for name in unhealthy[:1]]
+    terminal.printer(declaration.opts)("\n".join([terminal.table([("CLUSTER", "STATUS"), *lines.items()]), *hints]))
+    return {"retcode": int(bool(unhealthy)), "clusters": lines}
 
 
 def roll(names: Iterable[str], at_once: int, deploy: Callable[[str], Outcome], show: Callable[[str], None]) -> dict[str, Outcome]:

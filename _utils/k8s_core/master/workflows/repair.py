@@ -1,13 +1,53 @@
-from collections.abc import Iterator
+"""The status of a cluster, and the repairs that are safe."""
 
-from k8s_core.master.step import Step
+from collections.abc import Iterator, Sequence
+
+from k8s_core.master.step import Plan, Report, Step, question, refusal
+from k8s_core.master.steps.backup import BackUpFirst
+from k8s_core.master.steps.nodes import Survey
+from k8s_core.master.steps.status import Diagnose, MoveDataAside, Repair, ShowStatus
+from k8s_core.master.workflows import deploy
+from k8s_core.model import causes
+from k8s_core.model.causes import Cause, Problem
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import Request
+from k8s_core.model.result import Result
+
+SAFE = "The repair is safe"
 
 
 def status(config: Config, request: Request) -> Iterator[Step]:
-    raise NotImplementedError
+    yield ShowStatus()
 
 
 def repair(config: Config, request: Request) -> Iterator[Step]:
-    raise NotImplementedError
+    yield from (Survey(), Diagnose())
+    yield Plan("The cluster is repaired", lambda run: repairs(config, request, run.cluster.problems))
+
+
+def repairs(config: Config, request: Request, problems: Sequence[Problem]) -> Iterator[Step]:
+    """Pure."""
+
+    def nodes_with(*wanted: Cause) -> list[str]:
+        return [*dict.fromkeys(node for problem in problems if problem["cause"] in wanted for node in problem["nodes"])]
+
+    members, servers = nodes_with(*causes.BROKEN_MEMBER), nodes_with(Cause.RBAC_DEFAULTS)[:1]
+    listing = "\n".join(map(causes.describe, problems))
+    if nodes_with(Cause.NO_QUORUM) or servers and nodes_with(Cause.UNREADABLE_OBJECT):
+        yield refusal(SAFE, f"{listing}\nNo repair is safe before the first problem is solved. Nothing was changed.")
+    elif not problems:
+        yield Report(SAFE, Result("Nothing to repair.", summary="Nothing to repair."))
+    elif not members and not servers:
+        yield refusal(SAFE, f"{listing}\nThis command repairs none of these. Nothing was changed.")
+    elif not request.confirm and not request.test:
+        actions = [f"- stop etcd on {node}, move its data aside, and rebuild the member from the others" for node in members]
+        actions += [f"- restart the API server of {node}, which restores the RBAC defaults" for node in servers]
+        findings = [f"{', '.join(problem['nodes'])}: {problem['message']}" for problem in problems]
+        yield question(SAFE, "\n".join([*findings, "The repair would:", *actions, "- roll out the pillar, as `deploy` does."]))
+    else:
+        if members:
+            yield BackUpFirst(required=False)
+        yield from (MoveDataAside(f"The broken member of {node} has no data", node) for node in members)
+        yield from (Repair("The RBAC defaults are restored", node, "restart_apiserver") for node in servers)
+        if not request.test:
+            yield from deploy.rollout(config)

@@ -107,6 +107,14 @@ def exchange(row: Row, name: str) -> bool:
     return True
 
 
+def move_aside(row: Row, name: str) -> list[str]:
+    """Move the present data aside while etcd does not run, and return where they are."""
+    targets = {place: files.aside(place, f"{BEFORE}-{name}") for place in _places(row).values() if os.path.isdir(place)}
+    for place, target in targets.items():
+        _move(place, target, place)
+    return list(targets.values())
+
+
 def _places(row: Row) -> dict[str, str]:
     """Return {flag: directory} of the directories that have the member's data."""
     directories = {flag: row["settings"].get(flag) for flag in ("data-dir", "wal-dir")}

@@ -11,6 +11,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import net
+from k8s_core.model.causes import Finding
 from k8s_core.model.config import election, schema
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.pki import pem
@@ -35,6 +36,7 @@ class Answer(NamedTuple):
     seconds: float = 0  # that it took to know
     downtime_s: float = 0  # of them without an answer, as far as this was seen
     blameless: bool = False  # what went wrong is not the fault of the generation
+    finding: Finding | None = None  # why it does not serve
 
 
 def api(

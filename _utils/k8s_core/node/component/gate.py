@@ -14,17 +14,20 @@ from collections.abc import Callable
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
-from k8s_core.model import net
+from k8s_core.model import causes, net
+from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Gate
-from k8s_core.node.component import endpoint, identity, process, space
+from k8s_core.node.component import endpoint, identity, process
 from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.diagnosis import component
 from k8s_core.node.generation import disk
 from k8s_core.system import https, processes
 
 FULL_LOOK_S = 2
 TELL_S = 15
+DIAGNOSIS_S = 15
 # A leader that ended is followed only after its lease has run out. The others look every 2 to 4.4 s (--leader-elect-retry-period
 # with the jitter of client-go), and count the duration from the moment at which they saw the last renewal. So a lease of 15 s may
 # be 24 s old before anything is wrong.
@@ -79,7 +82,8 @@ def wait(
     tell: Callable[[str], object] | None = None,
 ) -> Answer:
     """
-    Ask a component until it gave ``consecutive`` good answers in a row, or until ``timeout_s`` seconds have passed.
+    Ask a component until it gave ``consecutive`` good answers in a row, or until ``timeout_s`` seconds have passed. Without
+    ``since``, it gives up as soon as it finds a cause against which waiting cannot help.
 
     timeout_s, consecutive
         Other than the gate's; with ``consecutive`` the probes are not thorough and no window has to pass.
@@ -97,6 +101,7 @@ def wait(
     deadline = started + (gate["timeout_s"] if timeout_s is None else timeout_s)
     answer, streak, units = Answer(False, ""), Streak(), []
     downtime, seen, looked, reported = 0.0, 0.0, 0.0, started
+    finding, diagnosed = None, started + FULL_LOOK_S - DIAGNOSIS_S
     while True:
         # A component that starts needs the processors itself: it is asked in full only now and then, or if it answers at all.
         due = time.monotonic() - looked > FULL_LOOK_S
@@ -115,8 +120,11 @@ def wait(
         if tell and answer.message and not answer.ok and time.monotonic() - reported > TELL_S:
             tell(answer.message)
             reported = time.monotonic()
-        if time.monotonic() > deadline or units[-1].restarts > units[0].restarts + 3 or units[-1].state == "failed":
-            answer = _failed(row, answer, since)
+        if not answer.ok and since is None and diagnosed + DIAGNOSIS_S < time.monotonic() < deadline:
+            finding, diagnosed = _diagnose(row), time.monotonic()
+        hopeless = bool(finding and not answer.ok and causes.TABLE[finding.cause].final)
+        if hopeless or time.monotonic() > deadline or units[-1].restarts > units[0].restarts + 3 or units[-1].state == "failed":
+            answer = _failed(row, answer, since, finding if hopeless else _diagnose(row))
             break
         time.sleep(gate["interval_s"])
     return answer._replace(seconds=round(time.monotonic() - started, 1), downtime_s=round(downtime, 1))
@@ -139,25 +147,26 @@ class Streak:
         return self.answers >= gate["consecutive"] and time.monotonic() - self.since >= gate["window_s"]
 
 
-def _failed(row: Row, answer: Answer, since: float | None) -> Answer:
-    """Return the answer of a failed gate: the last answer of the component, with the line of the journal that says why."""
-    complaint = processes.complaint(endpoint.unit_name(row), since=since)
-    message = answer.message + (f" (journal: {complaint})" if complaint and complaint not in answer.message else "")
-    outside = _port_holder(row) or ("" if "stands_for" in row else space.full(row))
-    blameless = bool(outside) or "address already in use" in complaint
-    return Answer(False, (f"not steady: {message}" if answer.ok else message) + outside, blameless=blameless)
+def _diagnose(row: Row) -> Finding | None:
+    """Of a generation that has yet to prove itself, only what cannot be its own fault is a cause."""
+    finding = None if "stands_for" in row else component.cause(row)
+    links = disk.links(row["home"])
+    outside = (*causes.OF_THE_CLUSTER, Cause.PORT_IN_USE, Cause.DISK_FULL)
+    if finding and finding.cause is Cause.UNREADABLE_OBJECT and links["live"] != links["good"]:
+        return None  # it may have dropped the key
+    return finding if finding and (links["live"] == links["good"] or finding.cause in outside) else None
 
 
-def _port_holder(row: Row) -> str:
-    """Return a phrase on the process that has the port of a component of this node; "" if there is none."""
-    flags = endpoint.live_flags(row)
-    if not flags or "stands_for" in row:
-        return ""
-    address, port = endpoint.place(row, flags)
-    holder, own = processes.listener(port, address), processes.of_unit(endpoint.unit_name(row)).pid
-    if not holder or holder.pid == own:
-        return ""
-    return f". Port {port} is held by process {holder.pid} ({holder.binary}): stop it, then run this again"
+def _failed(row: Row, answer: Answer, since: float | None, finding: Finding | None) -> Answer:
+    """Return the answer of a failed gate: the last answer of the component, the line of its journal, and the cause."""
+    name = endpoint.unit_name(row)
+    complaint = processes.complaint(name, since=since)
+    quote = complaint or ("" if finding or "stands_for" in row else processes.last_error(name))
+    message = answer.message + (f" (journal: {quote})" if quote and quote not in answer.message else "")
+    message = f"not steady: {message}" if answer.ok else message
+    if finding:
+        return Answer(False, finding.explain(row["minion"], message), blameless=True, finding=finding)
+    return Answer(False, message, blameless="address already in use" in complaint)
 
 
 def _check_apiserver(row: Row, flags: Settings, thorough: bool) -> str:
@@ -194,11 +203,18 @@ def _expect_ok(row: Row, flags: Settings) -> https.Answer:
     answer = endpoint.probe(row, flags)
     if answer["status"] != 200:
         failed = [_with_reason(row, line) for line in answer["body"].splitlines() if line.startswith("[-]")]
-        raise ValueError(f"{row['probe']['path']} said {answer['status']} {'; '.join(failed) or answer['body'].strip()[:200]}")
+        raise ValueError(f"{row['probe']['path']} said {answer['status']} {'; '.join(failed) or _reason(answer['body'])}")
     certificate = flags.get("tls-cert-file") or flags.get("cert-file")
     if certificate and answer["certificate"] != _first_certificate(certificate):
         raise ValueError("it serves a certificate other than the live one")
     return answer
+
+
+def _reason(body: str) -> str:
+    """Return the message of a Status of Kubernetes; of any other body its beginning."""
+    with suppress(ValueError, KeyError, TypeError):
+        return str(json.loads(body)["message"])[:200]
+    return body.strip()[:200]
 
 
 def _with_reason(row: Row, line: str) -> str:
@@ -221,7 +237,7 @@ def _first_certificate(path: str) -> bytes:
 def _formula_gets(row: ApiRow, path: str) -> str:
     answer = endpoint.api(row, path, probe=True)
     if answer["status"] != 200:
-        raise ValueError(f"{path} said {answer['status']} {answer['body'].strip()[:200]}")
+        raise ValueError(f"{path} said {answer['status']} {_reason(answer['body'])}")
     return answer["body"]
 
 

@@ -1,47 +1,160 @@
-"""The health of a node: components, members of etcd, disks, certificates, the shared address, and the last backup."""
+"""The health of a node: its components, what they would need for a restart, etcd, certificates, shared address and backups."""
 
-import concurrent.futures
+import contextvars
+import functools
 import itertools
+import os
+import threading
+import time
+from collections.abc import Callable, Iterable, Iterator
 
-from k8s_core.model.config import certificates, schema
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config import certificates, schedule, schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row
+from k8s_core.model.config.schema import API
 from k8s_core.node.backup import scheduled
 from k8s_core.node.component import endpoint, gate, neighbours, shared, space
 from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.etcd import members, quota
+from k8s_core.node.diagnosis import cluster, component, inherited, member
+from k8s_core.node.etcd import datadir, members, quota
+from k8s_core.node.generation import disk
+from k8s_core.node.preflight import host, units
 from k8s_core.system import files, processes
 from k8s_core.system.pki import expiry
 
+Rows = Iterator[tuple[str, Answer]]  # a later row replaces an earlier one of the same name
 
-def answers(cfg: NodeConfig) -> dict[str, Answer]:
-    """Return what each check of this node found, by its name."""
-    api = cfg["components"].get("kube-apiserver")
-    if not api:
-        return _own(cfg)
-    with concurrent.futures.ThreadPoolExecutor(max_workers=1) as beside:  # a neighbour that is gone costs seconds
-        asked = beside.submit(neighbours.neighbours, api)
-        table = _own(cfg)
-    if faults := neighbours.clock_faults(asked.result(), api["preflight"]["max_clock_skew_s"], here=api["minion"]):
-        table["clock"] = Answer(False, "  ".join(faults.values()))
+
+def answers(cfg: NodeConfig, timeout_s: float | None = None) -> dict[str, Answer]:
+    """
+    Return what each check of this node found, by its name. One that fails has a ``finding``.
+
+    The checks run side by side, because a controller that is gone costs each some seconds. After ``timeout_s``, what is known
+    by then is returned.
+    """
+    checks: dict[str, Callable[[], Rows]] = {name: functools.partial(_component, row) for name, row in cfg["components"].items()}
+    for name, check in CHECKS.items():
+        checks[name] = functools.partial(check, cfg)
+    tables, errors = {name: dict[str, Answer]() for name in checks}, list[Exception]()
+
+    def collect(name: str) -> None:
+        try:
+            for key, answer in checks[name]():
+                tables[name][key] = answer
+        except Exception as exc:  # noqa: BLE001 (raised again in the caller's thread)
+            errors.append(exc)
+
+    # Salt's loader keeps its globals in context variables. Daemon threads do not delay the end of the job.
+    threads = {
+        name: threading.Thread(target=contextvars.copy_context().run, args=(collect, name), daemon=True) for name in checks
+    }
+    deadline = None if timeout_s is None else time.monotonic() + timeout_s
+    for thread in threads.values():
+        thread.start()
+    table: dict[str, Answer] = {}
+    for name, thread in threads.items():
+        thread.join(deadline and max(deadline - time.monotonic(), 0))
+        late = _failed(Finding(Cause.TIMEOUT, f"The check of {name} did not end in time."))
+        table |= {name: late} if thread.is_alive() and all(answer.ok for answer in [*tables[name].values()]) else tables[name]
+    if errors:
+        raise errors[0]
     return table
 
 
-def _own(cfg: NodeConfig) -> dict[str, Answer]:
-    """Return what each check found that asks no API server of another controller."""
-    table = {name: with_room(row, gate.probe(row)) for name, row in cfg["components"].items()}
+def risks(cfg: NodeConfig) -> list[Finding]:
+    """Return what the running components tolerate, on this machine and in the cluster."""
+    return [answer.finding for _, answer in itertools.chain(_host(cfg), _objects(cfg)) if answer.finding]
+
+
+def _failed(finding: Finding) -> Answer:
+    return Answer(False, finding.detail, finding=finding)
+
+
+def _judged(answer: Answer, cause: Cause, subject: str = "") -> Answer:
+    return answer if answer.ok else answer._replace(finding=Finding(cause, answer.message, subject))
+
+
+def _numbered(name: str, findings: Iterable[Finding]) -> Rows:
+    for number, finding in enumerate(dict.fromkeys(findings), 1):
+        yield f"{name} ({number})", _failed(finding)
+
+
+def _component(row: Row) -> Rows:
+    if (answer := gate.probe(row)).ok:
+        yield row["name"], _judged(with_room(row, answer), Cause.ETCD_FULL)
+        return
+    yield row["name"], answer._replace(finding=component.symptom(row, answer.message))
+    if finding := component.cause(row):
+        yield row["name"], answer._replace(finding=finding)
+
+
+def _machine(cfg: NodeConfig) -> Rows:
     if wanting := space.wanting(cfg["components"]):
-        table["disk"] = Answer(False, "  ".join(wanting))
-    for component, ending in _ending(cfg).items():
+        yield "disk", _failed(Finding(Cause.DISK_FULL, "  ".join(wanting)))
+    for name, ending in _ending(cfg).items():
         message = "; ".join(f"{file}: {expiry.said(facts)}" for file, facts in ending.items())
-        table[f"certificates of {component}"] = Answer(False, message)
-    for number, fault in enumerate(itertools.chain(*member_faults(cfg["components"])), 1):
-        table[f"members of etcd ({number})"] = Answer(False, fault)
-    if not cfg["etcd"]["managed"] and "kube-apiserver" in cfg["components"]:
-        servers = endpoint.etcd_servers(cfg["components"]["kube-apiserver"])
-        table |= {f"etcd {server}": answer for server, answer in servers.items()}
+        yield f"certificates of {name}", Answer(False, message, finding=Finding(Cause.CERTIFICATE, f"{name}: {message}"))
+    yield from _host(cfg)
+
+
+def _host(cfg: NodeConfig) -> Rows:
+    live = {name: row for name, row in cfg["components"].items() if disk.links(row["home"])["live"]}
+    findings = [Finding(Cause.HOST_SETTING, error, "findmnt --df") for error in host.unfit(live)]
+    findings += [Finding(Cause.HOST_SETTING, error, "systemctl list-unit-files --state=masked") for error in units.masked(live)]
+    for row in live.values():
+        findings += inherited.new_settings(row) + inherited.damaged_files(row)
+    return _numbered("host", findings)
+
+
+def _objects(cfg: NodeConfig) -> Rows:
+    api = cfg["components"].get(API)
+    return _numbered("cluster", cluster.findings(api) if api and processes.of_unit(API).pid else [])
+
+
+def _members(cfg: NodeConfig) -> Rows:
+    row, faults = cfg["components"].get("etcd"), member_faults(cfg["components"])
+    yield from _numbered("members of etcd", (Finding(Cause.MEMBERS, fault) for fault in itertools.chain(*faults)))
+    suspect = row and (faults.persistent or not datadir.has_data(row)) and endpoint.serves(row)
+    if row and suspect and (finding := member.is_broken(row)):
+        yield "data of etcd", _failed(finding)
+    if not cfg["etcd"]["managed"] and API in cfg["components"]:
+        for server, answer in endpoint.etcd_servers(cfg["components"][API]).items():
+            finding = Finding(Cause.NOT_READY, f"The external etcd {server} is not healthy: {answer.message}", API)
+            yield f"etcd {server}", answer._replace(finding=None if answer.ok else finding)
+
+
+def _etcd_disk(cfg: NodeConfig) -> Rows:
+    if "etcd" in cfg["components"] and (finding := member.slow_disk(cfg["components"]["etcd"])):
+        yield "disk of etcd", _failed(finding)
+
+
+def _endpoint(cfg: NodeConfig) -> Rows:
     if cfg["endpoint"]["managed"]:
-        table["endpoint"] = shared.check(cfg["endpoint"], cfg["components"]["kube-apiserver"])
-    return table | {name: Answer(*verdict) for name, verdict in scheduled.checks(cfg).items()}
+        yield "endpoint", _judged(shared.check(cfg["endpoint"], cfg["components"][API]), Cause.ENDPOINT)
+
+
+def _backups(cfg: NodeConfig) -> Rows:
+    for name, (ok, message) in scheduled.checks(cfg).items():
+        finding = Finding(Cause.BACKUP_UNPROVEN if "proven" in name else Cause.BACKUP, message, os.path.basename(schedule.UNIT))
+        yield name, Answer(ok, message, finding=None if ok else finding)
+
+
+def _clock(cfg: NodeConfig) -> Rows:
+    if api := cfg["components"].get(API):
+        faults = neighbours.clock_faults(neighbours.neighbours(api), api["preflight"]["max_clock_skew_s"], here=api["minion"])
+        if faults:
+            yield "clock", _failed(Finding(Cause.CLOCK, "  ".join(faults.values())))
+
+
+CHECKS: dict[str, Callable[[NodeConfig], Rows]] = {
+    "the machine": _machine,
+    "etcd's members": _members,
+    "etcd's disk": _etcd_disk,
+    "the cluster's objects": _objects,
+    "the shared address": _endpoint,
+    "backups": _backups,
+    "clocks": _clock,
+}
 
 
 def _ending(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:

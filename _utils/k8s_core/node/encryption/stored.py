@@ -81,6 +81,19 @@ def unread(row: Row, access: etcdctl.Access, pairs: configuration.Pairs | None) 
     return sorted(missing)
 
 
+def without_key(row: Row, deadline: float) -> Iterator[str]:
+    """Yield the keys in etcd of objects that the live configuration cannot decrypt, as far as it gets by ``deadline``."""
+    pairs = configuration.flat(configured(row))
+    for resource in sorted(name for name in {"secrets", *pairs} if "*" not in name):
+        readers = configuration.read_with(pairs, resource)
+        for key, value in (entry for prefix in _prefixes(row, resource) for entry in _stored(row, prefix)):
+            with suppress(ValueError):  # a malformed prefix, which the API server logs
+                if configuration.unread({_writer(value)}, readers):
+                    yield key.decode()
+            if time.monotonic() > deadline:
+                return
+
+
 def left(row: Row | None = None) -> dict[str, int]:
     """Return how many stored objects are not under the present key; see ``k8s_encryption.left``."""
     row, begin = row or _api(pillar.valid(fresh=True)["components"]), time.time()

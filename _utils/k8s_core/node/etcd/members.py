@@ -97,7 +97,7 @@ def refusals(row: Row, directory: str | None = None) -> list[str]:
         cluster = survey.survey(row, directory, hashes=bool(good))
     refusal = None if has_data or errors else _first_start(row, cluster).refusal
     errors += [refusal] if refusal else []
-    errors += _of_another(row, cluster) or _parted(row, has_data)
+    errors += of_another(row, cluster) or _parted(row, has_data)
     if cluster is None:
         return errors
     errors += membership.data_faults(cluster)
@@ -190,7 +190,7 @@ def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str
         with suppress(CommandExecutionError):  # without an identity nobody can be asked, and then nothing is founded
             cluster = survey.survey(row, directory)
         if datadir.has_data(row):
-            for error in _of_another(row, cluster):
+            for error in of_another(row, cluster):
                 raise FormulaError(error)
             return "data"
         plan = _first_start(row, cluster)
@@ -338,7 +338,7 @@ def _me(row: Row) -> Me:
     }
 
 
-def _of_another(row: Row, cluster: Survey | None) -> list[str]:
+def of_another(row: Row, cluster: Survey | None) -> list[str]:
     """Return a sentence, as a list, if the data here were written by another member than the one that etcd lists here."""
     if not cluster or not cluster["members"] or not datadir.has_data(row):
         return []

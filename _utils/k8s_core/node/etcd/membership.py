@@ -19,6 +19,7 @@ FOUNDING_S = 900  # members without data may found a cluster for this long after
 STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)  # of one that may have a cluster, if no member lists the others
 PAGE = "docs/controllers.md"
 RESTORE = 'docs/runbook.md, "Restore etcd from a snapshot by hand"'
+REPAIR = "`salt-run k8s_rollout.repair` does that."
 DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook.md, "The members of etcd differ").'
 HEAL = (
     "Repair the other members first: `salt 'controller-*' k8s_health.status` says what is wrong. If so many have lost their data "
@@ -95,7 +96,8 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
     if not mine and transition.are_others(members, me["controllers"], me["known"]):
         return f"{what}and the members that answer ({_list(members)}) to no declared controller: {transition.COPY}"
     if not mine:
-        return f"{what}which etcd does not list (it has {_list(members)}): move them away, and this node joins as a new member."
+        way = f"move them away, and this node joins as a new member. {REPAIR}"
+        return f"{what}which etcd does not list (it has {_list(members)}): {way}"
     listed = mine[0]
     way = (
         "move them away, and it joins"

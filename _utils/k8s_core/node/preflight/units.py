@@ -20,16 +20,10 @@ MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
 
 def refusals(components: Components) -> list[str]:
     """Return a sentence for each thing that makes the units of components differ from what is declared and rehearsed."""
-    errors = []
+    errors = masked(components)
     for row in components.values():
-        unit = f"{row['name']}.service"
-        shown = processes.systemctl("show", "--property=LoadState,DropInPaths", unit, check=False)
+        shown = processes.systemctl("show", "--property=DropInPaths", f"{row['name']}.service", check=False)
         facts = dict(line.split("=", 1) for line in shown.splitlines() if "=" in line)
-        if facts.get("LoadState") == "masked":
-            errors.append(
-                f"{row['name']}: its unit is masked, so somebody disabled it. Run `systemctl unmask {unit}`, or, for all "
-                f"controllers, set kubernetes_controller:{row['key']}:{'managed' if row['name'] == 'etcd' else 'enabled'}: false."
-            )
         added = [path for path in facts.get("DropInPaths", "").split() if os.path.basename(os.path.dirname(path)) != FOR_ALL]
         if added and "drop-ins" not in row["ignore"]:
             errors.append(
@@ -38,6 +32,15 @@ def refusals(components: Components) -> list[str]:
                 f"{messages.override('drop-ins')}"
             )
     return errors + (_variables() if "etcd" in components else [])
+
+
+def masked(components: Components) -> list[str]:
+    return [
+        f"{name}: its unit is masked, so somebody disabled it. Run `systemctl unmask {name}.service`, or, for all controllers, "
+        f"set kubernetes_controller:{row['key']}:{'managed' if name == 'etcd' else 'enabled'}: false."
+        for name, row in components.items()
+        if "LoadState=masked" in processes.systemctl("show", "--property=LoadState", f"{name}.service", check=False)
+    ]
 
 
 def misread(row: Row, directory: str) -> list[str]:

@@ -16,6 +16,7 @@ from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
 from k8s_core.model.status import same_data
 from k8s_core.node.component import endpoint, gate, identity, process
+from k8s_core.node.diagnosis import cluster
 from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, quota, snapshot
 from k8s_core.node.etcd.etcdctl import Access
@@ -63,9 +64,30 @@ def perform(components: Components, names: list[str]) -> Passed:
     Raises Failed if a component is at fault, NoSandbox if the machine could not hold it, and FormulaError for any other reason.
     """
     generations = _taking_part(components, names)
-    held, data = _rehearse(components, generations, names, lambda place: _data(components, generations, names, place))
+    try:
+        held, data = _rehearse(components, generations, names, lambda place: _data(components, generations, names, place))
+    except Failed as exc:
+        if reason := _fails_as_live(components, exc.component):
+            raise FormulaError(f"{exc.component}: the cluster is the cause, not the pillar. {reason}") from exc
+        raise
     stamps.record(components, generations, names, data)
     return held
+
+
+def _fails_as_live(components: Components, name: str) -> str:
+    """Return why the component would fail with its live generation, too; "" if it would not, or if that is not known."""
+    live = _taking_part(components, [])
+    if name not in live or not endpoint.serves(components[name]):  # then the change may be meant to repair it
+        return ""
+    if name == API and (findings := cluster.findings(components[API], [cluster.unreadable_object])):
+        return findings[0].explain(components[API]["minion"], "The live API server has the same fault")
+    needed = {other: live[other] for other in live if other == name or other not in API_CLIENTS and name != "etcd"}
+    with suppress(CommandExecutionError):
+        try:
+            _rehearse(components, needed, [name], lambda place: _data(components, needed, [name], place), quiet=True)
+        except Failed as exc:
+            return f"The live configuration fails the rehearsal, too: {exc}. Restart nothing. Next: `salt-run k8s_rollout.status`"
+    return ""
 
 
 def on_snapshot(components: Components, path: str, look: Callable[[Access], None], names: list[str]) -> Passed:
@@ -91,12 +113,14 @@ def _rehearse(
     names: list[str],
     copy: Callable[[str], str | None],
     look: Callable[[Access], None] | None = None,
+    quiet: bool = False,
 ) -> tuple[Passed, str | None]:
     """
     Hold a rehearsal on the data that ``copy`` puts into the sandbox's directory, and clear up. Returns what ``perform`` does, and
     the path of the data.
     """
-    tell, asked, started = process.tell, components[names[0]]["rehearsal"], time.monotonic()
+    tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else process.tell
+    asked, started = components[names[0]]["rehearsal"], time.monotonic()
     tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
     place = _build(_addresses(components), asked["timeout_s"] + asked["window_s"], asked["directory"])
     deadline = time.monotonic() + asked["timeout_s"]

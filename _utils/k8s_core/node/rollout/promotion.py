@@ -15,9 +15,9 @@ from typing import Any, Literal, NamedTuple, TypedDict
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
-from k8s_core.model import messages
+from k8s_core.model import causes, messages
 from k8s_core.model.config.rows import Row
-from k8s_core.node.component import adoption, endpoint, gate, identity, process, restart_lock
+from k8s_core.node.component import admission, adoption, endpoint, gate, identity, process, restart_lock
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.etcd import etcdctl, members, snapshot
 from k8s_core.node.generation import disk, owners, store
@@ -80,6 +80,21 @@ def run(row: Row, test: bool) -> Outcome:
     if owned and answer["result"] and test:
         answer["result"] = None
     return {**answer, "changes": {**owned, **answer["changes"]}}
+
+
+def restart(row: Row) -> str:
+    """Restart the live generation as a rollout would, and return what its gate says. Raises FormulaError if it fails."""
+    plan = Plan("restart", "repair")
+    with _lock(row, plan, disk.links(row["home"])["live"] or "") as lock:
+        before, since = _facts(row), time.monotonic()
+        _activate(row, plan, since)
+        answer = _gate(row, plan, since)
+        if not answer.ok:
+            _report(row, plan, answer, before, "not serving", answer.message)
+            raise FormulaError(answer.message)
+        _settle(row, plan, lock)
+    _report(row, plan, answer, before, "new serving", answer.message)
+    return answer.message
 
 
 def _fix_owners(row: Row, test: bool) -> tuple[Changes, str]:
@@ -202,8 +217,9 @@ def _still_serves(row: Row, test: bool) -> Outcome:
             if row["name"] == "kube-apiserver":
                 _publish()
         return {"comment": f"{row['name']} runs as declared: {answer.message}"}
-    message = f"{row['name']} is as declared but does not serve: {answer.message}"
-    if test and _dependency_is_down(row):
+    reason = answer.message if answer.finding else f"{answer.message}. Next: `salt-run k8s_rollout.status`"
+    message = f"{row['name']} is as declared but does not serve: {reason}"
+    if test and not (answer.finding and causes.TABLE[answer.finding.cause].final) and _dependency_is_down(row):
         return {
             "result": None,
             "comment": f"{message}. Nor does a component that it needs; a real run would start that one first.",
@@ -453,8 +469,8 @@ def _publish() -> None:
 
 
 def _settle(row: Row, plan: Plan, lock: Lock | None) -> None:
-    """Keep the restart lock until load balancers, which ask at intervals, use a restarted API server again."""
-    settle_s = row["turn"]["settle_s"]
-    if settle_s and lock and row["name"] == "kube-apiserver" and plan.starts:
+    """Keep the restart lock until load balancers, which poll, use a restarted API server, and it admits all."""
+    restarted = lock and row["name"] == "kube-apiserver" and plan.starts
+    if restarted and (settle_s := max(row["turn"]["settle_s"], admission.delay_s(row))):
         _begin(row, Step.SETTLE, f"{settle_s} s")
         time.sleep(settle_s)

@@ -16,6 +16,7 @@ from k8s_core.model.etcd import transition
 from k8s_core.model.status import Health, NodeStatus, certificate_identity, file_fingerprint
 from k8s_core.node.backup import scheduled
 from k8s_core.node.component import endpoint, identity
+from k8s_core.node.component.health import risks
 from k8s_core.node.etcd import datadir, members
 from k8s_core.node.generation import disk
 from k8s_core.node.rollout import decision, housekeeping, keys
@@ -49,6 +50,8 @@ def survey(known: transition.Known | None, lost: Collection[str], compare: Mappi
     if not (test or status["test"] or status["errors"]):
         housekeeping.run(config["components"])
     status.update(_components(config))
+    if compare is not None and status["live"]:
+        status["notes"] = [*status["notes"], *(risk.explain(__opts__["id"]) for risk in risks(config))]
     status["member"] = members.standing(known, lost) if known is not None else {}
     if compare is not None and not status["due"] and not status["errors"]:
         # A test run cannot disturb another state run, so it need not wait for one.

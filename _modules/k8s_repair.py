@@ -1,0 +1,19 @@
+"""
+What ``k8s_rollout.repair`` asks of a controller.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.node.rollout import promotion, repair
+from k8s_core.system import pillar
+
+
+def move_data_aside() -> list[str]:
+    """Stop this node's member of etcd if it is broken and the others have a quorum. Returns where its data are now."""
+    return repair.move_data_aside(pillar.components(fresh=True)["etcd"])
+
+
+def restart_apiserver() -> list[str]:
+    """Restart the live generation of the API server, under the restart lock. Returns the answer of its gate."""
+    return [promotion.restart(pillar.components(fresh=True)["kube-apiserver"])]

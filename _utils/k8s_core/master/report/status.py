@@ -1,0 +1,79 @@
+"""The cluster on one screen."""
+
+from collections.abc import Iterator, Mapping, Sequence
+
+from k8s_core.master.report import summary, terminal
+from k8s_core.model import backup, causes
+from k8s_core.model.backup import Copy
+from k8s_core.model.causes import Problem
+from k8s_core.model.config.schema import API
+from k8s_core.model.status import Diagnosis, Overview
+from k8s_core.system import clock
+
+COLUMNS = {"etcd": "ETCD", API: "API SERVER", "kube-controller-manager": "CONTROLLER MANAGER", "kube-scheduler": "SCHEDULER"}
+
+
+def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Sequence[Copy], unfinished: list[str]) -> Overview:
+    releases: dict[str, set[str]] = {}
+    for report in reports.values():
+        for name, release in report.get("releases", {}).items():
+            releases.setdefault("etcd" if name == "etcd" else "Kubernetes", set()).add(release)
+    certificates = [
+        {"node": node, "component": name, "file": file, "days": facts["days"], "until": facts["until"]}
+        for node, report in reports.items()
+        for name, endings in report.get("certificates", {}).items()
+        for file, facts in endings.items()
+        if facts["until"]
+    ]
+    members = [report["etcd"] for report in reports.values() if "etcd" in report]
+    largest = max(members, key=lambda member: member["size"], default=None)
+    return {
+        "nodes": {node: reports.get(node, {}).get("components") for node in nodes},
+        "releases": {name: sorted(values) for name, values in sorted(releases.items())},
+        "etcd": {"size": largest["size"], "quota": largest["quota"]} if largest else None,
+        "certificate": min(certificates, key=lambda entry: entry["until"], default=None),
+        "backup": max(copies, key=lambda copy: copy["made"], default=None),
+        "drift": {node: report["drift"] for node, report in reports.items() if report.get("drift")},
+        "unfinished": unfinished,
+    }
+
+
+def screen(status: Overview, problems: Sequence[Problem], now: float) -> str:
+    rows = [
+        [node, *("unknown" if states is None else states.get(name, "-") for name in COLUMNS)]
+        for node, states in status["nodes"].items()
+    ]
+    sections = [terminal.table([["NODE", *COLUMNS.values()], *rows]), terminal.table([*_facts(status, now)])]
+    return "\n\n".join([*sections, *(map(causes.describe, problems) if problems else ["No problems."])])
+
+
+def line(status: Overview, problems: Sequence[Problem]) -> str:
+    """The cluster among several."""
+    ready = sum(bool(states) and "FAILED" not in (states or {}).values() for states in status["nodes"].values())
+    facts = [f"{ready}/{len(status['nodes'])} controllers ready", _releases(status)]
+    facts += [label for label in ("drift", "unfinished") if status.get(label)]
+    verdict = f"{summary.count(problems, 'problem')}: {', '.join(dict.fromkeys(p['cause'] for p in problems))}"
+    return f"{verdict if problems else 'healthy'} ({'; '.join(facts)})"
+
+
+def _facts(status: Overview, now: float) -> Iterator[tuple[str, str]]:
+    yield "Releases:", _releases(status)
+    if etcd := status["etcd"]:
+        share = f"of {backup.size(etcd['quota'])} ({etcd['size'] / etcd['quota']:.0%})" if etcd["quota"] else "(no quota)"
+        yield "etcd:", f"{backup.size(etcd['size'])} {share}"
+    if first := status["certificate"]:
+        yield "Next expiry:", f"in {first['days']} days ({first['file']} of {first['component']} on {first['node']})"
+    copy = status["backup"]
+    yield "Last backup:", f"{backup.age(max(now - clock.epoch(copy['made']), 0))} ago, on {copy['location']}" if copy else "none"
+    drift: dict[str, list[str]] = {}
+    for node, components in status["drift"].items():
+        for name in components:
+            drift.setdefault(name, []).append(node)
+    changes = "; ".join(f"{name} on {', '.join(nodes)}" for name, nodes in drift.items())
+    yield "Drift:", f"{changes}. See `salt-run k8s_rollout.plan`." if drift else "none"
+    for text in status["unfinished"] or ["none"]:
+        yield "Unfinished:", text
+
+
+def _releases(status: Overview) -> str:
+    return ", ".join(f"{name} {' and '.join(values)}" for name, values in status["releases"].items()) or "unknown"

@@ -1,0 +1,146 @@
+"""Objects in the cluster that break the control plane. ``api`` is the row of this node's API server."""
+
+import functools
+import json
+import re
+import time
+import urllib.parse
+from collections.abc import Callable, Iterator, Sequence
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import suppress
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import ApiRow, Row
+from k8s_core.node.component import endpoint
+from k8s_core.node.encryption import stored
+from k8s_core.system import https, processes
+
+RBAC, ADMISSION = "/apis/rbac.authorization.k8s.io/v1", "/apis/admissionregistration.k8s.io/v1"
+LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/"
+# An API server creates these at its start. Each is a role and a binding of the same name.
+CLUSTER_DEFAULTS = (
+    *("cluster-admin", "system:basic-user", "system:discovery", "system:public-info-viewer", "system:node-proxier"),
+    *("system:kube-controller-manager", "system:kube-scheduler", "system:volume-scheduler"),
+)
+NAMESPACED_DEFAULTS = ("system::leader-locking-kube-controller-manager", "system::leader-locking-kube-scheduler")
+CONTROLLER = "system:controller:"  # which of these exist depends on release and feature gates
+PROBE = {"metadata": {"name": "kubernetes-controller-probe"}}
+WRITES: dict[str, dict[str, Any]] = {
+    "namespaces": PROBE,
+    "namespaces/default/configmaps": PROBE,
+    "namespaces/default/secrets": PROBE,
+    "namespaces/default/pods": {**PROBE, "spec": {"containers": [{"name": "probe", "image": "probe"}]}},
+}
+FAILED_CALL, DENIAL = r'failed calling webhook "([^"]+)"', r'admission webhook "([^"]+)" denied'
+STUCK_CACHE = re.compile(r"cacher \(([\w.-]+)\): unexpected ListAndWatch error")
+UNDECODABLE = re.compile(
+    r"corrupt object|unable to transform|not transformable|not decodable|could not be decoded|illegal (tag|wire)"
+)
+STORAGE_KEY = re.compile(r'[Kk]ey:? "?(/[^\s",]+)')
+WEBHOOK_S, RECENT_S, SCAN_S, PAGE = 4, 120, 3, 500
+
+
+def findings(api: Any, checks: Sequence[Callable[[Any], Finding | None]] = ()) -> list[Finding]:
+    """A check that gets no answer finds nothing: the probe of the API server reports that."""
+    results: list[Finding] = []
+    for check in checks or (unreadable_object, missing_rbac, blocking_webhook):
+        with suppress(OSError, ValueError, KeyError, CommandExecutionError):
+            results += filter(None, [check(api)])
+    return results
+
+
+def missing_rbac(api: ApiRow) -> Finding | None:
+    flags = endpoint.live_flags(api)
+    if "RBAC" not in flags.get("authorization-mode", "") and not flags.get("authorization-config"):
+        return None
+    with https.Session() as session:
+        names = {
+            kind: _names(api, f"{RBAC}/{scope}{kind}", session)
+            for scope, kinds in (
+                ("", ("clusterroles", "clusterrolebindings")),
+                ("namespaces/kube-system/", ("roles", "rolebindings")),
+            )
+            for kind in kinds
+        }
+    controllers = {name for name in names["clusterroles"] | names["clusterrolebindings"] if name.startswith(CONTROLLER)}
+    missing = [
+        f"{kind.removesuffix('s')}/{name}"
+        for kind, present in names.items()
+        for name in ((*CLUSTER_DEFAULTS, *sorted(controllers)) if kind.startswith("cluster") else NAMESPACED_DEFAULTS)
+        if name not in present
+    ]
+    more = f" and {len(missing) - 2} more" if len(missing) > 2 else ""
+    return Finding(Cause.RBAC_DEFAULTS, f"{', '.join(missing[:2])}{more}.") if missing else None
+
+
+def blocking_webhook(api: ApiRow) -> Finding | None:
+    """Try some writes as a dry run. A denial counts only for leases: of other objects it is the operator's policy."""
+    owners = {
+        webhook["name"]: f"{kind}/{configuration['metadata']['name']}"
+        for kind in ("validatingwebhookconfiguration", "mutatingwebhookconfiguration")
+        for configuration in (endpoint.get_json(api, f"{ADMISSION}/{kind}s") or {}).get("items", [])
+        for webhook in configuration.get("webhooks", [])
+    }
+    for method, path, document, pattern in _writes(api) if owners else ():
+        response = endpoint.api(api, f"{path}?dryRun=All&timeout={WEBHOOK_S}s", method, json.dumps(document))
+        message = _message(response)
+        if (match := re.search(pattern, message)) and (owner := owners.get(match[match.lastindex or 0])):
+            resource = "leases" if method == "PUT" else path.rpartition("/")[2]
+            return Finding(Cause.WEBHOOK, f"For {resource}: {message[match.start() :][:200]}", owner)
+    return _stalled_webhook(owners)
+
+
+def _stalled_webhook(owners: dict[str, str]) -> Finding | None:
+    """A webhook that hangs makes the dry run time out without its name. The API server logs that."""
+    for line in reversed(processes.journal(schema.API, time.monotonic() - WEBHOOK_S) if owners else []):
+        match = re.search(r"Failed calling webhook, failing closed (\S+):", line)
+        if match and match[1] in owners and "deadline exceeded" in line:
+            return Finding(Cause.WEBHOOK, f'Webhook "{match[1]}" does not respond.', owners[match[1]])
+    return None
+
+
+def _writes(api: ApiRow) -> Iterator[tuple[str, str, dict[str, Any], str]]:
+    for name in schema.API_CLIENTS:
+        if lease := endpoint.get_json(api, LEASE + name):
+            yield "PUT", LEASE + name, lease, f"{FAILED_CALL}|{DENIAL}"
+    for collection, document in WRITES.items():
+        yield "POST", f"/api/v1/{collection}", document, FAILED_CALL
+
+
+def unreadable_object(api: Row) -> Finding | None:
+    """The cache of a running API server hides an object whose key is gone, and logs one that it cannot decode."""
+    if key := next(stored.without_key(api, time.monotonic() + SCAN_S), None):
+        return Finding(Cause.UNREADABLE_OBJECT, f"{key} is encrypted with a key that the API server lacks.", key)
+    lines = processes.journal(schema.API, time.monotonic() - RECENT_S)
+    for resource in sorted({match[1] for line in lines if (match := STUCK_CACHE.search(line))}):
+        collection = endpoint.collection(resource, functools.partial(endpoint.get_json, api))
+        message = _list_error(api, collection) if collection else ""
+        if UNDECODABLE.search(message) and (match := STORAGE_KEY.search(message)):
+            root = schema.prefix(endpoint.live_flags(api))
+            key = match[1] if match[1].startswith(f"{root}/") else root + match[1]
+            return Finding(Cause.UNREADABLE_OBJECT, f"{key} cannot be decrypted or decoded.", key)
+    return None
+
+
+def _list_error(api: ApiRow, collection: str) -> str:
+    query = {"limit": str(PAGE)}
+    while True:
+        response = endpoint.api(api, f"{collection}?{urllib.parse.urlencode(query)}", accept=endpoint.HEADS, probe=True)
+        if response["status"] != 200:
+            return _message(response)
+        query["continue"] = json.loads(response["body"])["metadata"].get("continue", "")
+        if not query["continue"]:
+            return ""
+
+
+def _names(api: ApiRow, path: str, session: https.Session) -> set[str]:
+    """Raises KeyError if the API server refuses."""
+    listing = json.loads(endpoint.api(api, path, session=session, accept=endpoint.HEADS, probe=True)["body"])
+    return {item["metadata"]["name"] for item in listing["items"] or []}
+
+
+def _message(response: https.Answer) -> str:
+    return str(json.loads(response["body"]).get("message", "")) if response["status"] >= 400 else ""

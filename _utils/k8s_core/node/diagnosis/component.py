@@ -1,0 +1,81 @@
+"""Why a component fails its probe."""
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import suppress
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config.rows import Row
+from k8s_core.model.config.schema import API
+from k8s_core.node.component import endpoint, space
+from k8s_core.node.diagnosis import cluster, inherited, member
+from k8s_core.node.etcd import etcdctl
+from k8s_core.node.generation import disk
+from k8s_core.system import processes
+
+
+def symptom(row: Row, message: str) -> Finding:
+    """Return what systemd alone knows, at once. ``message`` is the answer of the probe."""
+    name, unit = row["name"], processes.of_unit(row["name"])
+    if not disk.links(row["home"])["live"]:
+        return Finding(Cause.STOPPED, f"{name} is not installed.")
+    if not unit.pid and unit.state == "inactive":
+        return Finding(Cause.STOPPED, f"{name} is stopped.")
+    if not unit.pid:
+        return Finding(Cause.CRASHING, f"{name} exits again and again: {processes.complaint(name) or 'see its journal'}", name)
+    error = processes.last_error(name)
+    return Finding(Cause.NOT_READY, f"{name} is not ready: {message}" + (f". Its log: {error}" if error else ""), name)
+
+
+def cause(row: Row) -> Finding | None:
+    """Return the cause behind the symptom, if one is found. It may take many seconds while other controllers are silent."""
+    if not disk.links(row["home"])["live"]:
+        return None
+    if held := port_holder(row):
+        return held
+    if full := space.full(row):
+        return Finding(Cause.DISK_FULL, full.strip(". "))
+    with suppress(OSError, CommandExecutionError):
+        if finding := _of_etcd(row) if row["name"] == "etcd" else _of_kubernetes(row):
+            return finding
+    if processes.of_unit(row["name"]).state != "inactive":
+        for variable, origin in inherited.variables(row).items():
+            detail = f"{row['name']} fails, and inherits {variable} from systemd. {inherited.removal(variable)}"
+            return Finding(Cause.HOST_SETTING, detail, origin)
+    return None
+
+
+def port_holder(row: Row) -> Finding | None:
+    address, port = endpoint.place(row, endpoint.live_flags(row))
+    holder = processes.listener(port, address)
+    if not holder or not holder.pid or holder.pid == processes.of_unit(row["name"]).pid:
+        return None
+    if not processes.executable(holder.pid):  # a process of this component that has just exited
+        return None
+    detail = f"Port {port} is held by process {holder.pid} ({holder.binary}): stop it, then run this again"
+    return Finding(Cause.PORT_IN_USE, detail, str(holder.pid))
+
+
+def _of_etcd(row: Row) -> Finding | None:
+    unit = processes.of_unit(row["name"])
+    crashing = unit.state in ("activating", "failed")
+    complaint = processes.complaint(row["name"]) if crashing else ""
+    return member.failure(row, complaint) or (member.slow_disk(row) if unit.pid else None)
+
+
+def _of_kubernetes(row: Row) -> Finding | None:
+    if processes.of_unit(row["name"]).state == "inactive":
+        return None
+    api = row if row["name"] == API else row["api"]
+    if row["name"] == API:
+        errors = etcdctl.complaints(row)
+        if errors and all(errors.values()):
+            return Finding(Cause.DEPENDENCY, f"{API} reaches no healthy etcd.")
+        return next(iter(cluster.findings(row, (cluster.unreadable_object, cluster.missing_rbac))), None)
+    if not api:
+        return None
+    if findings := cluster.findings(api, (cluster.missing_rbac, cluster.blocking_webhook)):
+        return findings[0]
+    with suppress(OSError):
+        if endpoint.api(api, "/readyz", probe=True)["status"] == 200:
+            return None
+    return Finding(Cause.DEPENDENCY, f"{row['name']} waits for this node's API server.")

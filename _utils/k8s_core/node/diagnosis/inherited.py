@@ -1,0 +1,90 @@
+"""What the next process of a component would find on this machine, and the running one did not."""
+
+import glob
+import os
+import pwd
+import re
+import time
+
+from k8s_core.errors import suppress
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config.rows import Row
+from k8s_core.node.component import process
+from k8s_core.node.generation import disk
+from k8s_core.system import files, processes
+
+# Variables that change what a component does. Their values may be secret.
+VARIABLE = re.compile(r"\b((?i:https?_proxy|all_proxy)|GO(?:MEMLIMIT|MAXPROCS|GC|DEBUG)|KUBE_\w+|SSL_CERT_\w+|ETCD_\w+)=")
+MANAGER = ("/etc/systemd/system.conf", "/etc/systemd/system.conf.d/*.conf")
+DROP_INS = ("/etc/systemd/system/{}.d/*.conf", "/run/systemd/system/{}.d/*.conf")
+READ = re.compile(r".*(-file|config)")  # flags that name a file which the process reads when it starts
+
+
+def variables(row: Row) -> dict[str, str]:
+    """Return the variables that the host gives to a new process and the unit does not declare, each with its origin."""
+    sources = {"systemctl show-environment": processes.systemctl("show-environment", check=False)}
+    for pattern in (*MANAGER, *(directory.format("service") for directory in DROP_INS)):
+        for path in glob.glob(pattern):
+            sources[f"cat {path}"] = "\n".join(re.findall(r"^\s*(?:Default)?Environment=.*", files.text(path), re.M))
+    service = row["unit"]["Service"]
+    declared = f"{service.get('Environment', '')} {service.get('UnsetEnvironment', '')}"
+    return {
+        name: origin
+        for origin, text in sources.items()
+        for name in VARIABLE.findall(text)
+        if name not in declared and (row["name"] == "etcd" or not name.startswith("ETCD_"))
+    }
+
+
+def new_settings(row: Row) -> list[Finding]:
+    """Return the variables and drop-ins with which the component has not run yet."""
+    unit, name = processes.of_unit(row["name"]), row["name"]
+    if not unit.pid or not unit.started:
+        return []
+    environment = {entry.partition("=")[0] for entry in files.text(f"/proc/{unit.pid}/environ").split("\0")}
+    findings = [
+        Finding(Cause.HOST_SETTING, f"After a restart, components inherit {variable} from systemd. {removal(variable)}", origin)
+        for variable, origin in variables(row).items()
+        if variable not in environment
+    ]
+    started = time.time() - time.monotonic() + unit.started
+    for path in (path for pattern in DROP_INS for path in sorted(glob.glob(pattern.format(f"{name}.service")))):
+        if os.stat(path).st_mtime > started and "drop-ins" not in row["ignore"]:
+            detail = f"{name} has never run with {path}. Remove it, or write it as kubernetes_controller:{row['key']}:unit."
+            findings.append(Finding(Cause.HOST_SETTING, detail, f"systemctl cat {name}"))
+    return findings
+
+
+def removal(variable: str) -> str:
+    return f"Remove it (`systemctl unset-environment {variable}`, and from its file), or declare it in the component's unit."
+
+
+def damaged_files(row: Row) -> list[Finding]:
+    name, home = row["name"], row["home"]
+    if not (live := disk.links(home)["live"]):
+        return []
+    errors, binary = [], disk.binary(home)
+    if binary and not os.access(binary.path, os.X_OK):
+        errors.append(f"{binary.path} is missing or not executable")
+    if disk.digest_of(disk.read(f"{home}/generations/{live}")) != disk.digest_in(live):
+        errors.append(f"the files in {home}/live were changed")
+    elif process.unit_differs(row):
+        errors.append("its unit was changed")
+    elif not processes.of_unit(name).enabled and any(row["unit"].get("Install", {}).values()):
+        errors.append("its unit is not enabled")
+    if not _has_account(name):
+        errors.append("its account is gone")
+    findings = [Finding(Cause.DAMAGED_FILES, f"{name}: {'; '.join(errors)}.")] if errors else []
+    for flag, path in disk.flags(home).items():
+        if READ.fullmatch(flag) and str(path).startswith("/") and not str(path).startswith(f"{home}/"):
+            paths = [part for part in str(path).split(",") if not os.path.exists(part)]
+            detail = f"{name} would not start again: {', '.join(paths)} (--{flag}) is missing. Put it back."
+            findings += [Finding(Cause.HOST_SETTING, detail, f"ls -l {os.path.dirname(paths[0])}")] if paths else []
+    return findings
+
+
+def _has_account(name: str) -> bool:
+    user = processes.of_unit(name).user or "root"
+    with suppress(KeyError):
+        return user.isdigit() or bool(pwd.getpwnam(user))
+    return False

@@ -1,0 +1,100 @@
+"""What is wrong with this node's member of etcd. ``row`` is etcd's."""
+
+import collections
+import re
+import time
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import suppress
+from k8s_core.model import net
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config.rows import Row
+from k8s_core.model.etcd import transition
+from k8s_core.model.etcd.types import Answer, Survey
+from k8s_core.node.component import endpoint
+from k8s_core.node.etcd import datadir, etcdctl, members, survey
+from k8s_core.system import https, processes
+
+# In the last words of a member. New data do not help against a fault of the host.
+DAMAGE = re.compile(r"database|bolt|\bwal|snap|raft|crc|corrupt|tocommit|page|freelist|backend|cluster.?id|fault address", re.I)
+OF_THE_HOST = re.compile(r"permission denied|no space left|read-only|bind:|too many open|cannot allocate|locked|timeout", re.I)
+FSYNCS = re.compile(r'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(0\.128|\+Inf)"\} (\S+)$', re.M)
+SAMPLE_S, LEAST_FSYNCS, RECENT_S = 2, 3, 30
+
+
+def failure(row: Row, complaint: str) -> Finding | None:
+    """Return why the member does not serve, if its data or the quorum are the cause. ``complaint`` is why it last exited."""
+    cluster = survey.survey(row, hashes=True)
+    if not others_have_quorum(row, cluster):
+        return Finding(Cause.NO_QUORUM) if etcdctl.is_isolated(row) else None
+    if members.of_another(row, cluster):
+        return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(row)} at this node.")
+    if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint):
+        return Finding(Cause.MEMBER_DAMAGED, f"Its log: {complaint}")
+    return broken(row, cluster)
+
+
+def broken(row: Row, cluster: Survey) -> Finding | None:
+    """Return what a running member tolerates: its data are gone, or are not those of the majority."""
+    if not others_have_quorum(row, cluster):
+        return None
+    if not datadir.has_data(row):
+        return Finding(Cause.MEMBER_DAMAGED, f"{row['settings'].get('data-dir')} has no data.")
+    answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
+    own: Answer = next((answers[host] for host in map(net.host, _own_urls(row)) if host in answers), {})
+    voters = sum(not member["learner"] for member in cluster["members"] or [])
+    for key, label in (("cluster", "cluster ID"), ("hash", "hash at the same revision")):
+        counts = collections.Counter(answer.get(key) for answer in answers.values() if answer.get(key))
+        if own.get(key) and any(value != own.get(key) and count > voters / 2 for value, count in counts.items()):
+            return Finding(Cause.MEMBER_DIVERGED, f"Its {label} differs.")
+    return None
+
+
+def others_have_quorum(row: Row, cluster: Survey) -> bool:
+    """Tell whether the other members alone are a quorum, and agree on their data. An alarm about this one does not count."""
+    voters = [member for member in cluster["members"] or [] if not member["learner"]]
+    others = [member for member in voters if row["address"] not in transition.addresses(member)]
+    answers = [transition.heard_of(member, cluster["asked"]) or {} for member in others]
+    healthy = [answer for answer in answers if answer.get("healthy") or _has_only_alarms(answer.get("said", ""))]
+    agreeing = collections.Counter((answer.get("cluster"), answer.get("hash")) for answer in healthy)
+    return max(agreeing.values(), default=0) > len(voters) / 2
+
+
+def is_broken(row: Row) -> Finding | None:
+    with suppress(CommandExecutionError):
+        return broken(row, survey.survey(row, hashes=True))
+    return None
+
+
+def slow_disk(row: Row) -> Finding | None:
+    """Judge by the present: etcd's histogram counts since its start, so it is read twice if it has slow writes at all."""
+    stalls = [line for line in processes.journal(row["name"], time.monotonic() - RECENT_S) if "slow fdatasync" in line]
+    if len(stalls) >= LEAST_FSYNCS:
+        return Finding(Cause.SLOW_DISK, f"{len(stalls)} writes of its log took more than 1 s in the last {RECENT_S} s.")
+    with suppress(OSError, KeyError, ValueError):
+        slow_before, total_before = _fsyncs(row)
+        if slow_before >= LEAST_FSYNCS:
+            time.sleep(SAMPLE_S)
+            slow_after, total_after = _fsyncs(row)
+            slow, total = slow_after - slow_before, total_after - total_before
+            if slow >= LEAST_FSYNCS and slow > total / 2:
+                return Finding(Cause.SLOW_DISK, f"{slow} of the last {total} writes of its log took more than 128 ms.")
+    return None
+
+
+def _fsyncs(row: Row) -> tuple[int, int]:
+    """Return the number of slow writes of the log, and of all."""
+    flags = endpoint.live_flags(row)
+    identity = flags["peer-cert-file"], flags["peer-key-file"]
+    metrics = https.request(*endpoint.place(row, flags), "/metrics", flags["trusted-ca-file"], identity, most_mib=16)["body"]
+    buckets = {bound: int(float(count)) for bound, count in FSYNCS.findall(metrics)}
+    return buckets["+Inf"] - buckets["0.128"], buckets["+Inf"]
+
+
+def _own_urls(row: Row) -> list[str]:
+    return etcdctl.servers(etcdctl.environment(row))
+
+
+def _has_only_alarms(errors: str) -> bool:
+    return bool(errors) and all("alarm:CORRUPT" in error for error in errors.split("; "))

@@ -1,0 +1,81 @@
+"""A controller's part of ``k8s_rollout.status``."""
+
+import concurrent.futures
+import contextvars
+import socket
+import time
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import suppress
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config.rows import NodeConfig, Row
+from k8s_core.model.config.schema import API_CLIENTS
+from k8s_core.model.status import Diagnosis, EtcdStatus
+from k8s_core.node.component import health
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.etcd import etcdctl, quota
+from k8s_core.node.generation import difference, disk
+from k8s_core.node.rollout import decision
+from k8s_core.system import backups, pillar, processes, rendering
+from k8s_core.system.pki import expiry
+
+LEAST_S = 3  # for the checks, however long the pillar took
+
+
+def diagnose(timeout_s: float | None) -> Diagnosis:
+    started, present = time.monotonic(), pillar.refresh()
+    errors = rendering.faults(present, []) if rendering.ERRORS in present else pillar.load(pillar=present).get("errors")
+    if errors:
+        return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors]}
+    cfg = pillar.valid(pillar=present)
+    components, remaining_s = cfg["components"], timeout_s and max(timeout_s - (time.monotonic() - started), LEAST_S)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        checks = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s)
+        report: Diagnosis = {
+            "drift": {name: reason for name, row in components.items() if (reason := _drift(row))},
+            "releases": {name: release for name, row in components.items() if (release := disk.release(row["home"]))},
+            "certificates": expiry.expiry(components),
+            "backups": _backups(cfg),
+        }
+        if "etcd" in components and (member := _member(components["etcd"])):
+            report["etcd"] = member
+        answers = checks.result()
+    report["components"] = {name: _state(name, answers[name], report.get("etcd")) for name in components}
+    report["findings"] = [answer.finding for answer in answers.values() if answer.finding]
+    return report
+
+
+def _state(name: str, answer: Answer, member: EtcdStatus | None) -> str:
+    if not answer.ok:
+        return "FAILED"
+    if name == "etcd" and member:
+        return member["role"]
+    if name in API_CLIENTS and "leader " in answer.message:
+        return "leader" if answer.message.endswith(f"leader {socket.gethostname()}") else "standby"
+    return "ready"
+
+
+def _member(row: Row) -> EtcdStatus | None:
+    """A member tells this at once, also without a quorum."""
+    if processes.of_unit(row["name"]).state == "active":
+        with suppress(CommandExecutionError):
+            status = etcdctl.status(row, etcdctl.environment(row))
+            usage, leads = quota.of(status), status.get("leader") == status["header"]["member_id"]
+            role = "leader" if leads else "learner" if status.get("isLearner") else "follower"
+            return {"role": role, "has_leader": bool(status.get("leader")), "size": usage.size, "quota": usage.quota}
+    return None
+
+
+def _drift(row: Row) -> str:
+    try:
+        changes = difference.differences(row)
+    except (CommandExecutionError, OSError) as exc:
+        return f"not known: {exc}"
+    return (decision.for_changes(row, changes).why or "generation") if changes else ""
+
+
+def _backups(cfg: NodeConfig) -> dict[str, int]:
+    with suppress(OSError):
+        return dict(backups.scan(cfg["backups"]["directory"])["sizes"])
+    return {}

@@ -1,0 +1,265 @@
+"""Each case breaks a real cluster, follows only what ``k8s_rollout.status`` says, and ends healthy."""
+
+import json
+import re
+import shlex
+import time
+from pathlib import Path
+
+import new_master
+import pytest
+import yaml
+
+RUNBOOK = (Path(__file__).parents[2] / "docs/runbook.md").read_text()
+SECTIONS = {
+    "#" + title.lower().replace(",", "").replace(" ", "-"): text
+    for title, _, text in (section.partition("\n") for section in re.split(r"^##+ ", RUNBOOK, flags=re.M)[1:])
+}
+ETCDCTL = re.search(r"```bash etcdctl\n(.*?)etcdctl member list", RUNBOOK, re.S)[1]
+WEBHOOK = """
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingWebhookConfiguration
+metadata: {name: dead}
+webhooks:
+  - name: dead.example.org
+    admissionReviewVersions: [v1]
+    sideEffects: None
+    failurePolicy: Fail
+    clientConfig: {url: "https://127.0.0.1:9/"}
+    rules: [{apiGroups: ["*"], apiVersions: ["*"], operations: [CREATE, UPDATE], resources: ["*"]}]
+"""
+LIMIT = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: limits.example.org}
+spec:
+  group: example.org
+  scope: Cluster
+  names: {kind: Limit, plural: limits}
+  versions: [{name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}]
+"""
+POLICY = """
+{apiVersion: example.org/v1, kind: Limit, metadata: {name: all}}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicy
+metadata: {name: limits}
+spec:
+  paramKind: {apiVersion: example.org/v1, kind: Limit}
+  validations: [{expression: "true"}]
+  matchConstraints: {resourceRules: [{apiGroups: [""], apiVersions: [v1], operations: [CREATE], resources: [resourcequotas]}]}
+---
+apiVersion: admissionregistration.k8s.io/v1
+kind: ValidatingAdmissionPolicyBinding
+metadata: {name: limits}
+spec: {policyName: limits, validationActions: [Deny], paramRef: {name: all, parameterNotFoundAction: Deny}}
+"""
+
+
+def run(cluster, command, *arguments):
+    started = time.monotonic()
+    process = cluster.lab.salt_run(f"k8s_rollout.{command}", *arguments, check=False, timeout=900)
+    print(
+        f"$ {command} {arguments}: {process.returncode} after {time.monotonic() - started:.1f} s\n{process.stdout}{process.stderr}"
+    )
+    return process
+
+
+def status(cluster):
+    process = run(cluster, "status", "--out=json")
+    record = json.loads(process.stdout)
+    assert process.returncode == int(bool(record["problems"]))
+    return record
+
+
+def problem(cluster, cause):
+    """Wait until the status has this problem and no other, and return it."""
+
+    def only():
+        problems = status(cluster)["problems"]
+        return {entry["cause"] for entry in problems} == {cause} and problems[0]
+
+    return cluster.wait_for(cause, only, 90)
+
+
+def documented(entry):
+    """Return the command of the runbook's section to which a problem links."""
+    return re.search(r"^```bash[^\n]*\n(.*?)\n```$", SECTIONS[entry["runbook"].removeprefix("docs/runbook.md")], re.M | re.S)[1]
+
+
+def follow(cluster, command):
+    print(f"$ {command}\n{(output := new_master.run(cluster.lab.master, command))}")
+    return output
+
+
+def repair(cluster, entry):
+    before = cluster.processes()
+    preview = run(cluster, entry["next"].removeprefix("salt-run k8s_rollout."))
+    assert preview.returncode
+    assert "confirm=True" in preview.stdout
+    assert [place for place in cluster.renewed(before) if place[1] == "kube-apiserver"] == []
+    assert documented(entry) == f"{entry['next']} confirm=True"
+    return follow(cluster, documented(entry))
+
+
+def etcdctl(node, arguments):
+    return new_master.run(node, f"{ETCDCTL}etcdctl {arguments}")
+
+
+@pytest.fixture
+def healthy(cluster):
+    cluster.wait_for("no problem", lambda: not status(cluster)["problems"], 120)
+    yield
+    cluster.wait_for("no problem", lambda: not status(cluster)["problems"], 120)
+    cluster.wait_for("endpoints and leaders", cluster.settled)
+
+
+def test_healthy_status(cluster):
+    cluster.wait_for("endpoints and leaders", cluster.settled)
+    before = cluster.processes()
+    record = cluster.wait_for("no problem", lambda: not (answer := status(cluster))["problems"] and answer, 120)
+    overview = record["status"]
+    for component in ("etcd", "kube-controller-manager", "kube-scheduler"):
+        assert [states[component] for states in overview["nodes"].values()].count("leader") == 1
+    assert 0 < overview["etcd"]["size"] < overview["etcd"]["quota"]
+    assert overview["certificate"]["days"] > 0
+    assert overview["drift"] == {}
+    cluster.pillar({"scheduler": {"settings": {"v": 3}}})
+    try:
+        screen = run(cluster, "status").stdout
+    finally:
+        cluster.pillar(None)
+    assert len(screen.splitlines()) <= 24
+    assert re.search(r"Drift: +kube-scheduler on controller-1, controller-2, controller-3", screen)
+    assert not cluster.renewed(before)
+
+
+def test_damaged_member_is_rebuilt(cluster, healthy):
+    node = cluster.lab.node("controller-3")
+    damage = "dd if=/dev/zero of=/var/lib/etcd/member/snap/db bs=4096 count=2 conv=notrunc"
+    new_master.run(node, f"systemctl stop etcd; {damage}; systemctl start --no-block etcd || true")
+    entry = problem(cluster, "MemberDamaged")
+    assert entry["nodes"] == [node.name]
+    rollout = run(cluster, "deploy")
+    assert rollout.returncode
+    assert entry["next"] in rollout.stdout
+    (place,) = set(re.findall(r"former data of etcd are in (\S+)\. ", repair(cluster, entry)))
+    new_master.run(node, f"cmp -n 8192 /dev/zero {place}/member/snap/db && rm -r {place}")
+    assert "Nothing to repair" in run(cluster, "repair", "confirm=True").stdout
+
+
+def test_unreadable_secret_is_moved_aside(cluster, healthy):
+    node, key, value = cluster.nodes[0], "/registry/secrets/default/damaged", "k8s:enc:secretbox:v1:lost-key:" + "0123456789" * 4
+    etcdctl(node, f"put {key} {value}")
+    entry = problem(cluster, "UnreadableObject")
+    assert cluster.health(tries=1)[0] == 1
+    cluster.pillar({"scheduler": {"settings": {"v": 3}}})
+    try:
+        rollout = run(cluster, "deploy")
+    finally:
+        cluster.pillar(None)
+    assert rollout.returncode
+    assert "the cluster is the cause" in rollout.stdout
+    assert "Correct the declaration" not in rollout.stdout
+    assert "Nothing was touched" in str(cluster.salt("k8s_etcd.quarantine", "/registry/namespaces/default", target=node.name))
+    assert entry["next"] == documented(entry)
+    (path,) = re.findall(r"saved to (\S+),", follow(cluster, entry["next"]))
+    assert new_master.run(node, f'grep -o \'"value": "[^"]*\' {path} | cut -c11- | base64 -d') == value
+
+
+def test_undecodable_object_is_moved_aside(cluster, healthy):
+    key = "/registry/configmaps/default/damaged"
+    etcdctl(cluster.nodes[0], f"put {key} garbage")
+    entry = problem(cluster, "UnreadableObject")
+    assert entry["next"].endswith(key)
+    follow(cluster, entry["next"])
+
+
+def test_dead_webhook_is_named(cluster, healthy):
+    cluster.kubectl("create", "-f", "-", input=WEBHOOK)
+    cluster.wait_for("a stale lease", lambda: "last renewed" in str(cluster.health(target="controller-1", tries=1)))
+    entry, rollout = problem(cluster, "WebhookBlocks"), run(cluster, "deploy")
+    assert entry["next"] == documented(entry)
+    save, delete = (shlex.split(command.partition(" > ")[0])[1:] for command in entry["next"].split(" && "))
+    assert yaml.safe_load(cluster.kubectl(*save).stdout)["metadata"]["name"] == "dead"
+    cluster.kubectl(*delete)
+    assert rollout.returncode
+    assert entry["next"] in rollout.stdout
+
+
+def test_rbac_defaults_are_restored(cluster, healthy):
+    cluster.kubectl("delete", "--raw", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", check=False)
+    repair(cluster, problem(cluster, "RBACDefaultsMissing"))
+    assert cluster.kubectl("auth", "can-i", "*", "*").stdout.strip() == "yes"
+
+
+def test_restart_risks_are_reported(cluster, healthy):
+    node = cluster.lab.node("controller-2")
+    node.exec(["systemctl", "set-environment", "HTTPS_PROXY=http://user:hidden@127.0.0.1:9"])
+    entry, plan = problem(cluster, "HostSetting"), run(cluster, "plan")
+    new_master.run(node, re.search(r"`(systemctl unset-environment \w+)`", entry["message"])[1])
+    assert entry["nodes"] == [node.name]
+    assert "HTTPS_PROXY" in plan.stdout + plan.stderr
+    assert "hidden" not in plan.stdout + plan.stderr + str(entry)
+    node.exec(["systemctl", "disable", "kube-scheduler"])
+    entry = problem(cluster, "DamagedFiles")
+    assert entry["next"] == documented(entry)
+    follow(cluster, entry["next"])
+
+
+def test_slow_disk_is_named(cluster, healthy):
+    """The data of the member move to a file system that is frozen most of the time."""
+    node = cluster.lab.node("controller-1")
+    pid = node.exec(["systemctl", "show", "--value", "-p", "MainPID", "etcd"]).stdout.strip()
+    with cluster.lab.slow_fsync(node, pid):
+        entry = problem(cluster, "SlowDisk")
+        assert entry["next"] == documented(entry)
+        follow(cluster, entry["next"])
+
+
+def test_no_repair_without_quorum(cluster, healthy):
+    for node in cluster.nodes[1:]:
+        node.exec(["systemctl", "stop", "etcd"])
+    cluster.wait_for("no quorum", lambda: [entry["cause"] for entry in status(cluster)["problems"]][:1] == ["NoQuorum"], 60)
+    cluster.nodes[2].exec(["systemctl", "stop", "salt-minion"])
+    problems = status(cluster)["problems"]
+    cluster.nodes[2].exec(["systemctl", "start", "salt-minion"])
+    assert [entry["cause"] for entry in problems][:2] == ["NoResponse", "NoQuorum"]
+    cluster.wait_for("the minion", lambda: cluster.salt("test.ping", target="controller-3").get("controller-3") is True)
+    refusal = run(cluster, "repair", "confirm=True")
+    follow(cluster, problems[1]["next"])
+    assert refusal.returncode
+    assert "No repair is safe" in refusal.stdout
+
+
+def test_removed_member_returns(cluster, healthy):
+    node = cluster.lab.node("controller-3")
+    (member,) = [line.partition(",")[0] for line in etcdctl(node, "member list").splitlines() if node.name in line]
+    node.exec(["systemctl", "stop", "etcd"])
+    cluster.wait_for(
+        "a leader", lambda: not cluster.nodes[0].exec(["bash", "-c", f"{ETCDCTL}etcdctl get a"], check=False).returncode
+    )
+    etcdctl(cluster.nodes[0], f"member remove {member}")
+    node.exec(["systemctl", "start", "--no-block", "etcd"])
+    repair(cluster, problem(cluster, "MemberRemoved"))
+
+
+def test_drill_proves_a_backup(cluster):
+    assert run(cluster, "backup").returncode == 0
+    follow(cluster, documented({"runbook": "#a-backup-is-overdue"}))
+    assert status(cluster)["status"]["backup"]["proven"]
+
+
+def test_gate_waits_for_admission_parameters(cluster, healthy):
+    cluster.kubectl("create", "-f", "-", input=LIMIT)
+    cluster.kubectl("wait", "--for=condition=established", "crd/limits.example.org")
+    cluster.kubectl("create", "-f", "-", input=POLICY)
+    node = cluster.nodes[0]
+    try:
+        started = time.monotonic()
+        assert isinstance(cluster.salt("k8s_repair.restart_apiserver", target=node.name)[node.name], list)
+        assert time.monotonic() - started > 30  # a lower bound: load cannot break it
+        cluster.kubectl("--server", f"https://{node.address}:6443", "create", "quota", "probe", "--dry-run=server")
+    finally:
+        cluster.kubectl("delete", "-f", "-", input=POLICY)
+        cluster.kubectl("delete", "-f", "-", input=LIMIT)
