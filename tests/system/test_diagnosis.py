@@ -1,8 +1,10 @@
 """Each case breaks a real cluster, follows only what ``k8s_rollout.status`` says, and ends healthy."""
 
 import json
+import os
 import re
 import shlex
+import subprocess
 import time
 from pathlib import Path
 
@@ -59,9 +61,8 @@ spec: {policyName: limits, validationActions: [Deny], paramRef: {name: all, para
 def run(cluster, command, *arguments):
     started = time.monotonic()
     process = cluster.lab.salt_run(f"k8s_rollout.{command}", *arguments, check=False, timeout=900)
-    print(
-        f"$ {command} {arguments}: {process.returncode} after {time.monotonic() - started:.1f} s\n{process.stdout}{process.stderr}"
-    )
+    print(f"$ {command} {arguments}: {process.returncode} after {time.monotonic() - started:.1f} s")
+    print(process.stdout, process.stderr)
     return process
 
 
@@ -208,13 +209,19 @@ def test_restart_risks_are_reported(cluster, healthy):
 
 
 def test_slow_disk_is_named(cluster, healthy):
-    """The data of the member move to a file system that is frozen most of the time."""
+    """It needs strace on the host, which delays each flush of one member."""
     node = cluster.lab.node("controller-1")
-    pid = node.exec(["systemctl", "show", "--value", "-p", "MainPID", "etcd"]).stdout.strip()
-    with cluster.lab.slow_fsync(node, pid):
-        entry = problem(cluster, "SlowDisk")
-        assert entry["next"] == documented(entry)
-        follow(cluster, entry["next"])
+    namespace = os.readlink(f"/proc/{node.pid}/ns/pid")
+    pids = subprocess.run(["pgrep", "--exact", "etcd"], capture_output=True, text=True, check=True).stdout.split()
+    (pid,) = [pid for pid in pids if os.readlink(f"/proc/{pid}/ns/pid") == namespace]
+    delay = ["-e", "trace=fdatasync", "-e", "inject=fdatasync:delay_exit=200ms"]
+    with subprocess.Popen(["strace", "-f", "-o", os.devnull, *delay, "-p", pid]) as tracer:
+        try:
+            entry = problem(cluster, "SlowDisk")
+        finally:
+            tracer.terminate()
+    assert entry["next"] == documented(entry)
+    follow(cluster, entry["next"])
 
 
 def test_no_repair_without_quorum(cluster, healthy):
