@@ -197,7 +197,7 @@ def another_flag(cluster):
 def a_minor_release(cluster):
     """One back first, which nobody watches."""
     binaries.ensure(kubernetes=["1.36.3"])
-    cluster.pillar({**SHARED, "release": "1.36.3", "rollout": {"ignore": ["downgrade", "plain-mirror"]}})
+    cluster.pillar({**SHARED, "release": "1.36.3", "rollout": {"ignore": ["downgrade", "kubelet-skew", "plain-mirror"]}})
     assert cluster.orchestrate().returncode == 0
     cluster.pillar({**SHARED, "release": "1.37.2"})
 

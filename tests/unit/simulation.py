@@ -44,6 +44,8 @@ RESPONSES = {  # that do not depend on the node, by function
     "k8s_controller.pods": {"now": "2026-01-01T00:00:00Z", "dependents": NO_PODS},
     "k8s_controller.kubelets": {},
     "k8s_review.listed": {},
+    "k8s_upgrade.usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
+    "k8s_upgrade.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
 }
 public_keys = functools.cache(pem.public_keys)
 
@@ -284,6 +286,7 @@ class Cluster:
             "keys": {"encryption": {}, "trusted": {}},
             "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
             "due": due,
+            "health": {"serving": API in machine.running if API in live else None},
         }
 
     def apply(self, nodes, sls, pillar, test):

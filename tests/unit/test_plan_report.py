@@ -27,6 +27,10 @@ def test_other_changes_stand_together():
     assert plan.text(record(others=others), {}).splitlines()[:3] == ["/etc/x would change.  [a]", "/etc/y would change.  [a]", ""]
 
 
+def test_warnings_come_before_the_verdict():
+    assert plan.text(record(warnings=["c1 was not asked"]), {}).split("\n\n")[:-1] == ["c1 was not asked"]
+
+
 def test_distant_parts_of_a_file_are_told_apart():
     diff = "--- live\n+++ declared\n@@ -1,2 +1,2 @@\n rules:\n-a\n+b\n@@ -9,2 +9,2 @@\n c\n-d"
     text = plan.text(record([row("a", changes={"files": {"audit.yaml": diff}})]), {})

@@ -80,13 +80,15 @@ deploy:
     steps: [*certificates, *rehearsal-and-backup, *apiservers, *clients, *health, WriteKubeconfig]
   minor downgrade:
     pillar: {release: 1.36.3}
-    steps: [*certificates, *rehearsal-and-backup, *clients, *apiservers, *health, WriteKubeconfig]
+    steps:
+      - [Survey, CheckUpgrade, IssueCertificates, AwaitCertificates]
+      - [*rehearsal-and-backup, *clients, *apiservers, *health, WriteKubeconfig, Report]
   minor downgrade with a stopped API server:
     pillar: {release: 1.36.3}
     stopped: {c1: [kube-apiserver]}
     steps:
-      - [*certificates, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
-      - [*apiservers, *clients, *health, WriteKubeconfig]
+      - [Survey, CheckUpgrade, IssueCertificates, AwaitCertificates, rehearsal on c1 c2 c3, BackUpFirst, KeepCertificates]
+      - [*apiservers, *clients, *health, WriteKubeconfig, Report]
   no API server runs:
     stopped: {c1: [kube-apiserver], c2: [kube-apiserver], c3: [kube-apiserver]}
     steps: &all-at-once [*certificates, *rehearsal, everything on c1 c2 c3, WriteKubeconfig]
@@ -379,6 +381,18 @@ defragment:
     before: *external
     outcome: failed
     steps: [Report]
+
+migrate:
+  healthy cluster:
+    steps: [Survey, BackUpFirst required, MigrateObjects]
+  stopped API server:
+    stopped: {c2: [kube-apiserver]}
+    outcome: failed
+    steps: [Survey, Report]
+  failed backup:
+    backup_error: disk full
+    outcome: failed
+    steps: [Survey, BackUpFirst required]
 
 backup:
   with a silent controller:

@@ -54,7 +54,7 @@ def text(record: Record, took: dict[str, float], way: str = DEPLOY) -> str:
     order = list(_order(record["rows"], took))
     if order:
         blocks.append("\n".join(["In this order:", *order]))
-    return "\n\n".join([*blocks, _verdict(record, way)])
+    return "\n\n".join([*blocks, *record.get("warnings", []), _verdict(record, way)])
 
 
 def _order(rows: Iterable[TableRow], took: dict[str, float]) -> Iterable[str]:

@@ -7,11 +7,12 @@ from k8s_core.master import cluster as cluster_state
 from k8s_core.master import plan as planning
 from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
-from k8s_core.master.step import Plan, Report, Step, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
+from k8s_core.master.workflows import upgrade
 from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
 from k8s_core.model.request import RESTART_LOCK, Options, Request
@@ -44,11 +45,16 @@ def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Ste
 
 
 def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, back_up: bool = True) -> Iterator[Step]:
+    def roll_out(run: Run) -> Iterator[Step]:
+        yield from node_steps(config, run.cluster, scheduled, back_up)
+        if back_up and not run.test and upgrade.changes_minor(config, run.cluster, scheduled):  # others have their own answer
+            yield upgrade.reminder(run.request)
+
     yield survey
     yield Plan("The rollout is possible", lambda run: refusals(config, run.cluster, scheduled))
     yield IssueCertificates(force=force, provisional=True)
     yield AwaitCertificates()
-    yield Plan("The controllers are rolled out", lambda run: node_steps(config, run.cluster, scheduled, back_up))
+    yield Plan("The controllers are rolled out", roll_out)
 
 
 def controllers(config: Config, request: Request) -> Iterator[Step]:
@@ -64,6 +70,8 @@ def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterato
         yield refusal("Nobody relies on a controller or member that leaves", message)
     if message := admin.unresolvable_endpoint_error(config):
         yield refusal("The operator finds the API servers", message)
+    if upgrade.changes_minor(config, cluster, scheduled):
+        yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
 
 
 def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False, back_up: bool = True) -> Iterator[Step]:

@@ -1,9 +1,113 @@
-from collections.abc import Iterator
+"""Another minor release of Kubernetes: the check before its rollout, and the migration of stored objects after it."""
 
-from k8s_core.master.step import Step
+import shlex
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import cast
+
+from k8s_core.errors import FormulaError
+from k8s_core.master import plan as planning
+from k8s_core.master import survey
+from k8s_core.master.step import Plan, Report, Run, Step, Stopped, refusal
+from k8s_core.master.steps.backup import BackUpFirst
+from k8s_core.master.steps.nodes import Survey
+from k8s_core.model import upgrade
+from k8s_core.model.config.releases import minor
 from k8s_core.model.config.rows import Config
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.sections import Override
 from k8s_core.model.request import Request
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import ClusterStatus
+from k8s_core.system.run import last_line
 
 
 def migrate(config: Config, request: Request) -> Iterator[Step]:
-    raise NotImplementedError
+    """Store every object in the version that the running release writes."""
+    yield Survey()
+    yield Plan("The stored objects are migrated", lambda run: _migrate(run.cluster))
+
+
+def _migrate(cluster: ClusterStatus) -> Iterator[Step]:
+    """API servers of different releases may disagree on storage versions, and one that is down may come back with another."""
+    title, releases = "All API servers serve the same release", _releases(cluster)
+    if down := [node for node, status in cluster.nodes.items() if not status["health"]["serving"]]:
+        yield refusal(title, f"{', '.join(down)}: the API server is not ready. `salt-run k8s_rollout.status` shows why.")
+    elif len({*releases.values()}) > 1:
+        listed = ", ".join(f"{node} has {release}" for node, release in releases.items())
+        yield refusal(title, f"The API servers differ in release: {listed}. First finish `salt-run k8s_rollout.deploy`.")
+    elif not cluster.unsynced:
+        yield BackUpFirst()
+        yield MigrateObjects(node=next(iter(cluster.nodes)))
+
+
+def changes_minor(config: Config, cluster: ClusterStatus, scheduled: bool) -> bool:
+    """Tell whether this rollout brings an API server to another minor release, also if others have it already."""
+    target = minor(planning.target_releases(config, cluster)[API])
+    differs = any(minor(release) != target for release in _releases(cluster).values())
+    return differs and planning.mode(config, scheduled) == "automatic"
+
+
+def reminder(request: Request) -> Step:
+    values = {"cluster": request.cluster, "saltenv": request.saltenv, "pillarenv": request.pillarenv}
+    arguments = "".join(f" {name}={shlex.quote(value)}" for name, value in values.items() if value)
+    message = f"Once you are sure to stay on this release, migrate the stored objects: `salt-run k8s_rollout.migrate{arguments}`."
+    return Report("The minor release has changed", Result(message, summary=message))
+
+
+@dataclass(frozen=True)
+class CheckUpgrade(Step):
+    """Asks all API servers, as each counts only its own requests. One that is down blocks nothing: this may be its repair."""
+
+    title: str = "Clients and kubelets allow the new release"
+    ignore: Sequence[Override] = ()
+    part = "release"
+
+    def execute(self, run: Run) -> Result:
+        nodes, target = [*_releases(run.cluster)], str(planning.target_releases(run.config, run.cluster)[API])
+        responses = run.transport.call(nodes, "k8s_upgrade.usage", give_up=run.stop_requested)
+        if run.stop_requested():
+            raise Stopped
+        usages = {node: cast(upgrade.Usage, response) for node, response in responses.items() if isinstance(response, dict)}
+        unknown = "its requests for removed APIs" if usages else "removed APIs and the kubelets' releases"
+        failures = {
+            node: [f"the API server could not be asked, so {unknown} are not checked: {_error(responses.get(node))}"]
+            for node in nodes
+            if node not in usages
+        }
+        errors, warnings = upgrade.judge(target, usages, self.ignore)
+        warnings += survey.grouped(failures)
+        if errors:
+            return Result("\n".join([*errors, "Nothing was touched."]), Outcome.FAILED, warnings=warnings)
+        return Result("See the warnings." if warnings else "They do.", warnings=warnings)
+
+
+@dataclass(frozen=True)
+class MigrateObjects(Step):
+    title: str = "Every object is stored in its storage version"
+    node: str = ""
+    part = "migration"
+
+    def execute(self, run: Run) -> Result:
+        if not run.test:
+            run.say(f"Migrating through {self.node}. This can take minutes.")
+        response = run.transport.call([self.node], "k8s_upgrade.migrate", activity="migrating", test=run.test).get(self.node)
+        if not isinstance(response, dict):
+            raise FormulaError(f"{self.node}: {_error(response)}\nRun this command again: it is safe to repeat.")
+        migration = cast(upgrade.Migration, response)
+        ways = {"with Kubernetes' migrator": migration["migrated"], "by rewriting each object": migration["rewritten"]}
+        counts = ", ".join(f"{len(resources)} {way}" for way, resources in ways.items() if resources) or "none"
+        message = f"Resources that {'would be' if run.test else 'were'} migrated: {counts}."
+        if migration["errors"]:
+            lines = [*migration["errors"], f"{message} Fix or delete what is named above, and run this command again."]
+            return Result("\n".join(lines), Outcome.FAILED, warnings=migration["warnings"])
+        changes = {way: resources for way, resources in ways.items() if resources}
+        return Result(message, run.changed, changes, migration["warnings"], summary=message)
+
+
+def _releases(cluster: ClusterStatus) -> dict[str, str]:
+    return {node: release for node, status in cluster.nodes.items() if (release := status["live"].get(API))}
+
+
+def _error(response: object) -> str:
+    return "the minion did not respond" if response is None else last_line(str(response)).removeprefix("ERROR: ")

@@ -117,7 +117,7 @@ def rewrite(row: Row | None = None) -> dict[str, int]:
             if places := _strangers(row, resource, pairs, begin):
                 collection = _collection(row, resource, session)
                 for place in places:
-                    _put_back(row, collection, place, session)
+                    put_back(row, collection, place, session)
                 done[resource] = len(places)
     return done
 
@@ -256,20 +256,20 @@ def _stored(row: Row, prefix: bytes, access: etcdctl.Access | None = None) -> It
 
 def _collection(row: Row, resource: str, session: https.Session) -> str:
     """Return the API path of all objects of a resource."""
-    collection = endpoint.collection(resource, lambda path: _asked(row, resource, path, session))
+    collection = endpoint.collection(resource, lambda path: get(row, resource, path, session))
     if not collection:
         raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
     return collection
 
 
-def _asked(row: Row, resource: str, path: str, session: https.Session) -> dict[str, Any]:
-    answer = _answer(row, path, session)
+def get(row: Row, resource: str, path: str, session: https.Session, **options: Any) -> dict[str, Any]:
+    answer = request(row, path, session, **options)
     if answer["status"] != 200:
         raise FormulaError(f"{resource}: the API server said {answer['status']} to {path}")
     return dict(json.loads(answer["body"]))
 
 
-def _answer(row: Row, path: str, session: https.Session, **words: Any) -> https.Answer:
+def request(row: Row, path: str, session: https.Session, **words: Any) -> https.Answer:
     """Return the API server's answer; of thousands of connections one may break, so it is asked again."""
     tries = 1
     while True:
@@ -283,16 +283,17 @@ def _answer(row: Row, path: str, session: https.Session, **words: Any) -> https.
         time.sleep(1)
 
 
-def _put_back(row: Row, collection: str, place: str, session: https.Session) -> None:
+def put_back(row: Row, collection: str, place: str, session: https.Session) -> None:
+    """Write an object back unchanged. The API server stores it anew if its key or its storage version is outdated."""
     root, _, plural = collection.rpartition("/")
     namespace, _, name = place.rpartition("/")
     path = f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{urllib.parse.quote(name, safe='')}"
     for _ in range(5):
-        answer = _answer(row, path, session)
+        answer = request(row, path, session)
         if answer["status"] == 404:  # removed meanwhile
             return
         if answer["status"] == 200:
-            answer = _answer(row, path, session, method="PUT", body=answer["body"])
+            answer = request(row, path, session, method="PUT", body=answer["body"])
         if answer["status"] in (200, 404):
             return
         if answer["status"] != 409:  # somebody else wrote it meanwhile

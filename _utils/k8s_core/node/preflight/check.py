@@ -22,6 +22,7 @@ from k8s_core.node.generation import build, coming, disk
 from k8s_core.node.preflight import accepted, clients, host, peers, published, trust, units, versions
 from k8s_core.node.preflight.trust import Key
 from k8s_core.node.rehearsal import outside, stamps
+from k8s_core.node.upgrade import usage
 from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig
 
@@ -156,7 +157,7 @@ def _judge(changing: Components, components: Components, drafts: dict[str, str],
         findings["warnings"] += answer["warnings"]
     asked = components.get("kube-apiserver") or next(iter(components.values()))
     others = neighbours.neighbours(asked, drafts.get("kube-apiserver"))
-    errors += _errors_of(release_refusals, components, others)
+    errors += _errors_of(release_refusals, components, others) + usage.refusals(changing)
     if "kube-apiserver" in components:
         errors += _errors_of(etcd, components, drafts.get("kube-apiserver"))
     how, message = quota.outlook(components.get("etcd") or asked)

@@ -1,0 +1,24 @@
+"""
+What the master asks a controller before and after a change of Kubernetes' minor release. ``k8s_core.model.upgrade`` describes the
+results.
+"""
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.model.upgrade import Migration, Usage
+from k8s_core.node.upgrade import migration
+from k8s_core.node.upgrade import usage as clients
+from k8s_core.system import pillar
+
+
+def usage() -> Usage:
+    """The deprecated APIs that this node's API server was asked for, and the releases of the kubelets."""
+    pillar.refresh()
+    return clients.collect(pillar.api_server())
+
+
+def migrate(test: bool = True) -> Migration:
+    """Migrate all stored objects to their storage version, through this node's API server. With ``test``, only list them."""
+    pillar.refresh()
+    return migration.migrate(pillar.api_server(), test)

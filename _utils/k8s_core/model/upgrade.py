@@ -1,0 +1,88 @@
+"""Whether a cluster's clients and kubelets allow another minor release of Kubernetes, and what a migration reports."""
+
+import re
+from collections.abc import Mapping, Sequence
+from typing import NamedTuple, TypedDict
+
+from k8s_core.model import messages
+from k8s_core.model.config.releases import minor
+from k8s_core.model.config.sections import Override
+
+METRIC = "apiserver_requested_deprecated_apis"
+KUBELET_SKEW = 3  # minor releases that a kubelet may be older (https://kubernetes.io/releases/version-skew-policy/)
+
+
+class Usage(TypedDict):
+    """What one API server knows of its clients."""
+
+    release: str  # its own
+    apis: dict[str, str]  # the deprecated ones that were requested since it started, with the release that removes each
+    kubelets: dict[str, str]  # releases, by node
+
+
+class Migration(TypedDict):
+    """The resources that have objects, by how they were migrated, or would be."""
+
+    migrated: list[str]  # by Kubernetes' migrator
+    rewritten: list[str]
+    warnings: list[str]
+    errors: list[str]
+
+
+class Verdict(NamedTuple):
+    errors: list[str]
+    warnings: list[str]
+
+
+def deprecated_apis(metrics: str) -> dict[str, str]:
+    """Return ``Usage.apis`` from the metrics of an API server. An API whose removal is not planned is left out."""
+    apis = {}
+    for sample in re.findall(rf"^{METRIC}\{{(.*)\}} 1$", metrics, re.M):
+        labels = dict(re.findall(r'(\w+)="([^"]*)"', sample))
+        if labels.get("removed_release"):
+            version = "/".join(filter(None, (labels.get("group"), labels.get("version"))))
+            apis[f"{version} {labels.get('resource')}"] = labels["removed_release"]
+    return apis
+
+
+def judge(target: str, usages: Mapping[str, Usage], ignore: Sequence[Override]) -> Verdict:
+    """Return what speaks against the release ``target``. ``usages`` is by controller. What is overridden is a warning."""
+    findings: dict[Override, list[str]] = {
+        "removed-apis": _removed_apis(target, usages),
+        "kubelet-skew": _kubelet_skew(target, usages),
+    }
+    refused = [name for name, texts in findings.items() if texts and name not in ignore]
+    errors = [text for name in refused for text in findings[name]]
+    if errors:  # a list that is passed replaces the former one, so it repeats what this run overrides already
+        errors.append(messages.override({"ignore": [*ignore, *refused]}))
+    return Verdict(errors, [text for name, texts in findings.items() if name in ignore for text in texts])
+
+
+def _removed_apis(target: str, usages: Mapping[str, Usage]) -> list[str]:
+    servers: dict[str, list[str]] = {}
+    for node, usage in usages.items():
+        for api, removal in usage["apis"].items():
+            if minor(usage["release"]) < minor(target) and minor(removal) <= minor(target):
+                servers.setdefault(api, []).append(node)
+    if not servers:
+        return []
+    apis = "; ".join(f"{api} (requested on {', '.join(nodes)})" for api, nodes in sorted(servers.items()))
+    return [
+        f"kubernetes_controller:release: {target} removes APIs that are in use: {apis}. Move their clients to a newer version. "
+        "The audit log marks their requests with k8s.io/removed-release. An API server remembers a request until it restarts."
+    ]
+
+
+def _kubelet_skew(target: str, usages: Mapping[str, Usage]) -> list[str]:
+    kubelets = {node: release for usage in usages.values() for node, release in usage["kubelets"].items() if minor(release)}
+    ages = {f"{node} ({release})": minor(target) - minor(release) for node, release in sorted(kubelets.items())}
+    cases = [
+        ("newer than", "Downgrade", [name for name, age in ages.items() if age < 0]),
+        (f"over {KUBELET_SKEW} minor releases older than", "Upgrade", [name for name, age in ages.items() if age > KUBELET_SKEW]),
+    ]
+    return [
+        f"kubernetes_controller:release: kubelets would be {relation} the API servers of {target}: {messages.some(names, 10)}. "
+        f"{fix} them first, or delete the Nodes of machines that are gone."
+        for relation, fix, names in cases
+        if names
+    ]
