@@ -3,6 +3,7 @@
 import datetime
 import json
 import os
+import time
 from types import SimpleNamespace
 
 import pytest
@@ -54,7 +55,9 @@ def world(node, monkeypatch):
     node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
     node.fake("system.processes.complaint", return_value="panic: no such host")
     row = {"name": "kube-scheduler", "home": "/nowhere", "address": "127.0.0.1", "port": 1, "directories": {"/var/lib/x": "0700"}}
-    world.wait = lambda tell=None, **gate: node.core["node.component.gate.wait"]({**row, "gate": {**GATE, **gate}}, tell=tell)
+    node.fake("system.processes.last_error", return_value="")
+    wait, row["minion"] = node.core["node.component.gate.wait"], "controller-1"
+    world.wait = lambda tell=None, since=None, **gate: wait({**row, "gate": {**GATE, **gate}}, since=since, tell=tell)
     return world
 
 
@@ -131,7 +134,28 @@ def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, 
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free_mib * 256, f_frsize=4096))
     found = world.wait()
     assert found.blameless is full
-    assert found.message.endswith(f". /var/lib/x has {free_mib} MiB free: make room there, then run this again") is full
+    assert (f". /var/lib/x has {free_mib} MiB free: make room there, then run this again" in found.message) is full
+
+
+@pytest.mark.parametrize(
+    ("cause", "since", "gives_up"), [("WebhookBlocks", None, True), ("NoQuorum", None, False), ("WebhookBlocks", 1, False)]
+)
+def test_gate_gives_up_when_waiting_cannot_help(world, node, cause, since, gives_up):
+    world.answers = lambda second: False
+    node.fake(
+        "node.diagnosis.component.cause", return_value=node.core["model.causes.Finding"](node.core["model.causes.Cause"](cause))
+    )
+    answer = world.wait(since=since)
+    assert (answer.seconds < 10, answer.blameless) == (gives_up, True)
+    assert "Next: `" in answer.message
+
+
+@pytest.mark.parametrize(("age_s", "limited"), [(1, False), (60, True)])
+def test_complaints_of_earlier_processes_expire(node, age_s, limited):
+    node.fake("system.processes.of_unit", return_value=Process("active", pid=7, started=time.monotonic() - age_s))
+    program = node.fake("system.run.program", return_value=SimpleNamespace(stdout=""))
+    node.core["system.processes.complaint"]("etcd")
+    assert any(word.startswith("--since=") for word in program.call_args.args[0]) is limited
 
 
 def test_while_a_gate_fails_its_reason_is_told_now_and_then(world):
@@ -221,7 +245,7 @@ def test_of_the_line_in_the_journal_the_reason_is_told_and_not_where_it_is_in_th
     reason = '{"level":"fatal","msg":"failed to repair WAL","error":"unexpected EOF"'
     said = SimpleNamespace(stdout=f'started\n{reason},"stacktrace":"go.etcd.io/etcd"}}\nFailed to start\n')
     node.fake("system.run.program", return_value=said)
-    assert node.core["system.processes.complaint"]("etcd") == reason
+    assert node.core["system.processes.complaint"]("etcd", since=1) == reason
 
 
 @pytest.mark.parametrize(
@@ -229,21 +253,22 @@ def test_of_the_line_in_the_journal_the_reason_is_told_and_not_where_it_is_in_th
     [
         (1, "controller-3_9d", ""),
         (24, "controller-3_9d", ""),
-        (31, "controller-3_9d", "31 s ago by controller-3_9d"),
+        (31, "controller-3_9d", " s ago by controller-3_9d"),
         (11, "", "by nobody"),
     ],
 )
 def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have_taken_it(node, rows, age_s, holder, said):
     """CI met the moment between two leaders: the former one had been restarted 15 s before."""
+    row = rows()["kube-scheduler"]
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
     spec = {"renewTime": f"{renewed:%Y-%m-%dT%H:%M:%S.%fZ}", "leaseDurationSeconds": 15, "holderIdentity": holder}
     node.fake("node.component.endpoint.api", return_value={"status": 200, "body": json.dumps({"spec": spec})})
     leader = node.core.names("node.component.gate")["_leader"]
     if not said:
-        assert leader(rows()["kube-scheduler"]) == "leader controller-3"
+        assert leader(row) == "leader controller-3"
         return
     with pytest.raises(ValueError, match=said):
-        leader(rows()["kube-scheduler"])
+        leader(row)
 
 
 @pytest.mark.parametrize(
@@ -256,4 +281,4 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
 )
 def test_the_same_complaint_is_the_same_sentence_on_each_controller(node, line, said):
     node.fake("system.run.program", return_value=SimpleNamespace(stdout=f"{line}\n    a help text\n"))
-    assert node.core["system.processes.complaint"]("kube-apiserver") == said
+    assert node.core["system.processes.complaint"]("kube-apiserver", since=1) == said

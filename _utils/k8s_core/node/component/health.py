@@ -108,7 +108,7 @@ def _host(cfg: NodeConfig) -> Rows:
 
 def _objects(cfg: NodeConfig) -> Rows:
     api = cfg["components"].get(API)
-    return _numbered("cluster", cluster.findings(api) if api and processes.of_unit(API).pid else [])
+    return _numbered("cluster", cluster.findings(api) if api and endpoint.live_flags(api) else [])
 
 
 def _members(cfg: NodeConfig) -> Rows:

@@ -15,9 +15,10 @@ from k8s_core.system import processes
 
 def symptom(row: Row, message: str) -> Finding:
     """Return what systemd alone knows, at once. ``message`` is the answer of the probe."""
-    name, unit = row["name"], processes.of_unit(row["name"])
+    name = row["name"]
     if not disk.links(row["home"])["live"]:
         return Finding(Cause.STOPPED, f"{name} is not installed.")
+    unit = processes.of_unit(name)
     if not unit.pid and unit.state == "inactive":
         return Finding(Cause.STOPPED, f"{name} is stopped.")
     if not unit.pid:
@@ -28,12 +29,12 @@ def symptom(row: Row, message: str) -> Finding:
 
 def cause(row: Row) -> Finding | None:
     """Return the cause behind the symptom, if one is found. It may take many seconds while other controllers are silent."""
-    if not disk.links(row["home"])["live"]:
-        return None
     if held := port_holder(row):
         return held
     if full := space.full(row):
         return Finding(Cause.DISK_FULL, full.strip(". "))
+    if not disk.links(row["home"])["live"]:
+        return None
     with suppress(OSError, CommandExecutionError):
         if finding := _of_etcd(row) if row["name"] == "etcd" else _of_kubernetes(row):
             return finding
@@ -45,11 +46,13 @@ def cause(row: Row) -> Finding | None:
 
 
 def port_holder(row: Row) -> Finding | None:
-    address, port = endpoint.place(row, endpoint.live_flags(row))
+    if not (flags := endpoint.live_flags(row)):
+        return None
+    address, port = endpoint.place(row, flags)
     holder = processes.listener(port, address)
     if not holder or not holder.pid or holder.pid == processes.of_unit(row["name"]).pid:
         return None
-    if not processes.executable(holder.pid):  # a process of this component that has just exited
+    if (holder.binary or "") == row.get("binary") and not processes.executable(holder.pid):  # its own, which has just exited
         return None
     detail = f"Port {port} is held by process {holder.pid} ({holder.binary}): stop it, then run this again"
     return Finding(Cause.PORT_IN_USE, detail, str(holder.pid))
