@@ -6,7 +6,7 @@ from pathlib import Path
 import pytest
 
 from k8s_core.model import salt_settings
-from k8s_core.model.request import READ_ONLY, Workflow
+from k8s_core.model.request import RUNNER_ONLY, Workflow
 
 FORMULA = Path(__file__).parents[2] / "kubernetes_controller"
 EVERYTHING = {
@@ -121,7 +121,7 @@ def test_each_orchestration_is_one_state(master, declared, name):
     with configured(master, SETTINGS.get(name, {})):
         states = {path.stem: compiled(master, f"orchestrate.{path.stem}") for path in FORMULA.glob("orchestrate/*")}
     calls = {sls: [(chunk["state"], chunk["fun"], chunk.get("workflow")) for chunk in chunks] for sls, chunks in states.items()}
-    names = [workflow.value for workflow in Workflow if workflow not in READ_ONLY]
+    names = [workflow.value for workflow in Workflow if workflow not in RUNNER_ONLY]
     assert calls == {name: [("k8s_workflow", "run", name)] for name in names}
 
 

@@ -2,6 +2,7 @@
 
 import hashlib
 import json
+import tarfile
 import uuid
 
 import leaks
@@ -120,6 +121,49 @@ def test_rollouts_that_fail_tell_no_secret(cluster, given):
             cluster.salt("k8s_component.retry", "kube-apiserver")
             back = cluster.apply()
     assert all(answer.ok for answer in back.values()), back
+    leaks.nowhere(cluster, watch, given[1])
+
+
+# As root, a line can be logged in the name of a unit. Values that only this test knows: the journal outlasts it.
+LOG = """
+import socket, sys
+with socket.socket(socket.AF_UNIX, socket.SOCK_DGRAM) as journal:
+    for line in sys.argv[1:]:
+        journal.sendto(f"MESSAGE={line}\\nOBJECT_SYSTEMD_UNIT=salt-minion.service\\n".encode(), "/run/systemd/journal/socket")
+"""
+
+
+def test_support_archive_has_no_secret(cluster, given):
+    master, node, path = cluster.lab.master, cluster.nodes[0], "/var/tmp/support.tar.gz"
+    planted = {name: uuid.uuid4().hex for name in ("variable", "file", "referenced", "login")}
+    files = {"a.txt": {"text": planted["file"]}, "b.txt": {"pillar": "mine:b"}}
+    declared = {"scheduler": {"files": files, "unit": {"Service": {"Environment": f"A={planted['variable']}"}}}}
+    lines = [f"planted {planted[name]}" for name in ("variable", "file", "referenced")]
+    node.exec(["/opt/salt/bin/python", "-c", LOG, *lines, f"planted https://me:{planted['login']}@proxy.invalid"])
+    journal = ["journalctl", "-u", "salt-minion.service", "-n", "100"]
+    cluster.wait_for("the planted lines", lambda: planted["login"] in node.exec(journal).stdout, 30)
+    with leaks.watched(cluster) as watch:
+        try:
+            cluster.lab.pillar(yaml.safe_dump({"kubernetes_controller": declared, "mine": {"b": planted["referenced"]}}))
+            done = watch.said(cluster.lab.salt_run("k8s_rollout.support", f"path={path}", check=False, timeout=300))
+            assert done.returncode == 0, done.stdout + done.stderr
+            assert master.exec(["stat", "-c", "%a", path]).stdout.strip() == "600"
+            with tarfile.open(master.root / path.lstrip("/")) as archive:
+                members = {entry.name.partition("/")[2]: archive.extractfile(entry).read().decode() for entry in archive}
+        finally:
+            cluster.pillar(None)
+            master.exec(["rm", "-f", path])
+    assert members["missing.txt"] == ""
+    assert any(name.startswith("records/") for name in members)
+    versions = yaml.safe_load(members["versions.yaml"])
+    for name in (controller.name for controller in cluster.nodes):
+        assert name in members["status.txt"]
+        assert all(versions[name][component] and members[f"journals/{name}/{component}.log"] for component in cluster.homes)
+    assert members[f"journals/{node.name}/salt-minion.log"].count("planted ") >= len(planted)
+    unpacked = watch.said("\n".join(members.values()))
+    events = (master.root / leaks.RECORD.lstrip("/")).read_text()
+    assert "k8s_support.collect" in events
+    assert [name for name, value in planted.items() if value in unpacked + events] == []
     leaks.nowhere(cluster, watch, given[1])
 
 

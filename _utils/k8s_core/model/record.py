@@ -46,6 +46,18 @@ class Message(_Kind):
     said: str
 
 
+class Kubeconfig(TypedDict):
+    """Who got a kubeconfig."""
+
+    user: str
+    groups: list[str]
+    expires: str
+    serial: str  # of its certificate, in hex
+    authority: str  # the CA that signed it
+    path: str
+    issued_by: str  # the account on the master that ran the command
+
+
 class Record(TypedDict, total=False):
     error: str  # alone, with ``retcode``, if there is no record
     clusters: dict[str, str]  # with ``retcode``, of a run over several: a sentence for each
@@ -60,6 +72,9 @@ class Record(TypedDict, total=False):
     summary: str  # the answer to the command, beside the components that changed
     backup: str  # the path of the backup that the run made
     backups: list[Copy]  # of the command of this name, with ``signer`` and ``problems``
+    kubeconfig: Kubeconfig  # that the run wrote
+    archive: str  # the path of the support archive that the run wrote,
+    missing: list[str]  # and what it lacks
     signer: str
     problems: list[Any]
     status: Overview  # of the command of this name

@@ -1,13 +1,18 @@
-"""The operator's kubeconfigs on the master."""
+"""The kubeconfigs that the master makes for people."""
 
 import os
-import tempfile
+
+from cryptography import x509
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import messages, net
-from k8s_core.model.config.rows import Certificate, Config
+from k8s_core.model.config.rows import Config
+from k8s_core.model.pki import contents
+from k8s_core.model.request import User
 from k8s_core.system import files
 from k8s_core.system.pki import issue, kubeconfig
+
+EMERGENCY_USER = "kubernetes-emergency"
 
 
 def unresolvable_endpoint_error(cfg: Config) -> str:
@@ -47,20 +52,26 @@ def emergency(cfg: Config, name: str, days: int) -> None:
 
     Raises FormulaError if the CA's key is not on this master.
     """
-    pki, admin = cfg["pki"], cfg["admin"]
-    if not pki["authorities"]["kubernetes"]["managed"]:
+    if not cfg["pki"]["authorities"]["kubernetes"]["managed"]:
         raise FormulaError("The CA of the cluster is yours: have it sign a client certificate with O=system:masters.")
-    if not os.path.exists(admin["authority"]):
-        raise FormulaError(
-            f"{admin['authority']} is missing. If this master has the CA, `salt-run state.orchestrate "
-            "kubernetes_controller.orchestrate.pki` makes it."
-        )
-    with tempfile.TemporaryDirectory(dir=os.path.dirname(admin["certificate"])) as scratch:
-        row: Certificate = {
-            "authority": "kubernetes", "usage": ["clientAuth"], "common_name": "kubernetes-emergency",
-            "organization": "system:masters", "sans": [], "days_valid": days, "key": f"{scratch}/key",
-        }  # fmt: skip
-        issue.make_key(pki, row["key"])
-        pair = issue.leaf_certificate(pki, row), issue.read_text(row["key"])
-    authority = issue.read_text(admin["authority"])
-    kubeconfig.write(name, kubeconfig.render(admin["server"], cfg["cluster"]["name"], row["common_name"], authority, *pair))
+    kubeconfig.write(name, for_user(cfg, User(EMERGENCY_USER, ("system:masters",), days), "kubernetes")[0])
+
+
+def for_user(cfg: Config, user: User, authority: str) -> tuple[str, x509.Certificate]:
+    """Return a kubeconfig with a new key, and its certificate. Nothing is written. Raises FormulaError if the CA cannot sign."""
+    pki, admin = cfg["pki"], cfg["admin"]
+    base = f"{pki['directory']}/authorities/{authority}-ca"
+    for path in (admin["authority"], f"{base}.crt", f"{base}.key"):
+        if not os.path.exists(path):
+            raise FormulaError(
+                f"{path} is missing. If this master has the CA, `salt-run state.orchestrate "
+                "kubernetes_controller.orchestrate.pki` makes it."
+            )
+    issue.refuse_if_ended(pki, authority)
+    if not issue.is_pair(f"{base}.key", f"{base}.crt"):
+        raise FormulaError(f"{base}.key does not belong to {base}.crt. If a rotation was interrupted, run its command again.")
+    key, subject = issue.new_key(pki), issue.distinguished_name(user.name, *user.groups)
+    certificate = issue.leaf(pki, authority, subject, contents.private_key(key).public_key(), ["clientAuth"], user.days, None)
+    trusted = issue.read_text(admin["authority"])
+    text = kubeconfig.render(admin["server"], cfg["cluster"]["name"], user.name, trusted, certificate, key)
+    return text, x509.load_pem_x509_certificate(certificate.encode())

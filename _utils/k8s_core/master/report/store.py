@@ -4,13 +4,14 @@ import glob
 import itertools
 import json
 import os
+import time
 from collections.abc import Iterator
 from typing import cast
 
 from k8s_core.errors import suppress
 from k8s_core.master.report import summary
 from k8s_core.model.record import Record
-from k8s_core.system import files
+from k8s_core.system import clock, files
 
 NO_ROLLOUT = ("preparation", "backup", "drill", "survey", "kubeconfig")  # runs that change no controller
 KEEP, NEWEST = 100, 20  # records: how many of each kind stay, and how many tell how long a change takes
@@ -42,12 +43,19 @@ def save(path: str, record: Record) -> None:
 
 
 def prune(directory: str) -> None:
-    """Remove the oldest records. Plans, backups and runs that never began are counted apart: they push no rollout out."""
+    """
+    Remove the oldest records. Plans, backups and runs that never began are counted apart: they push no rollout out.
+
+    The record of a kubeconfig stays while that is valid: nothing else tells who has access.
+    """
     names = sorted({name.partition(".")[0] for name in os.listdir(directory) if name.startswith("rollout-")})
     if len(names) <= KEEP:
         return
-    rollouts = [name for name in names if _is_rollout(load(os.path.join(directory, f"{name}.json")))]
-    others = [name for name in names if name not in rollouts]
+    rollouts, others, now = list[str](), list[str](), clock.timestamp(time.time())
+    for name in names:
+        record = load(os.path.join(directory, f"{name}.json"))
+        if "kubeconfig" not in record or record["kubeconfig"]["expires"] < now:
+            (rollouts if _is_rollout(record) else others).append(name)
     for name, suffix in itertools.product(rollouts[:-KEEP] + others[:-KEEP], ("json", "log", "html")):
         with suppress(OSError):
             os.unlink(os.path.join(directory, f"{name}.{suffix}"))
@@ -84,6 +92,13 @@ def last_rollout(directory: str) -> Record:
     return {**record, "behind": [*map(summary.verdict, reversed(waiting))]} if waiting else record
 
 
+def recent(directory: str, count: int) -> list[str]:
+    """Return the paths of the newest records, and of the last rollout's if later runs have pushed it out."""
+    paths = _paths(directory)
+    last = itertools.islice((path for path in paths if _is_rollout(load(path))), 1)
+    return [*dict.fromkeys([*paths[:count], *last])]
+
+
 def durations(directory: str) -> dict[str, float]:
     """Return the seconds that the last successful change of each kind took, by keys such as ``kube-apiserver restart``."""
     records = [*itertools.islice(filter(_is_rollout, _newest_first(directory)), NEWEST)]
@@ -100,5 +115,9 @@ def _is_rollout(record: Record) -> bool:
 
 
 def _newest_first(directory: str) -> Iterator[Record]:
+    return map(load, _paths(directory))
+
+
+def _paths(directory: str) -> list[str]:
     paths = glob.glob(os.path.join(glob.escape(directory), "rollout-*.json"))
-    return map(load, sorted(paths, key=lambda path: path.removesuffix(".json"), reverse=True))
+    return sorted(paths, key=lambda path: path.removesuffix(".json"), reverse=True)

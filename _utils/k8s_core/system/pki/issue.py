@@ -97,11 +97,9 @@ def refuse_if_ended(pki: Pki, authority: str) -> None:
         )
 
 
-def distinguished_name(common_name: str, organization: str | None = None) -> x509.Name:
-    parts = [x509.NameAttribute(NameOID.COMMON_NAME, common_name)]
-    if organization:
-        parts.insert(0, x509.NameAttribute(NameOID.ORGANIZATION_NAME, organization))
-    return x509.Name(parts)
+def distinguished_name(common_name: str, *organizations: str | None) -> x509.Name:
+    parts = [x509.NameAttribute(NameOID.ORGANIZATION_NAME, name) for name in organizations if name]
+    return x509.Name([*parts, x509.NameAttribute(NameOID.COMMON_NAME, common_name)])
 
 
 def authority_certificate(name: x509.Name, days_valid: float, key: Private) -> str:

@@ -1,0 +1,15 @@
+"""
+What the master asks a controller for ``k8s_rollout.support``.
+"""
+
+from typing import Any
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.node import support
+
+
+def collect(homes: dict[str, str]) -> dict[str, Any]:
+    """Versions, recent journals without secrets, and what is missing. ``homes`` has the directory of each component."""
+    return support.collect(homes)
