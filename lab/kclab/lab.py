@@ -195,6 +195,12 @@ class Lab:
         for node in nodes:
             node.wait()
 
+    def restart(self, name):
+        """Boot a node again that has shut down for a reboot, unless it was removed meanwhile."""
+        with self._alone():
+            if self.record:
+                self._start([node for node in [*self.minions, self.master] if node.name == name])
+
     def down(self):
         """Remove the lab: no process, mount, network namespace, cgroup or file of it is left."""
         with self._alone() as lock:

@@ -4,6 +4,7 @@ import os
 import shutil
 import signal
 import subprocess
+import sys
 import time
 import uuid
 from pathlib import Path
@@ -18,6 +19,11 @@ ENVIRONMENT = {
     "LANG": "C.UTF-8",
     "TERM": os.environ.get("TERM", "dumb"),
 }
+
+# With --keep-unit, nspawn leaves a reboot to whoever started it, and exits with 133. This shell waits for that outside the node's
+# cgroup: with a process in it, cgroup v2 would delegate no controller to the node.
+SUPERVISOR = 'python=$1 code=$2; shift 2; "$@"; [ $? = 133 ] && exec "$python" -B -c "$code"'
+RESTART = "import sys; sys.path.insert(0, {path!r}); from kclab.lab import Lab; Lab({lab!r}).restart({node!r})"
 
 
 class Node:
@@ -95,7 +101,9 @@ class Node:
         power_off(self.unit)
         network.attach(self.lab.netns, self.netns, self.name, self.address)
         # Started from inside the namespace: otherwise the node would see the interfaces of the host in /sys.
+        restart = RESTART.format(path=str(Path(__file__).resolve().parents[1]), lab=self.lab.name, node=self.name)
         argv = [
+            "sh", "-c", SUPERVISOR, "sh", sys.executable, restart,
             *self.cgroup.launcher(), "nsenter", f"--net={network.NETNS / self.netns}", "systemd-nspawn",
             "--quiet", "--register=no", "--keep-unit", "--boot", "--settings=no", f"--directory={self.root}",
             f"--machine={self.unit}", f"--hostname={self.name}", *self.rights, "--link-journal=no",

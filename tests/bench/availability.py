@@ -108,6 +108,11 @@ def orchestrate(lab, sls, **pillar):
     return not done.returncode, failures(done) if done.returncode else ""
 
 
+def reboot(lab, _seconds):
+    """Reboot all controllers; return (ok, what failed)."""
+    return orchestrate(lab, "reboot", confirm=True)
+
+
 def lose_power(lab, _seconds):
     """One controller after another dies with its network, and comes back after others have been asked for a while."""
     for node in lab.nodes:
@@ -213,6 +218,7 @@ def other_release(number):
 KINDS = {
     "none": Kind(run=wait),
     "power": Kind(run=lose_power),
+    "reboot": Kind(run=reboot),
     "flag": Kind(pillar=flag),
     "etcd": Kind(pillar=etcd_flag),
     "members": Kind(pillar=members, pinned=0),

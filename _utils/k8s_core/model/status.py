@@ -128,6 +128,11 @@ class TrustReport(TypedDict):
     signs: list[str]
 
 
+class BootStatus(TypedDict):
+    boot_id: str
+    pending: bool  # it is being drained, or shuts down
+
+
 class PodGroup(TypedDict):
     """Some pods. A cluster may have too many to name them all."""
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, ClassVar
 
 from k8s_core.errors import FormulaError
 from k8s_core.master import cluster, plan, survey
@@ -85,6 +85,7 @@ class Apply(Step):
     nodes: Sequence[str]
     sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
     options: Options = field(default_factory=Options)
+    prefix: ClassVar[str] = f"{FORMULA}."
     changes_nodes = True
 
     def execute(self, run: Run) -> Result:
@@ -92,7 +93,7 @@ class Apply(Step):
         if run.cluster.nodes.keys() >= {*self.nodes}:
             values[synced.COMPARED] = True
         pillar.forget(run.transport.opts, self.nodes)
-        responses = run.transport.apply(self.nodes, [f"{FORMULA}.{name}" for name in self.sls] or [FORMULA], values, run.test)
+        responses = run.transport.apply(self.nodes, [self.prefix + name for name in self.sls] or [FORMULA], values, run.test)
         if failed := [node for node, response in responses.items() if result.failed(response)]:
             return Result(f"Failed on {', '.join(failed)}.", Outcome.FAILED, responses=responses)
         if changed := [node for node, response in responses.items() if result.changed(response)]:

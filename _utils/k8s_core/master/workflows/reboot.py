@@ -1,9 +1,117 @@
-from collections.abc import Iterator
+"""A rolling reboot of the controllers."""
 
-from k8s_core.master.step import Step
+import functools
+import shlex
+from collections.abc import Iterator
+from dataclasses import replace
+from typing import Any
+
+from k8s_core.master.step import Plan, Report, Run, Step, question, refusal
+from k8s_core.master.steps.nodes import CheckHealth, Survey, options
+from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle, ask
+from k8s_core.model import messages
+from k8s_core.model import request as requests
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import Request
+from k8s_core.model.result import Result
 
 
 def reboot(config: Config, request: Request) -> Iterator[Step]:
-    raise NotImplementedError
+    """Reboot one controller after another, etcd's leader last. The same command resumes a run that has not ended."""
+    controllers = config["controllers"]
+    if unknown := [node for node in request.reboot.nodes if node not in controllers]:
+        errors = [f"nodes: {node} is not a controller{messages.nearest(node, controllers)}." for node in unknown]
+        yield refusal("The nodes are controllers", "\n".join(errors))
+    else:
+        yield Plan("An unfinished reboot is looked for", _begin)
+
+
+def _begin(run: Run) -> Iterator[Step]:
+    earlier, controllers = Progress.load(run), list(run.config["controllers"])
+    earlier.nodes = [node for node in earlier.nodes if node in controllers]
+    interrupted = [node for node in earlier.remaining if node in earlier.boot_ids]
+    for node in interrupted if run.request.confirm else ():
+        yield Recover(f"{node} is back from the unfinished reboot", node, earlier)
+    if interrupted and (run.test or not run.request.confirm):  # it may be down, and this run does not bring it back
+        yield Survey("A controller answers", required=False)
+    else:
+        yield Survey()
+        yield from _check(run, controllers)
+        yield from (Settle(f"{node} takes requests", node, earlier) for node in interrupted)
+    yield Plan("The order is planned", functools.partial(_roll, earlier))
+
+
+def _check(run: Run, nodes: list[str]) -> Iterator[Step]:
+    yield CheckHealth("Every component serves", nodes, options=options(run.config))
+    yield CheckRestartable()
+
+
+def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
+    request, selection = run.request, _selection(run.request)
+    if earlier.selection == selection:
+        progress = replace(earlier, command=_command(request))
+    else:
+        leaders = [node for node, status in run.cluster.nodes.items() if status.get("member", {}).get("leads")]
+        nodes = sorted(dict.fromkeys(request.reboot.nodes or run.config["controllers"]), key=lambda node: node in leaders)
+        progress = Progress(_command(request), selection, nodes)
+        if earlier.remaining:
+            warning = f"This command replaces the unfinished `{earlier.command}`, which has {', '.join(earlier.remaining)} left."
+            yield Report("Another reboot is unfinished", Result(warning, warnings=[warning]))
+    if not request.confirm:
+        yield question("The reboot is confirmed", _question(run, progress))
+        return
+    for node in progress.remaining:
+        if node not in progress.boot_ids:  # otherwise the earlier run has rebooted it
+            if request.reboot.sls:
+                yield ApplyOwn(f"{node} has {', '.join(request.reboot.sls)}", [node], request.reboot.sls)
+                yield from () if run.test else _check(run, [node])
+            yield Plan(f"{node} is rebooted", functools.partial(_reboot, node, progress))
+        yield MarkDone(f"{node} is done", node, progress)
+    yield Finish("The reboot has ended", progress)
+
+
+def _reboot(node: str, progress: Progress, run: Run) -> Iterator[Step]:
+    if run.request.reboot.if_required and not ask(run, node, "required", bool):
+        caveat = " The SLS may change that." if run.test and run.request.reboot.sls else ""
+        yield Report(f"{node} is skipped", Result(f"Its system requires no reboot.{caveat}"), prominent=True)
+        return
+    yield Reboot(f"{node} is rebooted", node, progress)
+    if not run.test:
+        yield CheckHealth(f"Every component of {node} serves", [node], options=options(run.config))
+        yield Settle(f"{node} takes requests", node, progress)
+
+
+def _question(run: Run, progress: Progress) -> str:
+    wanted, count = run.request.reboot, len(run.config["controllers"])
+    nodes = [node for node in progress.remaining if node not in progress.boot_ids]
+    lines = [f"This continues an unfinished reboot, which is done with {', '.join(progress.done)}."] * bool(progress.done)
+    lines += [
+        f"{node} is waited for first, and rebooted only if it has not been yet."
+        for node in progress.remaining
+        if node not in nodes
+    ]
+    lines += [f"These controllers are drained and rebooted, one at a time: {', '.join(nodes)}."] * bool(nodes)
+    lines += [f"Each first gets the SLS {', '.join(wanted.sls)}."] * bool(wanted.sls)
+    lines += ["One whose system requires no reboot is skipped."] * wanted.if_required
+    if count == 1:
+        lines.append("This is the only controller, so its reboot is an outage of the Kubernetes API.")
+    elif count == 2 and run.config["etcd"]["managed"]:
+        lines.append("etcd has no quorum without one of two members, so each reboot is an outage of the Kubernetes API.")
+    return "\n".join(lines)
+
+
+def _selection(request: Request) -> dict[str, Any]:
+    return {"nodes": sorted({*request.reboot.nodes}), "sls": [*request.reboot.sls], "if_required": request.reboot.if_required}
+
+
+def _command(request: Request) -> str:
+    wanted = request.reboot
+    arguments = {
+        "nodes": ",".join(wanted.nodes),
+        "sls": ",".join(wanted.sls),
+        "if_required": wanted.if_required,
+        "timeout_s": wanted.timeout_s if wanted.timeout_s != requests.Reboot.timeout_s else None,
+        **{name: getattr(request, name) for name in ("cluster", "saltenv", "pillarenv")},
+        "confirm": True,
+    }
+    return shlex.join(["salt-run", "k8s_rollout.reboot", *(f"{name}={value}" for name, value in arguments.items() if value)])

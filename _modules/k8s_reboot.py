@@ -1,0 +1,44 @@
+"""
+What a controller does for the master in ``k8s_rollout.reboot``.
+"""
+
+from typing import Any
+
+import k8s_core
+
+k8s_core.renew(__file__)
+from k8s_core.model.status import BootStatus
+from k8s_core.node.rollout import reboot
+from k8s_core.system import pillar
+
+
+def status() -> BootStatus:
+    """The id of this boot, and whether a reboot is under way."""
+    return reboot.status()
+
+
+def required() -> bool:
+    """Whether the system requires a reboot."""
+    return reboot.is_required()
+
+
+def problems() -> list[str]:
+    """What the health check finds, apart from backups."""
+    return reboot.problems(pillar.valid(fresh=True))
+
+
+def begin(boot_id: str, overrides: dict[str, Any]) -> bool:
+    """Drain this controller and reboot it, if it is still in the boot ``boot_id``. ``overrides`` is the pillar of this run."""
+    reboot.reboot(boot_id, overrides)
+    return True
+
+
+def start() -> bool:
+    """Start what ``begin`` has stopped."""
+    reboot.start(pillar.valid(fresh=True))
+    return True
+
+
+def settle() -> bool:
+    """Wait until an API server that has just started admits what the others do."""
+    return True

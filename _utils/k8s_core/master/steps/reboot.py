@@ -1,0 +1,183 @@
+"""The steps of a rolling reboot, and the file from which it resumes."""
+
+import json
+import os
+import time
+from dataclasses import asdict, dataclass, field
+from typing import Any, cast
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master import survey
+from k8s_core.master.step import Run, Step, Stopped
+from k8s_core.master.steps.nodes import Apply, options
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import BootStatus
+from k8s_core.system import files
+
+FILE = "reboot.json"
+POLL_S, CONTACT_S = 1, 4
+
+
+@dataclass
+class Progress:
+    command: str = ""  # that resumes
+    selection: dict[str, Any] = field(default_factory=dict)  # the arguments that make two commands the same
+    nodes: list[str] = field(default_factory=list)  # in their order
+    boot_ids: dict[str, str] = field(default_factory=dict)  # before the reboot, of the nodes that were told to reboot
+    done: list[str] = field(default_factory=list)
+
+    @classmethod
+    def load(cls, run: Run) -> "Progress":
+        stored = files.load(_path(run))
+        return cls(**{name: stored[name] for name, empty in asdict(cls()).items() if isinstance(stored.get(name), type(empty))})
+
+    def save(self, run: Run) -> None:
+        files.write(_path(run), json.dumps(asdict(self), indent=1) + "\n")
+
+    @property
+    def remaining(self) -> list[str]:
+        return [node for node in self.nodes if node not in self.done]
+
+
+def _path(run: Run) -> str:
+    return os.path.join(run.declaration.record_dir(run.request.cluster), FILE)
+
+
+def ask(run: Run, node: str, function: str, expected: type, *arguments: Any) -> Any:
+    """Return the response of a function of ``k8s_reboot``. Salt returns an error as text, which raises FormulaError."""
+    response = run.transport.call([node], f"k8s_reboot.{function}", *arguments).get(node, "no answer")
+    if not isinstance(response, expected):
+        raise FormulaError(f"{node}: {str(response).removeprefix('ERROR: ')}")
+    return response
+
+
+@dataclass(frozen=True)
+class CheckRestartable(Step):
+    title: str = "The cluster would survive a reboot"
+    part = "health"
+
+    def execute(self, run: Run) -> Result:
+        nodes = list(run.config["controllers"])
+        responses = dict.fromkeys(nodes, "no answer") | run.transport.call(nodes, "k8s_reboot.problems")
+        problems = {node: response if isinstance(response, list) else [str(response)] for node, response in responses.items()}
+        if errors := survey.grouped(problems):
+            raise FormulaError("\n".join([*errors, "Fix that before a reboot: `salt-run k8s_rollout.status` says how."]))
+        return Result("Passed.")
+
+
+@dataclass(frozen=True)
+class ApplyOwn(Apply):
+    """SLS of the operator's."""
+
+    prefix = ""
+
+
+@dataclass(frozen=True)
+class NodeStep(Step):
+    node: str
+    progress: Progress
+    part = "reboot"
+
+    def await_boot(self, run: Run) -> bool:
+        """Wait until the node answers and no reboot is under way. Returns whether it has booted; if not, it is started again."""
+        transport, timeout_s = run.transport, run.request.reboot.timeout_s
+        deadline = time.monotonic() + timeout_s
+
+        def give_up() -> bool:
+            return run.stop_requested() or time.monotonic() > deadline
+
+        while True:
+            # The transport would not ask a silent minion again, and would wait long for one that was alive.
+            transport.silent.discard(self.node)
+            transport.alive.discard(self.node)
+            response = transport.call([self.node], "k8s_reboot.status", timeout_s=CONTACT_S, give_up=give_up).get(self.node)
+            if isinstance(response, dict) and not response["pending"]:
+                break
+            if give_up():
+                transport.silent.add(self.node)
+                if run.stop_requested():
+                    raise Stopped
+                state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not answer"
+                raise FormulaError(
+                    f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Look at its console. "
+                    f"No other controller is rebooted until it serves. Then continue with `{self.progress.command}`."
+                )
+            time.sleep(POLL_S)
+        if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.node]:
+            return True
+        ask(run, self.node, "start", bool)
+        del self.progress.boot_ids[self.node]
+        self.progress.save(run)
+        return False
+
+
+@dataclass(frozen=True)
+class Reboot(NodeStep):
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        node = self.node
+        if run.test:
+            return Result(f"{node} would be drained and rebooted.", Outcome.PLANNED, changes={node: "reboot"})
+        boot_id = self.progress.boot_ids[node] = ask(run, node, "status", dict)["boot_id"]
+        self.progress.save(run)
+        # A response may be lost in the shutdown, so only the boot id tells what has happened.
+        responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="draining")
+        if (response := responses.get(node, True)) is not True:
+            raise FormulaError(f"{node} was not rebooted: {str(response).removeprefix('ERROR: ')}")
+        began = time.monotonic()
+        if not self.await_boot(run):
+            raise FormulaError(
+                f"{node} did not reboot, and its components were started again. See `journalctl -u kubernetes-reboot` there, "
+                f"then continue with `{self.progress.command}`."
+            )
+        return Result(f"{node} is back with a new boot id after {time.monotonic() - began:.0f} s.", changes={node: "reboot"})
+
+
+@dataclass(frozen=True)
+class Recover(NodeStep):
+    """For the node at which an earlier run ended."""
+
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result(f"{self.node} would be waited for, and its components started.", Outcome.PLANNED)
+        return Result("It has rebooted." if self.await_boot(run) else "It has not rebooted, and its components were started.")
+
+
+@dataclass(frozen=True)
+class Settle(NodeStep):
+    """Admission and load balancers need a moment after the gate."""
+
+    def execute(self, run: Run) -> Result:
+        if not run.test:
+            ask(run, self.node, "settle", bool)
+            time.sleep(run.config["rollout"]["turn"]["settle_s"])
+        return Result("Passed.")
+
+
+@dataclass(frozen=True)
+class MarkDone(NodeStep):
+    def execute(self, run: Run) -> Result:
+        self.progress.done.append(self.node)
+        if not run.test:
+            self.progress.save(run)
+        return Result("Noted.")
+
+
+@dataclass(frozen=True)
+class Finish(Step):
+    progress: Progress
+    part = "reboot"
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result("Nothing was changed.")
+        with suppress(FileNotFoundError):
+            os.unlink(_path(run))
+        rebooted = [node for node in self.progress.nodes if node in self.progress.boot_ids]
+        skipped = [node for node in self.progress.nodes if node not in rebooted]
+        lists = {"Rebooted": rebooted, "No reboot was required on": skipped}
+        summary = " ".join(f"{label} {', '.join(nodes)}." for label, nodes in lists.items() if nodes)
+        return Result(summary, summary=summary)

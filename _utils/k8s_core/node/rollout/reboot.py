@@ -1,0 +1,133 @@
+"""Take a controller out of service without a client that notices, and reboot it."""
+
+import contextlib
+import fcntl
+import os
+import shutil
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.model.config.rows import Components, NodeConfig, Row
+from k8s_core.model.config.schema import API
+from k8s_core.model.status import BootStatus
+from k8s_core.node.component import health, restart_lock, shared
+from k8s_core.node.etcd import etcdctl
+from k8s_core.system import files, https, pillar, processes, run
+
+BOOT_ID = "/proc/sys/kernel/random/boot_id"
+REQUIRED = "/run/reboot-required"
+UNIT = "kubernetes-reboot"
+DRAINING = f"/run/{UNIT}.lock"  # locked by the job that drains this node, which outlives a master that is killed
+UP = ("initializing", "starting", "running", "degraded", "maintenance")  # late in a shutdown, systemd answers nothing
+DELAY_S = 2  # in which the job's response reaches the master
+HANDOVER_S = 15
+
+
+def status() -> BootStatus:
+    # In the order in which a reboot passes through them, so that it cannot slip between two looks.
+    pending = (
+        _is_draining()
+        or "active" in processes.systemctl("is-active", f"{UNIT}.timer", f"{UNIT}.service", check=False).split()
+        or processes.systemctl("is-system-running", check=False).strip() not in UP
+    )
+    return {"boot_id": files.text(BOOT_ID).strip(), "pending": pending}
+
+
+def is_required() -> bool:
+    """Debian and Ubuntu leave a file. Red Hat's and SUSE's tool answers with its exit status."""
+    if os.path.exists(REQUIRED):
+        return True
+    return bool(shutil.which("needs-restarting") and run.program(["needs-restarting", "-r"]).returncode)
+
+
+def problems(config: NodeConfig) -> list[str]:
+    """Return what the health check finds. A backup that is overdue does not keep a node from returning."""
+    answers = health.answers(config)
+    return [f"{name}: {answer.message}" for name, answer in answers.items() if not answer.ok and not name.endswith("backup")]
+
+
+def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
+    """Drain this node, and let systemd reboot it in a moment. A repeated call does nothing. Raises FormulaError."""
+    if status() != {"boot_id": boot_id, "pending": False}:
+        return
+    with open(DRAINING, "w", encoding="ascii", opener=files.private) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        config = pillar.valid(pillar={**pillar.present_pillar(), **overrides})
+        rows = [config["components"][name] for name in ("etcd", API) if name in config["components"]]
+        with restart_lock.held(rows[0]) if rows and rows[0]["neighbours"] else contextlib.nullcontext() as holder:
+            for row in rows:
+                restart_lock.neighbours_ready(row)
+            if holder and not holder.runs():
+                raise FormulaError(f"the restart lock was lost while waiting; nothing was touched. {etcdctl.must_answer()}")
+            try:
+                _drain(config)
+                _schedule(_units(config))
+            except Exception as exc:
+                start(config)
+                raise FormulaError(f"{str(exc).rstrip('.')}. The components were started again.") from exc
+
+
+def start(config: NodeConfig) -> None:
+    """Start what a drain stops, and wait for none of it."""
+    processes.systemctl("reset-failed", *_units(config), check=False)
+    processes.systemctl("start", "--no-block", *_units(config))
+
+
+def _units(config: NodeConfig) -> list[str]:
+    return [*config["components"], *(shared.UNITS if config["endpoint"]["managed"] else ())]
+
+
+def _is_draining() -> bool:
+    with suppress(FileNotFoundError), open(DRAINING, encoding="ascii") as lock:
+        try:
+            fcntl.flock(lock, fcntl.LOCK_SH | fcntl.LOCK_NB)
+        except BlockingIOError as exc:
+            log_ignored(exc)
+            return True
+    return False
+
+
+def _drain(config: NodeConfig) -> None:
+    components = config["components"]
+    if "etcd" in components:
+        etcdctl.hand_over(components["etcd"])
+    if config["endpoint"]["managed"]:
+        _release_address(config["endpoint"], components[API])
+    _stop(components)
+
+
+def _stop(components: Components) -> None:
+    """Each stops while what it needs still serves. The API server's shutdown delay lets load balancers turn away from it."""
+    for name in ("kube-scheduler", "kube-controller-manager", API, "etcd"):
+        if name in components:
+            processes.systemctl("stop", f"{name}.service")
+
+
+def _release_address(endpoint: shared.Address, api: Row) -> None:
+    haproxy, keepalived = shared.UNITS
+    processes.systemctl("stop", f"{keepalived}.service")
+    deadline = time.monotonic() + HANDOVER_S
+    while api["neighbours"] and not _answers_elsewhere(endpoint, api):
+        if time.monotonic() > deadline:
+            advice = f"see `journalctl -u {keepalived}` there"
+            raise FormulaError(f"no other controller answers at {endpoint['address']} after {HANDOVER_S} s: {advice}")
+        time.sleep(0.2)
+    # This closes the connections that are left. A client that only listens, as a watch does, would not notice that they are dead.
+    processes.systemctl("stop", f"{haproxy}.service")
+
+
+def _answers_elsewhere(endpoint: shared.Address, api: Row) -> bool:
+    if not shared.is_here(endpoint["address"]):
+        with suppress(https.NoAnswer):
+            authority = os.path.join(api["home"], "live", "ca.crt")
+            return https.request(endpoint["address"], endpoint["port"], "/readyz", authority)["status"] < 500
+    return False
+
+
+def _schedule(units: list[str]) -> None:
+    """The service remains after its exit, as logind may delay the shutdown for a program that inhibits it."""
+    script = f"systemctl reboot || {{ systemctl start --no-block {' '.join(units)}; exit 1; }}"
+    timer = [f"--on-active={DELAY_S}", "--timer-property=AccuracySec=100ms"]
+    run.output(run.program(["systemd-run", f"--unit={UNIT}", "--collect", "--remain-after-exit", *timer, "sh", "-c", script]))

@@ -1,0 +1,182 @@
+"""A rolling reboot: how the master stops and resumes, and how a node drains. workflows.yaml has the order of the steps."""
+
+import contextlib
+import json
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+
+sys.path.append(str(Path(__file__).parent))
+from simulation import Cluster, Interruption
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.steps import reboot as steps
+from k8s_core.model.request import Reboot
+from k8s_core.model.result import Outcome
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.rollout import reboot
+
+NODES = ["c1", "c2", "c3"]
+PATCH = Reboot(sls=("site.patches",), timeout_s=0)
+
+
+@pytest.fixture
+def cluster(tmp_path, monkeypatch):
+    monkeypatch.setattr(steps, "POLL_S", 0)
+    cluster = Cluster(tmp_path / "pki", NODES)
+    assert cluster.run("deploy").errors == []
+    return cluster
+
+
+def run(cluster, interruption=None, options=PATCH, **arguments):
+    return cluster.run("reboot", interruption, reboot=options, **{"confirm": True, **arguments})
+
+
+def boots(cluster):
+    return [machine.boots for machine in cluster.machines.values()]
+
+
+def progress(cluster):
+    path = cluster.directory / steps.FILE
+    return json.loads(path.read_text()) if path.exists() else None
+
+
+@pytest.mark.parametrize("kind", ["stop", "kill", "fail"])
+def test_resumes_after_any_step(cluster, tmp_path, kind):
+    for after in range(len(run(cluster.copy(tmp_path / "whole")).steps)):
+        other = cluster.copy(tmp_path / str(after))
+        if run(other, Interruption(kind, after)).outcome is not Outcome.OK:
+            assert run(other).errors == []
+        assert (boots(other), progress(other), other.violations) == ([1, 1, 1], None, [])
+
+
+def test_stops_at_a_node_that_does_not_return(cluster):
+    cluster.machines["c2"].on_reboot = "hang"
+    command = "salt-run k8s_rollout.reboot sls=site.patches confirm=True"
+    for _ in range(2):
+        ((message, _),) = run(cluster).errors
+        assert (message.startswith("c2 "), command in message, boots(cluster)) == (True, True, [1, 1, 0])
+    assert (progress(cluster)["done"], progress(cluster)["command"]) == (["c1"], command)
+    assert run(cluster, confirm=False).outcome is Outcome.UNCONFIRMED
+    cluster.machines["c2"].responds = True
+    trace = run(cluster)
+    assert (trace.results[-1].summary, boots(cluster), cluster.violations) == ("Rebooted c1, c2, c3.", [1, 1, 1], [])
+
+
+def test_node_that_did_not_reboot_is_started(cluster):
+    cluster.machines["c1"].on_reboot = "stay"
+    assert run(cluster).outcome is Outcome.FAILED
+    assert (boots(cluster), cluster.running("etcd")) == ([0, 0, 0], {*NODES})
+
+
+def test_resume_starts_a_drained_node(cluster):
+    cluster.machines["c1"].on_reboot = "stay silent"
+    assert run(cluster).outcome is Outcome.FAILED
+    cluster.machines["c1"].responds, cluster.machines["c1"].on_reboot = True, "boot"
+    assert (run(cluster).errors, boots(cluster), cluster.violations) == ([], [1, 1, 1], [])
+
+
+def test_other_command_starts_over(cluster):
+    cluster.machines["c2"].on_reboot = "hang"
+    run(cluster)
+    cluster.machines["c2"].responds = True
+    trace = run(cluster, options=Reboot(nodes=("c1",)))
+    assert (trace.errors, boots(cluster), progress(cluster)) == ([], [2, 1, 0], None)
+    assert len([warning for result in trace.results for warning in result.warnings if "c2, c3" in warning]) == 1
+
+
+@pytest.mark.parametrize("arguments", [{"confirm": False}, {"test": True}])
+def test_preview_changes_nothing(cluster, arguments):
+    run(cluster, **arguments)
+    assert (boots(cluster), progress(cluster)) == ([0, 0, 0], None)
+
+
+@pytest.mark.parametrize(("count", "outage"), [(1, True), (2, True), (3, False)])
+def test_question_warns_of_an_outage(tmp_path, count, outage):
+    cluster = Cluster(tmp_path / "pki", NODES[:count])
+    cluster.run("deploy")
+    cluster.leader = "c1"
+    ((message, _),) = run(cluster, confirm=False).errors
+    assert (", ".join([*NODES[1:count], "c1"]) in message, "outage" in message) == (True, outage)
+
+
+class Node:
+    """Records the commands of a node. Those that contain ``failing`` fail."""
+
+    def __init__(self):
+        self.commands, self.failing, self.system = [], None, "running"
+
+    def program(self, command):
+        line = " ".join(command)
+        if command[1] not in ("is-active", "is-system-running", "reset-failed"):
+            self.commands.append(command[0] if command[0] == "systemd-run" else line.removeprefix("systemctl "))
+        failed = bool(self.failing) and self.failing in line
+        return subprocess.CompletedProcess(command, int(failed), self.system, "refused" * failed)
+
+
+@pytest.fixture
+def node(monkeypatch, tmp_path):
+    node, names = Node(), ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
+    rows = {name: {"name": name, "neighbours": {"c2": "10.8.0.2"}} for name in names}
+    config = {"components": rows, "endpoint": {"managed": True, "address": "10.8.0.100"}}
+    (tmp_path / "boot_id").write_text("first\n")
+    for module, name, value in [
+        (reboot, "BOOT_ID", str(tmp_path / "boot_id")),
+        (reboot, "DRAINING", str(tmp_path / "lock")),
+        (reboot, "REQUIRED", str(tmp_path / "required")),
+        (reboot, "_answers_elsewhere", lambda *_: node.failing != "address"),
+        (reboot, "HANDOVER_S", 0),
+        (reboot.run, "program", node.program),
+        (reboot.pillar, "present_pillar", dict),
+        (reboot.pillar, "valid", lambda pillar: config),
+        (reboot.restart_lock, "held", lambda row: node.commands.append("lock") or contextlib.nullcontext()),
+        (reboot.restart_lock, "neighbours_ready", lambda row: node.commands.append(f"ready {row['name']}")),
+        (reboot.etcdctl, "hand_over", lambda row: node.commands.append(f"hand over, pending {reboot.status()['pending']}")),
+    ]:
+        monkeypatch.setattr(module, name, value)
+    return node
+
+
+def test_drain_order(node):
+    reboot.reboot("first", {})
+    units = ["kubernetes-keepalived", "kubernetes-haproxy", "kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"]
+    assert node.commands == [
+        *("lock", "ready etcd", "ready kube-apiserver", "hand over, pending True"),
+        *(f"stop {unit}.service" for unit in units),
+        "systemd-run",
+    ]
+
+
+@pytest.mark.parametrize("failing", ["address", "stop kube-apiserver", "systemd-run"])
+def test_failed_drain_starts_everything(node, failing):
+    node.failing = failing
+    with pytest.raises(FormulaError):
+        reboot.reboot("first", {})
+    assert {"start", "etcd", "kube-apiserver", "kube-scheduler", "kubernetes-keepalived"} <= {*node.commands[-1].split()}
+    assert reboot.status() == {"boot_id": "first", "pending": False}
+
+
+@pytest.mark.parametrize(("boot_id", "system"), [("earlier", "running"), ("first", "stopping"), ("first", "")])
+def test_repeated_job_does_nothing(node, boot_id, system):
+    node.system = system
+    reboot.reboot(boot_id, {})
+    assert node.commands == []
+
+
+@pytest.mark.parametrize(
+    ("file", "tool", "required"), [(True, None, True), (False, None, False), (False, 0, False), (False, 1, True)]
+)
+def test_is_required(node, monkeypatch, file, tool, required):
+    if file:
+        Path(reboot.REQUIRED).touch()
+    monkeypatch.setattr(reboot.shutil, "which", lambda name: tool is not None)
+    node.failing = tool and "needs-restarting"
+    assert reboot.is_required() is required
+
+
+def test_overdue_backup_is_no_problem(monkeypatch):
+    answers = {name: Answer(name == "etcd", "message") for name in ("etcd", "disk", "last backup", "last proven backup")}
+    monkeypatch.setattr(reboot.health, "answers", lambda config: answers)
+    assert reboot.problems({}) == ["disk: message"]
