@@ -7,7 +7,9 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.model.config.schema import API
 from k8s_core.model.status import BootStatus
+from k8s_core.node.component import admission
 from k8s_core.node.rollout import reboot
 from k8s_core.system import pillar
 
@@ -41,4 +43,6 @@ def start() -> bool:
 
 def settle() -> bool:
     """Wait until an API server that has just started admits what the others do."""
+    if api := pillar.components(fresh=True).get(API):
+        admission.wait(api)
     return True

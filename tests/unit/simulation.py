@@ -46,6 +46,9 @@ RESPONSES = {  # that do not depend on the node, by function
     "k8s_review.listed": {},
     "k8s_upgrade.usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
     "k8s_upgrade.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
+    "k8s_reboot.problems": [],
+    "k8s_reboot.required": True,
+    "k8s_reboot.settle": True,
 }
 public_keys = functools.cache(pem.public_keys)
 
@@ -72,6 +75,8 @@ class Machine:
     live: dict = field(default_factory=dict)  # generations by component
     running: set = field(default_factory=set)
     responds: bool = True
+    boots: int = 0
+    on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
 
 
 class Refused(Exception):
@@ -143,7 +148,8 @@ class Cluster:
 
     def run(self, workflow, interruption=None, **arguments):
         request, trace = Request(Workflow(workflow), **arguments), Trace(interruption, self._read_shares)
-        run = Run(request, self.config, SimpleNamespace(formula=FORMULA), self, lambda: trace.is_due("stop"))
+        declaration = SimpleNamespace(formula=FORMULA, record_dir=lambda cluster: str(self.directory))
+        run = Run(request, self.config, declaration, self, lambda: trace.is_due("stop"))
         plan = Plan("The workflow is planned", lambda _: WORKFLOWS[request.workflow].steps(self.config, request))
         self.trace, self.rehearsed = trace, {}
         keys = {"_list": lambda opts: self.salt_keys, "reject": lambda opts, node: self.rejected.add(node)}
@@ -262,9 +268,23 @@ class Cluster:
             "service.status": lambda node, name, **_: name in self.machines[node].running,
             "k8s_component.start": lambda node, **_: self.machines[node].running.update(self.machines[node].live) or [],
             "k8s_controller.survey": self._survey,
+            "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
+            "k8s_reboot.start": lambda node, **_: self.machines[node].running.update(self.machines[node].live) or True,
+            "k8s_reboot.begin": self._reboot,
             "k8s_controller.report": lambda node, **_: {"kube_system": "uid", "members": self._declared_members()},
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
         return {node: handlers[function](node, *arguments, **keywords) for node in self._responding(nodes)}
+
+    def _reboot(self, node, boot_id, overrides, **_):
+        if down := [other for other in self.nodes if other not in self._responding(self.running(API))]:
+            self.violations.append(f"{node} was rebooted while {down} did not serve")
+        machine = self.machines[node]
+        machine.responds = machine.on_reboot in ("boot", "stay")
+        if machine.on_reboot.startswith("stay"):
+            machine.running.clear()
+        else:
+            machine.boots += 1
+        return True
 
     def _declared_members(self):
         return {node: member for node, member in self.members.items() if node in self.nodes}

@@ -12,7 +12,7 @@ from simulation import Cluster, Interruption, Machine, address
 
 from k8s_core.master.steps import backup
 from k8s_core.master.steps.nodes import Apply
-from k8s_core.model.request import Worker
+from k8s_core.model.request import Reboot, Worker
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system.pki import kubeconfig
 
@@ -43,6 +43,7 @@ DETAILS = {  # the fields that the table shows of a step
     "CheckPods": ["pause"],
     "IssueCertificates": ["force", "dropped"],
     "ProveBackup": ["source"],
+    "Reboot": ["node"],
     "RefreshBackupKeys": ["keys_only"],
     "RejectMinion": ["minion"],
     "ReplaceKeys": ["names"],
@@ -115,7 +116,8 @@ def test_steps(name, tmp_path, monkeypatch, authorities):
         monkeypatch.setattr(step, "execute", lambda self, run: Result())
     workflow, case = name.partition(":")[0], CASES[name]
     cluster = prepare(tmp_path / "pki", workflow, case, authorities["etcd"])
-    trace = cluster.run(workflow, **case.get("arguments", {}))
+    arguments = case.get("arguments", {})
+    trace = cluster.run(workflow, **{**arguments, "reboot": Reboot(**arguments.get("reboot", {}))})
     assert [describe(step, cluster.config) for step in trace.steps] == flat(case["steps"]), trace.errors
     assert trace.outcome is Outcome[case.get("outcome", "ok").upper()], trace.errors
     assert cluster.violations == []

@@ -394,6 +394,38 @@ migrate:
     outcome: failed
     steps: [Survey, BackUpFirst required]
 
+reboot:
+  question:
+    outcome: unconfirmed
+    steps: [&checked [Survey, health on c1 c2 c3, CheckRestartable], Report]
+  leader last:
+    leader: c1
+    arguments: {confirm: true}
+    steps:
+      - [*checked, Reboot c2, health on c2, Settle, MarkDone, Reboot c3, health on c3, Settle, MarkDone]
+      - [Reboot c1, health on c1, Settle, MarkDone, Finish]
+  one node with an SLS:
+    arguments: {confirm: true, reboot: {nodes: [c2], sls: [site.patches]}}
+    steps: [*checked, site.patches on c2, health on c2, CheckRestartable, Reboot c2, health on c2, Settle, MarkDone, Finish]
+  not required:
+    responses: {k8s_reboot.required: false}
+    arguments: {confirm: true, reboot: {nodes: [c2], if_required: true}}
+    steps: [*checked, Report, MarkDone, Finish]
+  unknown node:
+    arguments: {confirm: true, reboot: {nodes: [c2, c4]}}
+    outcome: failed
+    steps: [Report]
+  stopped component:
+    stopped: {c3: [kube-scheduler]}
+    arguments: {confirm: true}
+    outcome: failed
+    steps: [Survey, health on c1 c2 c3]
+  would not restart:
+    responses: {k8s_reboot.problems: ["disk: full"]}
+    arguments: {confirm: true}
+    outcome: failed
+    steps: *checked
+
 backup:
   with a silent controller:
     silent: [c2]
