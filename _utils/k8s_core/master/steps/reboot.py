@@ -90,7 +90,8 @@ class NodeStep(Step):
             # The transport would not ask a silent minion again, and would wait long for one that was alive.
             transport.silent.discard(self.node)
             transport.alive.discard(self.node)
-            response = transport.call([self.node], "k8s_reboot.status", timeout_s=CONTACT_S, give_up=give_up).get(self.node)
+            responses = transport.call([self.node], "k8s_reboot.status", activity="booting", timeout_s=CONTACT_S, give_up=give_up)
+            response = responses.get(self.node)
             if isinstance(response, dict) and not response["pending"]:
                 break
             if give_up():
@@ -131,7 +132,7 @@ class Reboot(NodeStep):
                 f"{node} did not reboot, and its components were started again. See `journalctl -u kubernetes-reboot` there, "
                 f"then continue with `{self.progress.command}`."
             )
-        return Result(f"{node} is back with a new boot id after {time.monotonic() - began:.0f} s.", changes={node: "reboot"})
+        return Result(f"It is back with a new boot id after {time.monotonic() - began:.0f} s.", changes={node: "reboot"})
 
 
 @dataclass(frozen=True)
