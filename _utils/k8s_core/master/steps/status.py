@@ -19,7 +19,7 @@ from k8s_core.model.status import Diagnosis
 from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
 
-CHECKS_S, FIRST_CONTACT_S, JOB_S = 7.5, 8, 11.5  # the command answers within 15 s
+CHECKS_S, JOB_S = 9, 11.5  # the command answers within 15 s
 
 
 def diagnose(run: Run, quick: bool) -> tuple[dict[str, Diagnosis], list[Problem]]:
@@ -30,7 +30,6 @@ def diagnose(run: Run, quick: bool) -> tuple[dict[str, Diagnosis], list[Problem]
         nodes,
         "k8s_controller.diagnose",
         CHECKS_S if quick else None,
-        timeout_s=FIRST_CONTACT_S,
         give_up=lambda: run.stop_requested() or quick and time.monotonic() > deadline,
     )
     reports = {node: cast(Diagnosis, report) for node, report in responses.items() if isinstance(report, dict)}

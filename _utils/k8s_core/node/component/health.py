@@ -99,11 +99,9 @@ def _machine(cfg: NodeConfig) -> Rows:
 
 def _host(cfg: NodeConfig) -> Rows:
     live = {name: row for name, row in cfg["components"].items() if disk.links(row["home"])["live"]}
-    findings = [Finding(Cause.HOST_SETTING, error, "findmnt --df") for error in host.unfit(live)]
+    findings = [Finding(Cause.HOST_SETTING, error, "findmnt --df") for error in (host.unfit(live) if live else ())]
     findings += [Finding(Cause.HOST_SETTING, error, "systemctl list-unit-files --state=masked") for error in units.masked(live)]
-    for row in live.values():
-        findings += inherited.new_settings(row) + inherited.damaged_files(row)
-    return _numbered("host", findings)
+    return _numbered("host", findings + inherited.findings(live))
 
 
 def _objects(cfg: NodeConfig) -> Rows:

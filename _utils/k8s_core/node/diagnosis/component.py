@@ -39,7 +39,7 @@ def cause(row: Row) -> Finding | None:
         if finding := _of_etcd(row) if row["name"] == "etcd" else _of_kubernetes(row):
             return finding
     if processes.of_unit(row["name"]).state != "inactive":
-        for variable, origin in inherited.variables(row).items():
+        for variable, origin in inherited.variables(row, inherited.environment()).items():
             detail = f"{row['name']} fails, and inherits {variable} from systemd. {inherited.removal(variable)}"
             return Finding(Cause.HOST_SETTING, detail, origin)
     return None

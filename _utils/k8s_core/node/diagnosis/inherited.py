@@ -5,13 +5,15 @@ import os
 import pwd
 import re
 import time
+from collections.abc import Mapping
 
 from k8s_core.errors import suppress
 from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.component import process
 from k8s_core.node.generation import disk
 from k8s_core.system import files, processes
+from k8s_core.system.processes import Process
 
 # Variables that change what a component does. Their values may be secret.
 VARIABLE = re.compile(r"\b((?i:https?_proxy|all_proxy)|GO(?:MEMLIMIT|MAXPROCS|GC|DEBUG)|KUBE_\w+|SSL_CERT_\w+|ETCD_\w+)=")
@@ -20,12 +22,26 @@ DROP_INS = ("/etc/systemd/system/{}.d/*.conf", "/run/systemd/system/{}.d/*.conf"
 READ = re.compile(r".*(-file|config)")  # flags that name a file which the process reads when it starts
 
 
-def variables(row: Row) -> dict[str, str]:
-    """Return the variables that the host gives to a new process and the unit does not declare, each with its origin."""
+def findings(components: Components) -> list[Finding]:
+    """``components`` are those that are installed."""
+    sources, results = environment() if components else {}, list[Finding]()
+    for row in components.values():
+        unit = processes.of_unit(row["name"])
+        results += _new_settings(row, unit, sources) + _damaged_files(row, unit)
+    return results
+
+
+def environment() -> dict[str, str]:
+    """Return what systemd sets for every service, by the command that shows it."""
     sources = {"systemctl show-environment": processes.systemctl("show-environment", check=False)}
     for pattern in (*MANAGER, *(directory.format("service") for directory in DROP_INS)):
         for path in glob.glob(pattern):
             sources[f"cat {path}"] = "\n".join(re.findall(r"^\s*(?:Default)?Environment=.*", files.text(path), re.M))
+    return sources
+
+
+def variables(row: Row, sources: Mapping[str, str]) -> dict[str, str]:
+    """Return the variables that the host gives to a new process and the unit does not declare, each with its origin."""
     service = row["unit"]["Service"]
     declared = f"{service.get('Environment', '')} {service.get('UnsetEnvironment', '')}"
     return {
@@ -36,16 +52,16 @@ def variables(row: Row) -> dict[str, str]:
     }
 
 
-def new_settings(row: Row) -> list[Finding]:
+def _new_settings(row: Row, unit: Process, sources: Mapping[str, str]) -> list[Finding]:
     """Return the variables and drop-ins with which the component has not run yet."""
-    unit, name = processes.of_unit(row["name"]), row["name"]
+    name = row["name"]
     if not unit.pid or not unit.started:
         return []
-    environment = {entry.partition("=")[0] for entry in files.text(f"/proc/{unit.pid}/environ").split("\0")}
+    present = {entry.partition("=")[0] for entry in files.text(f"/proc/{unit.pid}/environ").split("\0")}
     findings = [
         Finding(Cause.HOST_SETTING, f"After a restart, components inherit {variable} from systemd. {removal(variable)}", origin)
-        for variable, origin in variables(row).items()
-        if variable not in environment
+        for variable, origin in variables(row, sources).items()
+        if variable not in present
     ]
     started = time.time() - time.monotonic() + unit.started
     for path in (path for pattern in DROP_INS for path in sorted(glob.glob(pattern.format(f"{name}.service")))):
@@ -59,20 +75,18 @@ def removal(variable: str) -> str:
     return f"Remove it (`systemctl unset-environment {variable}`, and from its file), or declare it in the component's unit."
 
 
-def damaged_files(row: Row) -> list[Finding]:
+def _damaged_files(row: Row, unit: Process) -> list[Finding]:
     name, home = row["name"], row["home"]
-    if not (live := disk.links(home)["live"]):
-        return []
-    errors, binary = [], disk.binary(home)
+    errors, binary, live = [], disk.binary(home), disk.links(home)["live"] or ""
     if binary and not os.access(binary.path, os.X_OK):
         errors.append(f"{binary.path} is missing or not executable")
     if disk.digest_of(disk.read(f"{home}/generations/{live}")) != disk.digest_in(live):
         errors.append(f"the files in {home}/live were changed")
     elif process.unit_differs(row):
         errors.append("its unit was changed")
-    elif not processes.of_unit(name).enabled and any(row["unit"].get("Install", {}).values()):
+    elif not unit.enabled and any(row["unit"].get("Install", {}).values()):
         errors.append("its unit is not enabled")
-    if not _has_account(name):
+    if not _has_account(unit.user or "root"):
         errors.append("its account is gone")
     findings = [Finding(Cause.DAMAGED_FILES, f"{name}: {'; '.join(errors)}.")] if errors else []
     for flag, path in disk.flags(home).items():
@@ -83,8 +97,7 @@ def damaged_files(row: Row) -> list[Finding]:
     return findings
 
 
-def _has_account(name: str) -> bool:
-    user = processes.of_unit(name).user or "root"
+def _has_account(user: str) -> bool:
     with suppress(KeyError):
         return user.isdigit() or bool(pwd.getpwnam(user))
     return False
