@@ -52,6 +52,7 @@ class Advice(NamedTuple):
     hides: tuple[Cause, ...] = ()  # its usual consequences
 
 
+LOG = "Its log: "
 RUN = "salt-run k8s_rollout."
 JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
 DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A controller is gone"
@@ -139,7 +140,8 @@ class Finding(NamedTuple):
 
     def explain(self, node: str, message: str = "") -> str:
         """Return ``message`` with what it lacks of the cause, and the next command, in one line."""
-        problem = self._replace(detail="" if self.detail in message else self.detail).problem(node)
+        is_quoted = self.detail.removeprefix(LOG) in message
+        problem = self._replace(detail="" if is_quoted else self.detail).problem(node)
         sentences = [f"{text.rstrip('.')}." for text in (message, problem["message"]) if text]
         return " ".join([*sentences, f"Next: `{problem['next']}` ({problem['runbook']})"])
 

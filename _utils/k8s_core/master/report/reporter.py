@@ -131,7 +131,7 @@ class Reporter:
         record["nodes"] = [*dict.fromkeys([*(run.config["controllers"] if surveyed else ()), *record["nodes"]])]
         record["certificates"] = {node: expiry.judged(health["certificates"]) for node, health in run.health.items()}
         with suppress(OSError, ValueError):
-            record["certificates"]["master"] = _master_certificates(run.config["pki"]["directory"])
+            record["certificates"]["master"] = master_certificates(run.config["pki"]["directory"])
         self._recorder.end(outcome, time.time())
         if record["result"] in ("failed", "stopped") and not run.test:
             serving = {node: run.health[node]["serving"] for node in record["nodes"] if node in run.health}
@@ -173,7 +173,7 @@ class Reporter:
         )
 
 
-def _master_certificates(root: str) -> dict[str, Any]:
+def master_certificates(root: str) -> dict[str, Any]:
     shares = glob.glob(f"hosts/*/{workers.KEY}", root_dir=root)
     parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *shares)}
     return {part: certificates for part, certificates in parts.items() if certificates}

@@ -6,11 +6,11 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, cast
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master import minion_keys
 from k8s_core.master.backup import catalog, restoring
 from k8s_core.master.pki import rotation
-from k8s_core.master.report import status, store, summary
+from k8s_core.master.report import reporter, status, store, summary
 from k8s_core.master.step import Run, Step
 from k8s_core.model import backup, causes
 from k8s_core.model.causes import Cause, Finding, Problem
@@ -65,6 +65,8 @@ class ShowStatus(Step):
         copies = catalog.copies(run, [catalog.MASTER])[0]
         for node, report in reports.items():
             copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), {})
+        with suppress(OSError, ValueError):
+            reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
         overview = status.overview(list(run.config["controllers"]), reports, copies, [*_unfinished(run)])
         text = status.screen(overview, problems, time.time())
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})

@@ -8,7 +8,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.model import net
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.causes import LOG, Cause, Finding
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.types import Answer, Survey
@@ -31,7 +31,7 @@ def failure(row: Row, complaint: str) -> Finding | None:
     if members.of_another(row, cluster):
         return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(row)} at this node.")
     if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint):
-        return Finding(Cause.MEMBER_DAMAGED, f"Its log: {complaint}")
+        return Finding(Cause.MEMBER_DAMAGED, LOG + complaint)
     return broken(row, cluster)
 
 
