@@ -50,6 +50,7 @@ JSON_SOURCES = {
     "k8s_etcd.members": [f"{CORE}/etcd/members.py:status"],
     "k8s_etcd.members.members": [f"{CORE}/etcd/types.py:Member"],
     "k8s_health.status": [f"{CORE}/component/health.py:{name}" for name in ("status", "answers", "_own")]
+    + [f"{CORE}/node/component/health.py:{name}" for name in ("_machine", "_members", "_endpoint", "_clock")]
     + [f"{CORE}/node/backup/scheduled.py:checks", "_modules/k8s_health.py:status"],
     "k8s_rollout.fleet": [
         f"{CORE}/master/workflows/fleet.py:deploy",
@@ -138,7 +139,7 @@ def definitions(root: Path, source: str) -> list[Any]:
 
 
 def field_names(definition: ast.AST) -> list[str]:
-    """Return the fields of a TypedDict, the strings of a tuple, or the keys that a function puts into dictionaries."""
+    """Return the fields of a TypedDict, the strings of a tuple, or the keys that a function puts into dictionaries or yields."""
     keys: list[Any] = []
     if isinstance(definition, ast.ClassDef):
         return [ast.unparse(node.target) for node in definition.body if isinstance(node, ast.AnnAssign)]
@@ -151,6 +152,10 @@ def field_names(definition: ast.AST) -> list[str]:
             keys.append(node.key)
         elif isinstance(node, ast.Subscript) and isinstance(node.ctx, ast.Store) and ast.unparse(node.value) != "__context__":
             keys.append(node.slice)
+        elif isinstance(node, ast.Yield) and isinstance(node.value, ast.Tuple):
+            keys.append(node.value.elts[0])
+        elif isinstance(node, ast.Call) and ast.unparse(node.func) == "_numbered":
+            keys.append(ast.JoinedStr([node.args[0], ast.Constant(" (*)")]))
     templates = [key.values if isinstance(key, ast.JoinedStr) else [key] for key in keys]
     names = ["".join(str(part.value) if isinstance(part, ast.Constant) else "*" for part in parts) for parts in templates]
     return [name for name in names if name != "*"]
