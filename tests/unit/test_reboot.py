@@ -87,9 +87,9 @@ def test_other_command_starts_over(cluster):
     assert len([warning for result in trace.results for warning in result.warnings if "c2, c3" in warning]) == 1
 
 
-@pytest.mark.parametrize("arguments", [{"confirm": False}, {"test": True}])
-def test_preview_changes_nothing(cluster, arguments):
-    run(cluster, **arguments)
+@pytest.mark.parametrize(("arguments", "summary"), [({"confirm": False}, ""), ({"test": True}, "Would reboot c1, c2, c3.")])
+def test_preview_changes_nothing(cluster, arguments, summary):
+    assert run(cluster, **arguments).results[-1].summary == summary
     assert (boots(cluster), progress(cluster)) == ([0, 0, 0], None)
 
 

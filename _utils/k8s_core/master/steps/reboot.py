@@ -119,6 +119,7 @@ class Reboot(NodeStep):
     def execute(self, run: Run) -> Result:
         node = self.node
         if run.test:
+            self.progress.boot_ids[node] = ""  # for the summary; a test run saves nothing
             return Result(f"{node} would be drained and rebooted.", Outcome.PLANNED, changes={node: "reboot"})
         boot_id = self.progress.boot_ids[node] = ask(run, node, "status", dict)["boot_id"]
         self.progress.save(run)
@@ -173,12 +174,11 @@ class Finish(Step):
     part = "reboot"
 
     def execute(self, run: Run) -> Result:
-        if run.test:
-            return Result("Nothing was changed.")
-        with suppress(FileNotFoundError):
-            os.unlink(_path(run))
+        if not run.test:
+            with suppress(FileNotFoundError):
+                os.unlink(_path(run))
         rebooted = [node for node in self.progress.nodes if node in self.progress.boot_ids]
         skipped = [node for node in self.progress.nodes if node not in rebooted]
-        lists = {"Rebooted": rebooted, "No reboot was required on": skipped}
+        lists = {"Would reboot" if run.test else "Rebooted": rebooted, "No reboot is required on": skipped}
         summary = " ".join(f"{label} {', '.join(nodes)}." for label, nodes in lists.items() if nodes)
         return Result(summary, summary=summary)
