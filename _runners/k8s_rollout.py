@@ -584,12 +584,19 @@ def restore(
 
 
 @RUNNER.command()
-def status(cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None) -> Record:
+def status(
+    cluster: OptionalName = None,
+    timeout_s: Seconds = request.STATUS_S,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
     """
     Show the cluster on one screen, and each problem with its cause and the next command. It changes nothing.
 
     cluster
         Its name. Without it, a master with several clusters prints a line for each.
+    timeout_s
+        How long the controllers may take (default 12). Checks that take longer are a problem.
     saltenv, pillarenv
         See ``deploy``.
 
@@ -601,7 +608,7 @@ def status(cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv
 
         salt-run k8s_rollout.status
     """
-    wanted, declaration = _prepare(Workflow.STATUS, cluster, None, True, saltenv, pillarenv)
+    wanted, declaration = _prepare(Workflow.STATUS, cluster, None, True, saltenv, pillarenv, timeout_s=timeout_s)
     if not cluster and len(clusters.names(declaration.stored)) > 1:
         return RUNNER.answer(several.status(wanted, declaration))
     return RUNNER.answer(commands.query(wanted, declaration))

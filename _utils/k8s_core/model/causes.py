@@ -106,7 +106,7 @@ TABLE = {
     Cause.ENDPOINT: Advice("", RUN + "deploy", "The shared address has several holders, or none"),
     Cause.BACKUP: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u {subject}'", STALE),
     Cause.BACKUP_UNPROVEN: Advice("", RUN + "drill", STALE),
-    Cause.TIMEOUT: Advice("", "salt {node} k8s_health.status", DOWN),
+    Cause.TIMEOUT: Advice("", RUN + "status timeout_s=60", DOWN),
 }
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
 OF_THE_CLUSTER = (Cause.UNREADABLE_OBJECT, Cause.RBAC_DEFAULTS, Cause.WEBHOOK)  # whichever generation runs

@@ -24,6 +24,7 @@ ARGUMENTS: dict[str, arguments.Parser] = {
 OVERRIDABLE = {"rollout", "pki", "admin", "backups", "worker"}
 # Overrides travel under a key of their own, so that Salt's settings for merging pillars do not apply to them.
 OVERRIDES = "kubernetes_controller_overrides"
+STATUS_S = 12  # with the start of salt-run, the status takes at most 15 s
 RESTART_LOCK = "turn"  # in ``rollout:ignore``
 
 
@@ -107,6 +108,7 @@ class Request:
     reboot: Reboot = Reboot()
     user: User | None = None
     path: str = ""  # of the file that the command writes
+    timeout_s: int = STATUS_S  # for the controllers to report their status
 
 
 @dataclass(frozen=True)

@@ -1,5 +1,6 @@
 """Steps that diagnose the cluster, and repair it."""
 
+import math
 import os
 import time
 from collections.abc import Iterator, Mapping
@@ -19,18 +20,18 @@ from k8s_core.model.status import Diagnosis
 from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
 
-CHECKS_S, JOB_S = 9, 11.5  # the command answers within 15 s
+RETURN_S = 2.5  # for a job to reach a minion, and its response the master
 
 
-def diagnose(run: Run, quick: bool) -> tuple[dict[str, Diagnosis], list[Problem]]:
+def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
     """Ask all controllers in one job."""
-    nodes, deadline = list(run.config["controllers"]), time.monotonic() + JOB_S
+    nodes, deadline = list(run.config["controllers"]), time.monotonic() + (timeout_s or math.inf)
     pillar.forget(run.transport.opts, nodes)
     responses = run.transport.call(
         nodes,
         "k8s_controller.diagnose",
-        CHECKS_S if quick else None,
-        give_up=lambda: run.stop_requested() or quick and time.monotonic() > deadline,
+        timeout_s and max(timeout_s - RETURN_S, 1),
+        give_up=lambda: run.stop_requested() or time.monotonic() > deadline,
     )
     reports = {node: cast(Diagnosis, report) for node, report in responses.items() if isinstance(report, dict)}
     findings = [(node, finding) for node in nodes for finding in _findings(run, node, responses)]
@@ -61,7 +62,7 @@ class ShowStatus(Step):
     part = "status"
 
     def execute(self, run: Run) -> Result:
-        reports, problems = diagnose(run, quick=True)
+        reports, problems = diagnose(run, run.request.timeout_s)
         copies = catalog.copies(run, [catalog.MASTER])[0]
         for node, report in reports.items():
             copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), {})
@@ -92,7 +93,7 @@ class Diagnose(Step):
     part = "status"
 
     def execute(self, run: Run) -> Result:
-        run.cluster.problems = diagnose(run, quick=False)[1]
+        run.cluster.problems = diagnose(run, None)[1]
         return Result(f"{summary.count(run.cluster.problems, 'problem')}.", fields={"problems": run.cluster.problems})
 
 
