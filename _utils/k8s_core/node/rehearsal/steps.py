@@ -80,7 +80,8 @@ def _fails_as_live(components: Components, name: str) -> str:
     if name not in live or not endpoint.serves(components[name]):  # then the change may be meant to repair it
         return ""
     if name == API and (findings := cluster.findings(components[API], [cluster.unreadable_object])):
-        return findings[0].explain(components[API]["minion"], "The live API server has the same fault")
+        first = min([components[API]["minion"], *components[API]["neighbours"]])  # the same text on all controllers
+        return findings[0].explain(first, "The live API server has the same fault")
     needed = {other: live[other] for other in live if other == name or other not in API_CLIENTS and name != "etcd"}
     with suppress(CommandExecutionError):
         try:

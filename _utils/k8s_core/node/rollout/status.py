@@ -10,6 +10,7 @@ from cryptography import x509
 
 from k8s_core.errors import log_ignored
 from k8s_core.model import result
+from k8s_core.model.causes import OF_THE_CLUSTER
 from k8s_core.model.config.rows import Components, NodeConfig
 from k8s_core.model.config.schema import API
 from k8s_core.model.etcd import transition
@@ -51,13 +52,19 @@ def survey(known: transition.Known | None, lost: Collection[str], compare: Mappi
         housekeeping.run(config["components"])
     status.update(_components(config))
     if compare is not None and status["live"]:
-        status["notes"] = [*status["notes"], *(risk.explain(__opts__["id"]) for risk in risks(config))]
+        status["notes"] = [*status["notes"], *_risks(config)]
     status["member"] = members.standing(known, lost) if known is not None else {}
     if compare is not None and not status["due"] and not status["errors"]:
         # A test run cannot disturb another state run, so it need not wait for one.
         options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(compare), **pillar.named_environment()}
         status["converged"] = result.converged(__salt__["state.sls"](BESIDE_COMPONENTS, **options))
     return status
+
+
+def _risks(config: NodeConfig) -> list[str]:
+    """All controllers word a fault of the cluster alike, so that the master prints it once."""
+    first = min(config["controllers"])
+    return [risk.explain(first if risk.cause in OF_THE_CLUSTER else __opts__["id"]) for risk in risks(config)]
 
 
 def wait_for_state_runs() -> None:
