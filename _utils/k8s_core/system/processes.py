@@ -120,10 +120,12 @@ def restart(name: str) -> None:
 
 def journal(name: str, since: float | None = None) -> list[str]:
     """Return the last lines that a unit logged, from ``since`` on (in seconds of ``time.monotonic``)."""
-    command = ["journalctl", "--no-pager", "-o", "cat", "-n", "300", "-u", f"{name}.service"]
+    # Without --reverse, --since makes -n count from the oldest line.
+    command = ["journalctl", "--no-pager", "--reverse", "-o", "cat", "-n", "300", "-u", f"{name}.service"]
     if since:
         command.append(f"--since=@{int(time.time() - time.monotonic() + since)}")
-    return [line for line in run.program(command).stdout.splitlines() if line[:1].strip()]  # help texts are indented
+    lines = run.program(command).stdout.splitlines()
+    return [line for line in reversed(lines) if line[:1].strip()]  # help texts are indented
 
 
 def complaint(name: str, since: float | None = None) -> str:
