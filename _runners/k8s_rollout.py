@@ -726,7 +726,9 @@ def support(
 
         salt-run k8s_rollout.support
     """
-    prepared = _prepare(Workflow.SUPPORT, cluster, None, True, saltenv, pillarenv, path=os.path.abspath(path) if path else "", timeout_s=60)
+    prepared = _prepare(
+        Workflow.SUPPORT, cluster, None, True, saltenv, pillarenv, path=os.path.abspath(path) if path else "", timeout_s=60
+    )
     return RUNNER.answer(commands.query(*prepared))
 
 

@@ -198,7 +198,7 @@ def test_restart_risks_are_reported(cluster, healthy):
     node = cluster.lab.node("controller-2")
     node.exec(["systemctl", "set-environment", "HTTPS_PROXY=http://user:hidden@127.0.0.1:9"])
     entry, plan = problem(cluster, "HostSetting"), run(cluster, "plan")
-    new_master.run(node, re.search(r"`(systemctl unset-environment \w+)`", entry["message"])[1])
+    follow(cluster, entry["next"])
     assert entry["nodes"] == [node.name]
     assert "HTTPS_PROXY" in plan.stdout + plan.stderr
     assert "hidden" not in plan.stdout + plan.stderr + str(entry)

@@ -62,8 +62,9 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None) -> dict[str, Answer
 
 
 def risks(cfg: NodeConfig) -> list[Finding]:
-    """Return what the running components tolerate, on this machine and in the cluster."""
-    return [answer.finding for _, answer in itertools.chain(_host(cfg), _objects(cfg)) if answer.finding]
+    """Return what the running components tolerate, on this machine and in the cluster, and no rollout repairs."""
+    findings = [answer.finding for _, answer in itertools.chain(_host(cfg), _objects(cfg))]
+    return [finding for finding in findings if finding and finding.cause is not Cause.DAMAGED_FILES]
 
 
 def _failed(finding: Finding) -> Answer:

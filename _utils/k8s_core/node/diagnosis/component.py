@@ -40,8 +40,7 @@ def cause(row: Row) -> Finding | None:
             return finding
     if processes.of_unit(row["name"]).state != "inactive":
         for variable, origin in inherited.variables(row, inherited.environment()).items():
-            detail = f"{row['name']} fails, and inherits {variable} from systemd. {inherited.removal(variable)}"
-            return Finding(Cause.HOST_SETTING, detail, origin)
+            return inherited.inheritance(f"{row['name']} fails, and inherits", variable, origin)
     return None
 
 

@@ -32,11 +32,11 @@ def findings(components: Components) -> list[Finding]:
 
 
 def environment() -> dict[str, str]:
-    """Return what systemd sets for every service, by the command that shows it."""
-    sources = {"systemctl show-environment": processes.systemctl("show-environment", check=False)}
+    """Return what systemd sets for every service, by its file; "" stands for what systemd has now."""
+    sources = {"": processes.systemctl("show-environment", check=False)}
     for pattern in (*MANAGER, *(directory.format("service") for directory in DROP_INS)):
         for path in glob.glob(pattern):
-            sources[f"cat {path}"] = "\n".join(re.findall(r"^\s*(?:Default)?Environment=.*", files.text(path), re.M))
+            sources[path] = "\n".join(re.findall(r"^\s*(?:Default)?Environment=.*", files.text(path), re.M))
     return sources
 
 
@@ -59,7 +59,7 @@ def _new_settings(row: Row, unit: Process, sources: Mapping[str, str]) -> list[F
         return []
     present = {entry.partition("=")[0] for entry in files.text(f"/proc/{unit.pid}/environ").split("\0")}
     findings = [
-        Finding(Cause.HOST_SETTING, f"After a restart, components inherit {variable} from systemd. {removal(variable)}", origin)
+        inheritance("After a restart, components inherit", variable, origin)
         for variable, origin in variables(row, sources).items()
         if variable not in present
     ]
@@ -71,8 +71,11 @@ def _new_settings(row: Row, unit: Process, sources: Mapping[str, str]) -> list[F
     return findings
 
 
-def removal(variable: str) -> str:
-    return f"Remove it (`systemctl unset-environment {variable}`, and from its file), or declare it in the component's unit."
+def inheritance(subject: str, variable: str, origin: str) -> Finding:
+    """The next command does not print the value."""
+    command = f"grep -no {variable} {origin}" if origin else f"systemctl unset-environment {variable}"
+    detail = f"{subject} {variable} from {origin or 'systemd'}. Remove it, or declare it in the component's unit."
+    return Finding(Cause.HOST_SETTING, detail, command)
 
 
 def _damaged_files(row: Row, unit: Process) -> list[Finding]:
