@@ -42,7 +42,7 @@ def broken(row: Row, cluster: Survey) -> Finding | None:
     if not datadir.has_data(row):
         return Finding(Cause.MEMBER_DAMAGED, f"{row['settings'].get('data-dir')} has no data.")
     answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
-    own: Answer = next((answers[host] for host in map(net.host, _own_urls(row)) if host in answers), {})
+    own = next((answers[host] for host in map(net.host, _own_urls(row)) if host in answers), Answer())
     voters = sum(not member["learner"] for member in cluster["members"] or [])
     for key, label in (("cluster", "cluster ID"), ("hash", "hash at the same revision")):
         counts = collections.Counter(answer.get(key) for answer in answers.values() if answer.get(key))
