@@ -232,7 +232,7 @@ def test_no_repair_without_quorum(cluster, healthy):
     problems = status(cluster, timeout_s=12)["problems"]
     cluster.nodes[2].exec(["systemctl", "start", "salt-minion"])
     assert [entry["cause"] for entry in problems][:2] == ["NoResponse", "NoQuorum"]
-    cluster.wait_for("the minion", lambda: cluster.salt("test.ping", target="controller-3").get("controller-3") is True)
+    cluster.wait_for("the minion", lambda: not cluster.lab.salt("controller-3", "test.ping", check=False).returncode)
     refusal = run(cluster, "repair", "confirm=True")
     follow(cluster, problems[1]["next"])
     assert refusal.returncode
