@@ -106,8 +106,9 @@ def _host(cfg: NodeConfig) -> Rows:
 
 
 def _objects(cfg: NodeConfig) -> Rows:
+    """Of an API server that does not serve, its own row tells the cause."""
     api = cfg["components"].get(API)
-    return _numbered("cluster", cluster.findings(api) if api and endpoint.live_flags(api) else [])
+    return _numbered("cluster", cluster.findings(api) if api and endpoint.serves(api) else [])
 
 
 def _members(cfg: NodeConfig) -> Rows:

@@ -1,5 +1,7 @@
 """Why a component fails its probe."""
 
+import time
+
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
@@ -59,8 +61,10 @@ def port_holder(row: Row) -> Finding | None:
 
 def _of_etcd(row: Row) -> Finding | None:
     unit = processes.of_unit(row["name"])
-    crashing = unit.state in ("activating", "failed")
-    complaint = processes.complaint(row["name"]) if crashing else ""
+    complaint = processes.complaint(row["name"]) if unit.state == "failed" else ""
+    if unit.state == "activating" and (unit.restarts or not unit.pid):  # one that merely starts has no part in old complaints
+        steady = unit.started and time.monotonic() - unit.started > processes.STEADY_S
+        complaint = "" if steady else processes.complaint(row["name"], since=time.monotonic() - processes.RECENT_S)
     return member.failure(row, complaint) or (member.slow_disk(row) if unit.pid else None)
 
 
