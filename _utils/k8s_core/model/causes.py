@@ -40,6 +40,7 @@ class Cause(str, enum.Enum):
     BACKUP = "BackupOverdue"
     BACKUP_UNPROVEN = "BackupUnproven"
     TIMEOUT = "CheckTimeout"
+    CHECK_FAILED = "CheckFailed"
 
     __str__ = str.__str__
 
@@ -107,6 +108,7 @@ TABLE = {
     Cause.BACKUP: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u {subject}'", STALE),
     Cause.BACKUP_UNPROVEN: Advice("", RUN + "drill", STALE),
     Cause.TIMEOUT: Advice("", RUN + "status timeout_s=60", DOWN),
+    Cause.CHECK_FAILED: Advice("", RUN + "support", DOWN),
 }
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
 OF_THE_CLUSTER = (Cause.UNREADABLE_OBJECT, Cause.RBAC_DEFAULTS, Cause.WEBHOOK)  # whichever generation runs

@@ -50,7 +50,7 @@ def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding
         return [Finding(Cause(cause), detail, subject) for cause, detail, subject in response["findings"]]
     if node in responses:
         missing = "is not available" in str(response)
-        return [Finding(Cause.NOT_SYNCED) if missing else Finding(Cause.TIMEOUT, last_line(str(response)))]
+        return [Finding(Cause.NOT_SYNCED) if missing else Finding(Cause.CHECK_FAILED, last_line(str(response)))]
     if node in run.transport.alive:
         return [Finding(Cause.TIMEOUT, "Its checks did not end in time.")]
     return [Finding(Cause.NO_RESPONSE, minion_keys.no_response(node, minion_keys.known(run.transport.opts)))]

@@ -8,6 +8,9 @@ import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import origin, suppress
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import certificates, schedule, schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row
@@ -35,14 +38,15 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None) -> dict[str, Answer
     checks: dict[str, Callable[[], Rows]] = {name: functools.partial(_component, row) for name, row in cfg["components"].items()}
     for name, check in CHECKS.items():
         checks[name] = functools.partial(check, cfg)
-    tables, errors = {name: dict[str, Answer]() for name in checks}, list[Exception]()
+    tables = {name: dict[str, Answer]() for name in checks}
 
     def collect(name: str) -> None:
         try:
             for key, answer in checks[name]():
                 tables[name][key] = answer
-        except Exception as exc:  # noqa: BLE001 (raised again in the caller's thread)
-            errors.append(exc)
+        except Exception as exc:  # noqa: BLE001 (the other checks still have their answers)
+            reason = exc if isinstance(exc, (CommandExecutionError, OSError)) else origin(exc)
+            tables[name].setdefault(name, _failed(Finding(Cause.CHECK_FAILED, f"The check of {name} failed: {reason}")))
 
     # Salt's loader keeps its globals in context variables. Daemon threads do not delay the end of the job.
     threads = {
@@ -56,14 +60,15 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None) -> dict[str, Answer
         thread.join(deadline and max(deadline - time.monotonic(), 0))
         late = _failed(Finding(Cause.TIMEOUT, f"The check of {name} did not end in time."))
         table |= {name: late} if thread.is_alive() and all(answer.ok for answer in [*tables[name].values()]) else tables[name]
-    if errors:
-        raise errors[0]
     return table
 
 
 def risks(cfg: NodeConfig) -> list[Finding]:
     """Return what the running components tolerate, on this machine and in the cluster, and no rollout repairs."""
-    findings = [answer.finding for _, answer in itertools.chain(_host(cfg), _objects(cfg))]
+    findings = []
+    for check in (_host, _objects):
+        with suppress(CommandExecutionError, OSError, ValueError, KeyError):  # the rollout may be what repairs that
+            findings += [answer.finding for _, answer in check(cfg)]
     return [finding for finding in findings if finding and finding.cause is not Cause.DAMAGED_FILES]
 
 

@@ -37,7 +37,7 @@ def cause(row: Row) -> Finding | None:
         return Finding(Cause.DISK_FULL, full.strip(". "))
     if not disk.links(row["home"])["live"]:
         return None
-    with suppress(OSError, CommandExecutionError):
+    with suppress(OSError, ValueError, KeyError, CommandExecutionError):
         if finding := _of_etcd(row) if row["name"] == "etcd" else _of_kubernetes(row):
             return finding
     if processes.of_unit(row["name"]).state != "inactive":
