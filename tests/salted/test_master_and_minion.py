@@ -268,8 +268,12 @@ def test_stored_pillar_keys_steer_nothing_but_passed_ones_do(synced, helpers):
     synced.orchestrate(PKI)
     stored = {"kubernetes_controller": synced.declared, "force": True, "confirm": True, "overlap": "never", "rollout": {}}
     (synced.directory / "pillar/declared.sls").write_text(f"#!yaml\n{yaml.safe_dump(stored)}")
-    assert not synced.orchestrate(*renew)[0][CERTIFICATES]["changes"]
-    assert synced.orchestrate(*renew, "pillar={force: true}")[0][CERTIFICATES]["changes"]
+
+    def renewed(*arguments):  # the permission to bootstrap in cluster.json is renewed by the clock
+        return [path for path in synced.orchestrate(*renew, *arguments)[0][CERTIFICATES]["changes"] if path.endswith(".crt")]
+
+    assert not renewed()
+    assert renewed("pillar={force: true}")
     before = helpers.tree(synced.pki)
     states, status = synced.orchestrate("kubernetes_controller.orchestrate.rotate_ca", "pillar={authority: etcd, overlap: false}")
     assert (status, "confirm=True" in said(states)) == (1, True)
