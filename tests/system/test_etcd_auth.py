@@ -131,7 +131,7 @@ def scheduled_backup(row, directory, root):
     environment = {
         "PATH": os.environ["PATH"], "NODE": "controller-1", "ADDRESS": "127.0.0.1", "DELAY_S": "0", "API": row["home"],
         "TOOLS": os.path.dirname(row["etcdctl"]), "KEY": f"/kubernetes_controller/backup-{time.time_ns()}",
-        "DIRECTORY": str(directory), "KEEP": "1", "RECIPIENTS": "", "COMMAND": "",
+        "DIRECTORY": str(directory), "KEEP": "1", "RECIPIENTS": "", "COMMAND": "", "DESTINATION": "",
     }  # fmt: skip
     script = root / "kubernetes_controller/files/backup.sh"
     return subprocess.run(["sh", script], env=environment, capture_output=True, text=True, check=False)
@@ -140,7 +140,7 @@ def scheduled_backup(row, directory, root):
 def test_scheduled_backup_with_the_role(api_server, tmp_path, helpers):
     result = scheduled_backup(api_server("admin"), tmp_path / "backups", helpers.root)
     assert result.returncode == 0, result.stderr
-    (backup,) = (tmp_path / "backups").iterdir()
+    (backup,) = (tmp_path / "backups").glob("*.gz")
     assert b"/registry/pods/a" in gzip.decompress(backup.read_bytes())
 
 
