@@ -277,7 +277,8 @@ def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
     scheduler.minion.fake("node.component.endpoint.api", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (False, {})
-    assert ret.comment == "kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync"
+    assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
+    assert "k8s_rollout.status" in ret.comment
 
 
 def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, testmode):
