@@ -74,6 +74,20 @@ def test_both_are_founded_at_the_same_time_each_with_its_own_keys(fleet):
     assert [path.name for path in (fleet.root / HOME / "pki").iterdir()] == ["hosts"]
 
 
+def test_status_has_a_line_for_each_cluster(fleet):
+    fleet.all.wait_for("no problem", lambda: not fleet.run("status", "timeout_s=120")[0], 120)
+    node = fleet.lab.node(CLUSTERS["us"])
+    node.exec(["systemctl", "stop", "kube-scheduler"])
+    try:
+        status, output = fleet.run("status", "timeout_s=120")
+    finally:
+        node.exec(["systemctl", "start", "kube-scheduler"])
+    assert status == 1
+    assert [line.split()[0] for line in output.splitlines()] == ["CLUSTER", "eu", "us", "Next:"]
+    assert output.splitlines()[-1] == "Next: salt-run k8s_rollout.status us"
+    fleet.all.wait_for("health", lambda: not fleet.all.health(node.name)[0], 120)
+
+
 def test_while_one_is_refused_the_other_one_is_rolled_out(fleet):
     fleet.declare("eu", scheduler={"settings": {"v": 3}})
     fleet.declare("us", apiserver={"settings": {"no-such-flag": 1}})

@@ -251,6 +251,42 @@ def test_removed_member_returns(cluster, healthy):
     repair(cluster, problem(cluster, "MemberRemoved"))
 
 
+def test_member_restored_alone_is_rebuilt(cluster, healthy):
+    node = cluster.lab.node("controller-3")
+    peer = f"https://{node.address}:2380"
+    etcdctl(node, "snapshot save /root/alone.db")
+    script = f"""
+        systemctl stop etcd
+        $(ls -d /opt/etcd/*/bin/etcdutl | tail -n 1) snapshot restore /root/alone.db --data-dir /root/alone \\
+            --name {node.name} --initial-cluster {node.name}={peer} --initial-advertise-peer-urls {peer}
+        chown -R --reference=/var/lib/etcd/member /root/alone
+        rm -r /var/lib/etcd/member /root/alone.db; mv /root/alone/member /var/lib/etcd/; rmdir /root/alone
+        systemctl start --no-block etcd
+    """
+    new_master.run(node, script)
+    entry = cluster.wait_for("a problem", lambda: status(cluster)["problems"], 120)[0]
+    assert (entry["nodes"], entry["next"]) == ([node.name], "salt-run k8s_rollout.repair")
+    repair(cluster, entry)
+
+
+def test_rehearsal_blames_the_cluster_if_the_live_configuration_fails(cluster, healthy):
+    """The running scheduler keeps its watch of nodes. A new one cannot list them."""
+    role = json.loads(cluster.kubectl("get", "clusterrole", "system:kube-scheduler", "-o", "json").stdout)
+    del role["metadata"]["resourceVersion"]
+    metadata = {**role["metadata"], "annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}
+    rules = [rule for rule in role["rules"] if "nodes" not in rule["resources"]]
+    cluster.kubectl("replace", "-f", "-", input=json.dumps({**role, "metadata": metadata, "rules": rules}))
+    cluster.pillar({"scheduler": {"settings": {"v": 3}}})
+    try:
+        rollout = run(cluster, "deploy")
+    finally:
+        cluster.pillar(None)
+        cluster.kubectl("replace", "-f", "-", input=json.dumps(role))
+    assert rollout.returncode
+    assert "The live configuration fails the rehearsal, too" in rollout.stdout
+    assert "Correct the declaration" not in rollout.stdout
+
+
 def test_drill_proves_a_backup(cluster):
     assert run(cluster, "backup").returncode == 0
     follow(cluster, documented({"runbook": "#a-backup-is-overdue"}))

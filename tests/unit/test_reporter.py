@@ -124,6 +124,7 @@ def test_run_goes_on_without_a_record(reporter, lines, tmp_path):
         (Outcome.FAILED, [False, None, False], NODES[::2]),
         (Outcome.FAILED, [False, True, False], []),
         (Outcome.FAILED, [None, None, None], []),
+        (Outcome.UNCONFIRMED, [False, False, False], []),
     ],
 )
 def test_last_line_says_that_the_api_is_down(reporter, new_run, outcome, serving, down):
@@ -131,5 +132,5 @@ def test_last_line_says_that_the_api_is_down(reporter, new_run, outcome, serving
     run.cluster.nodes = {node: {} for node in NODES}
     run.health = {node: {"serving": value, "certificates": {}} for node, value in zip(NODES, serving, strict=True)}
     reporter.finish(outcome, run)
-    assert reporter.record["api_down"] == down
+    assert reporter.record.get("api_down", []) == down
     assert ("API is DOWN" in summary.summary(reporter.record).splitlines()[-1]) is bool(down)

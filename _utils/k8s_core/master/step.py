@@ -4,7 +4,7 @@ import contextlib
 import os
 from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field, replace
-from typing import Any, ClassVar
+from typing import Any, ClassVar, TypeVar
 
 from salt.exceptions import CommandExecutionError, SaltInvocationError
 
@@ -17,9 +17,11 @@ from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import ClusterStatus, Health
 from k8s_core.system import files
+from k8s_core.system.run import last_line
 
 CONFIRM = "Nothing was changed. To do it, run this again with confirm=True."
 STOPPED = "Stopped, as requested."
+Response = TypeVar("Response")
 
 
 class Stopped(FormulaError):
@@ -53,6 +55,18 @@ class Run:
     def changed(self) -> Outcome:
         """The outcome of a step that has something to change."""
         return Outcome.PLANNED if self.test else Outcome.OK
+
+    def call(self, node: str, function: str, expected: type[Response], *arguments: Any, **keywords: Any) -> Response:
+        """Return the response of a function on one node. Salt returns an error as text, which raises FormulaError."""
+        response = self.transport.call([node], function, *arguments, **keywords).get(node)
+        if not isinstance(response, expected):
+            raise FormulaError(f"{node}: {error_of(response)}")
+        return response
+
+
+def error_of(response: object) -> str:
+    """Return why a function has no result. None stands for a minion that did not respond."""
+    return "the minion did not respond" if response is None else last_line(str(response)).removeprefix("ERROR: ")
 
 
 @dataclass(frozen=True)

@@ -133,7 +133,7 @@ class Reporter:
         with suppress(OSError, ValueError):
             record["certificates"]["master"] = master_certificates(run.config["pki"]["directory"])
         self._recorder.end(outcome, time.time())
-        if record["result"] in ("failed", "stopped") and not run.test:
+        if record["result"] in ("failed", "stopped") and outcome is not Outcome.UNCONFIRMED and not run.test:
             serving = {node: run.health[node]["serving"] for node in record["nodes"] if node in run.health}
             record["api_down"] = [] if True in serving.values() else [node for node in serving if serving[node] is False]
         self._save()

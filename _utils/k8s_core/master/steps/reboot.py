@@ -43,14 +43,6 @@ def _path(run: Run) -> str:
     return os.path.join(run.declaration.record_dir(run.request.cluster), FILE)
 
 
-def ask(run: Run, node: str, function: str, expected: type, *arguments: Any) -> Any:
-    """Return the response of a function of ``k8s_reboot``. Salt returns an error as text, which raises FormulaError."""
-    response = run.transport.call([node], f"k8s_reboot.{function}", *arguments).get(node, "no answer")
-    if not isinstance(response, expected):
-        raise FormulaError(f"{node}: {str(response).removeprefix('ERROR: ')}")
-    return response
-
-
 @dataclass(frozen=True)
 class CheckRestartable(Step):
     title: str = "The cluster would survive a reboot"
@@ -106,7 +98,7 @@ class NodeStep(Step):
             time.sleep(POLL_S)
         if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.node]:
             return True
-        ask(run, self.node, "start", bool)
+        run.call(self.node, "k8s_reboot.start", bool)
         del self.progress.boot_ids[self.node]
         self.progress.save(run)
         return False
@@ -121,7 +113,7 @@ class Reboot(NodeStep):
         if run.test:
             self.progress.boot_ids[node] = ""  # for the summary; a test run saves nothing
             return Result(f"{node} would be drained and rebooted.", Outcome.PLANNED, changes={node: "reboot"})
-        boot_id = self.progress.boot_ids[node] = ask(run, node, "status", dict)["boot_id"]
+        boot_id = self.progress.boot_ids[node] = run.call(node, "k8s_reboot.status", dict)["boot_id"]
         self.progress.save(run)
         # A response may be lost in the shutdown, so only the boot id tells what has happened.
         responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="draining")
@@ -154,7 +146,7 @@ class Settle(NodeStep):
 
     def execute(self, run: Run) -> Result:
         if not run.test:
-            ask(run, self.node, "settle", bool)
+            run.call(self.node, "k8s_reboot.settle", bool)
             time.sleep(run.config["rollout"]["turn"]["settle_s"])
         return Result("Passed.")
 

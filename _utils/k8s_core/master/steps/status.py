@@ -109,10 +109,7 @@ class Repair(Step):
     def execute(self, run: Run) -> Result:
         if run.test:
             return Result(f"Would be done on {self.node}.", Outcome.PLANNED)
-        response = run.transport.call([self.node], f"k8s_repair.{self.function}", activity="repair").get(self.node)
-        if not isinstance(response, list):
-            raise FormulaError(f"{self.node}: {last_line(str(response or 'no response')).removeprefix('ERROR: ')}")
-        return self.describe(run, response)
+        return self.describe(run, run.call(self.node, f"k8s_repair.{self.function}", list, activity="repair"))
 
     def describe(self, run: Run, response: list[str]) -> Result:
         return Result(f"{self.node}: {' '.join(response)}", changes={self.node: response})

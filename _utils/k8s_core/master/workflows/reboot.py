@@ -8,7 +8,7 @@ from typing import Any
 
 from k8s_core.master.step import Plan, Report, Run, Step, question, refusal
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
-from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle, ask
+from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
 from k8s_core.model import messages
 from k8s_core.model import request as requests
 from k8s_core.model.config.rows import Config
@@ -71,7 +71,7 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
 
 
 def _reboot(node: str, progress: Progress, run: Run) -> Iterator[Step]:
-    if run.request.reboot.if_required and not ask(run, node, "required", bool):
+    if run.request.reboot.if_required and not run.call(node, "k8s_reboot.required", bool):
         caveat = " The SLS may change that." if run.test and run.request.reboot.sls else ""
         yield Report(f"{node} is skipped", Result(f"Its system requires no reboot.{caveat}"), prominent=True)
         return

@@ -8,7 +8,7 @@ from typing import cast
 from k8s_core.errors import FormulaError
 from k8s_core.master import plan as planning
 from k8s_core.master import survey
-from k8s_core.master.step import Plan, Report, Run, Step, Stopped, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, Stopped, error_of, refusal
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.model import upgrade
@@ -19,7 +19,6 @@ from k8s_core.model.config.sections import Override
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import ClusterStatus
-from k8s_core.system.run import last_line
 
 
 def migrate(config: Config, request: Request) -> Iterator[Step]:
@@ -71,7 +70,7 @@ class CheckUpgrade(Step):
         usages = {node: cast(upgrade.Usage, response) for node, response in responses.items() if isinstance(response, dict)}
         unknown = "its requests for removed APIs" if usages else "removed APIs and the kubelets' releases"
         failures = {
-            node: [f"the API server could not be asked, so {unknown} are not checked: {_error(responses.get(node))}"]
+            node: [f"the API server could not be asked, so {unknown} are not checked: {error_of(responses.get(node))}"]
             for node in nodes
             if node not in usages
         }
@@ -91,9 +90,10 @@ class MigrateObjects(Step):
     def execute(self, run: Run) -> Result:
         if not run.test:
             run.say(f"Migrating through {self.node}. This can take minutes.")
-        response = run.transport.call([self.node], "k8s_upgrade.migrate", activity="migrating", test=run.test).get(self.node)
-        if not isinstance(response, dict):
-            raise FormulaError(f"{self.node}: {_error(response)}\nRun this command again: it is safe to repeat.")
+        try:
+            response = run.call(self.node, "k8s_upgrade.migrate", dict, activity="migrating", test=run.test)
+        except FormulaError as exc:
+            raise FormulaError(f"{exc}\nRun this command again: it is safe to repeat.") from exc
         migration = cast(upgrade.Migration, response)
         ways = {"with Kubernetes' migrator": migration["migrated"], "by rewriting each object": migration["rewritten"]}
         counts = ", ".join(f"{len(resources)} {way}" for way, resources in ways.items() if resources) or "none"
@@ -107,7 +107,3 @@ class MigrateObjects(Step):
 
 def _releases(cluster: ClusterStatus) -> dict[str, str]:
     return {node: release for node, status in cluster.nodes.items() if (release := status["live"].get(API))}
-
-
-def _error(response: object) -> str:
-    return "the minion did not respond" if response is None else last_line(str(response)).removeprefix("ERROR: ")
