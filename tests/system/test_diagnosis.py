@@ -194,6 +194,13 @@ def test_rbac_defaults_are_restored(cluster, healthy):
     assert cluster.kubectl("auth", "can-i", "*", "*").stdout.strip() == "yes"
 
 
+def test_edited_rbac_default_is_restored(cluster, healthy):
+    cluster.kubectl("patch", "clusterrolebinding", "system:kube-scheduler", "--type=merge", "-p", '{"subjects": []}')
+    entry = problem(cluster, "RBACDefaultsMissing")
+    assert "the subject of clusterrolebinding/system:kube-scheduler" in entry["message"]
+    repair(cluster, entry)
+
+
 def test_restart_risks_are_reported(cluster, healthy):
     node = cluster.lab.node("controller-2")
     node.exec(["systemctl", "set-environment", "HTTPS_PROXY=http://user:hidden@127.0.0.1:9"])

@@ -11,6 +11,7 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
+from k8s_core.model import messages
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import ApiRow, Row
@@ -26,6 +27,12 @@ CLUSTER_DEFAULTS = (
     *("system:kube-controller-manager", "system:kube-scheduler", "system:volume-scheduler"),
 )
 NAMESPACED_DEFAULTS = ("system::leader-locking-kube-controller-manager", "system::leader-locking-kube-scheduler")
+# Rights that a component needs at its start, as verb and resource, by the name of its user, role and binding.
+RIGHTS = {
+    "system:kube-controller-manager": (("list", "*"), ("create", "serviceaccounts/token"), ("update", "leases")),
+    "system:kube-scheduler": (("list", "nodes"), ("list", "pods"), ("create", "pods/binding"), ("update", "leases")),
+}
+AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
 CONTROLLER = "system:controller:"  # which of these exist depends on release and feature gates
 PROBE = {"metadata": {"name": "kubernetes-controller-probe"}}
 WRITES: dict[str, dict[str, Any]] = {
@@ -72,8 +79,26 @@ def missing_rbac(api: ApiRow) -> Finding | None:
         for name in ((*CLUSTER_DEFAULTS, *sorted(controllers)) if kind.startswith("cluster") else NAMESPACED_DEFAULTS)
         if name not in present
     ]
-    more = f" and {len(missing) - 2} more" if len(missing) > 2 else ""
-    return Finding(Cause.RBAC_DEFAULTS, f"{', '.join(missing[:2])}{more}.") if missing else None
+    missing = missing or [*_edited_defaults(api)]
+    return Finding(Cause.RBAC_DEFAULTS, f"{messages.some(missing, 2)}.") if missing else None
+
+
+def _edited_defaults(api: ApiRow) -> Iterator[str]:
+    """The objects are read, not the authorizer asked: that of a new API server knows no roles for a moment."""
+    for name, rights in RIGHTS.items():
+        role, binding = (endpoint.get_json(api, f"{RBAC}/{kind}/{name}") for kind in ("clusterroles", "clusterrolebindings"))
+        if binding and _is_reconciled(binding) and name not in [subject["name"] for subject in binding.get("subjects") or []]:
+            yield f"the subject of clusterrolebinding/{name}"
+        if role and _is_reconciled(role):
+            for verb, resource in rights:
+                rules = [rule for rule in role.get("rules") or [] if {verb, "*"} & {*rule["verbs"]}]
+                if not any({resource, "*"} & {*rule.get("resources", [])} for rule in rules):
+                    yield f"`{verb} {resource}` in clusterrole/{name}"
+
+
+def _is_reconciled(document: dict[str, Any]) -> bool:
+    """An object that the operator has taken over is theirs, and a restart would not restore it."""
+    return bool(document["metadata"].get("annotations", {}).get(AUTOUPDATE) != "false")
 
 
 def blocking_webhook(api: ApiRow) -> Finding | None:
