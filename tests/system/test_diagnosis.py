@@ -176,6 +176,16 @@ def test_undecodable_object_is_moved_aside(cluster, healthy):
     follow(cluster, entry["next"])
 
 
+def test_new_directory_in_the_pillar_is_no_damage(cluster):
+    cluster.pillar({"etcd": {"settings": {"wal-dir": "/var/lib/etcd/wal"}}})
+    try:
+        record = status(cluster)
+    finally:
+        cluster.pillar(None)
+    assert [entry for entry in record["problems"] if entry["next"].endswith("repair")] == []
+    assert record["status"]["drift"]
+
+
 def test_dead_webhook_is_named(cluster, healthy):
     cluster.kubectl("create", "-f", "-", input=WEBHOOK)
     cluster.wait_for("a stale lease", lambda: "last renewed" in str(cluster.health(target="controller-1", tries=1)))
@@ -271,6 +281,7 @@ def test_member_restored_alone_is_rebuilt(cluster, healthy):
         systemctl start --no-block etcd
     """
     new_master.run(node, script)
+    cluster.wait_for("the member", lambda: not node.exec(["systemctl", "is-active", "etcd"], check=False).returncode)
     entry = cluster.wait_for("a problem", lambda: status(cluster)["problems"], 120)[0]
     assert (entry["nodes"], entry["next"]) == ([node.name], "salt-run k8s_rollout.repair")
     repair(cluster, entry)

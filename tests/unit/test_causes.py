@@ -38,6 +38,11 @@ def test_consequences_are_hidden():
     assert (problem["cause"], problem["nodes"]) == ("MemberDamaged", ["c3"])
 
 
+def test_split_members_are_not_hidden_by_an_unrelated_problem():
+    causes_shown = [problem["cause"] for problem in problems(c1=[Cause.HOST_SETTING, Cause.STOPPED], c2=[Cause.MEMBERS_DIFFER])]
+    assert "MembersDiffer" in causes_shown
+
+
 def test_equal_findings_are_merged():
     (problem,) = problems(c1=[Cause.WEBHOOK, Cause.WEBHOOK], c2=[Cause.WEBHOOK])
     assert problem["nodes"] == ["c1", "c2"]
@@ -73,6 +78,7 @@ def test_screen_without_any_response():
         ({"c1": [Cause.RBAC_DEFAULTS]}, False, Outcome.UNCONFIRMED),
         ({"c1": [Cause.NO_QUORUM], "c3": [Cause.MEMBER_DAMAGED]}, True, Outcome.FAILED),
         ({"c1": [Cause.RBAC_DEFAULTS, Cause.UNREADABLE_OBJECT]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS, Cause.HOST_SETTING]}, True, Outcome.FAILED),
         ({"c1": [Cause.WEBHOOK]}, True, Outcome.FAILED),
     ],
 )
@@ -83,6 +89,6 @@ def test_repair_touches_nothing(nodes, confirm, outcome):
 
 
 def test_repair_restarts_one_server():
-    findings = problems(c1=[Cause.RBAC_DEFAULTS], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
+    findings = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
     _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), findings)
-    assert [(step.node, step.function) for step in steps] == [("c3", "move_data_aside"), ("c1", "restart_apiserver")]
+    assert [(step.node, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]

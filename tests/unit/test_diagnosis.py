@@ -3,25 +3,27 @@
 import pytest
 
 from k8s_core.model.causes import Cause
-from k8s_core.node.diagnosis import member
+from k8s_core.node.diagnosis import cluster, member
 
-ROW = {"name": "etcd", "address": "10.0.0.1", "settings": {"data-dir": "/var/lib/etcd"}}
+ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
 WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "said": ""}, {"said": "connection refused"}
 ALARMED = {**WELL, "healthy": False, "said": "memberID:1 alarm:CORRUPT "}
 
 
 @pytest.fixture
 def cause(monkeypatch):
-    def diagnose(answers, complaint="", has_data=True):
+    def diagnose(answers, complaint="", has_data=True, alone=False):
         urls = [f"https://10.0.0.{number}:2379" for number in range(1, len(answers) + 1)]
         members = [{"id": url, "peer_urls": [url], "client_urls": [url], "learner": False} for url in urls]
         asked = {url: {**answer, "member": url} for url, answer in zip(urls, answers, strict=True)}
-        monkeypatch.setattr(member.survey, "survey", lambda *_, **__: {"members": members, "asked": asked})
+        lists = {url: members[:1] if alone and url == urls[0] else members for url in urls}
+        monkeypatch.setattr(member.survey, "survey", lambda *_, **__: {"members": lists[urls[0]], "asked": asked})
+        monkeypatch.setattr(member.survey, "member_lists", lambda *_: lists)
         monkeypatch.setattr(member.members, "of_another", lambda *_: [])
         monkeypatch.setattr(member.datadir, "has_data", lambda _: has_data)
         monkeypatch.setattr(member.etcdctl, "is_isolated", lambda _: answers[0] is not DOWN)
         monkeypatch.setattr(member, "_own_urls", lambda _: urls[:1])
-        finding = member.failure(ROW, complaint)
+        finding = member.failure({**ROW, "neighbours": dict.fromkeys(urls[1:])}, complaint)
         return finding and finding.cause
 
     return diagnose
@@ -36,6 +38,8 @@ def cause(monkeypatch):
         ('{"level":"fatal","msg":"failed to open WAL","error":"permission denied"}', None),
         ('{"level":"fatal","msg":"failed to save Raft hard state","error":"no space left on device"}', None),
         ('{"level":"fatal","error":"listen tcp: bind: cannot assign requested address"}', None),
+        ('{"level":"fatal","msg":"conflicting environment variable is shadowed","key":"ETCD_QUOTA_BACKEND_BYTES"}', None),
+        ("flag provided but not defined: -snapshot-catchup", None),
     ],
 )
 def test_only_damage_is_repaired(cause, complaint, expected):
@@ -56,3 +60,22 @@ def test_minority_has_diverged(cause, own, others):
 
 def test_lost_data(cause):
     assert cause([WELL, WELL, WELL], has_data=False) is Cause.MEMBER_DAMAGED
+
+
+def test_member_that_is_a_cluster_of_its_own_has_diverged(cause):
+    assert cause([WELL, WELL, WELL], alone=True) is Cause.MEMBER_DIVERGED
+    assert cause([WELL, WELL], alone=True) is not Cause.MEMBER_DIVERGED
+
+
+def test_data_are_looked_for_where_the_live_flags_say(monkeypatch):
+    monkeypatch.setattr(member.endpoint, "live_flags", lambda _: {"data-dir": "/live"})
+    assert member.as_live({**ROW, "settings": {"data-dir": "/live", "wal-dir": "/new"}})["settings"] == {"data-dir": "/live"}
+
+
+def test_webhooks_of_one_name_are_told_apart_by_their_url():
+    service = {"name": "policy", "namespace": "system", "port": 443}
+    webhooks = [
+        (path, {"name": "a.b.c", "clientConfig": {"service": {**service, "path": path}}}) for path in ("/check", "/check2")
+    ]
+    for path in ("/check", "/check2"):
+        assert cluster._owner(webhooks, "a.b.c", f'Post "https://policy.system.svc:443{path}?timeout=4s": refused') == path

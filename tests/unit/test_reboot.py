@@ -178,5 +178,5 @@ def test_is_required(node, monkeypatch, file, tool, required):
 
 def test_overdue_backup_is_no_problem(monkeypatch):
     answers = {name: Answer(name == "etcd", "message") for name in ("etcd", "disk", "last backup", "last proven backup")}
-    monkeypatch.setattr(reboot.health, "answers", lambda config: answers)
+    monkeypatch.setattr(reboot.health, "answers", lambda config, scan_s: answers)
     assert reboot.problems({}) == ["disk: message"]

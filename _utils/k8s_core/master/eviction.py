@@ -23,7 +23,7 @@ ENDS = {
 }
 WORKER_CAS = ("kubernetes", "signer")
 LOGINS = (
-    "logins that you stored there, such as `/etc/rclone.conf` for backups, `.netrc` for a mirror, and those of a KMS plugin. "
+    "logins that were stored there, such as `backups:remotes`, `.netrc` for a mirror, and those of a KMS plugin. "
     "Revoke them where they were issued."
 )
 

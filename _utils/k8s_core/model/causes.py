@@ -20,6 +20,7 @@ class Cause(str, enum.Enum):
     MEMBER_DAMAGED = "MemberDamaged"
     MEMBER_REMOVED = "MemberRemoved"
     MEMBER_DIVERGED = "MemberDiverged"
+    MEMBERS_DIFFER = "MembersDiffer"
     ETCD_FULL = "EtcdFull"
     DISK_FULL = "DiskFull"
     SLOW_DISK = "SlowDisk"
@@ -47,7 +48,7 @@ class Cause(str, enum.Enum):
 
 class Advice(NamedTuple):
     summary: str  # "" if the detail of a finding says it all
-    command: str  # with the fields {node} and {subject}
+    command: str  # with the fields {node}, {subject}, and {file}, which is named after the subject
     section: str  # of the runbook
     final: bool = False  # waiting cannot help
     hides: tuple[Cause, ...] = ()  # its usual consequences
@@ -60,6 +61,7 @@ DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A con
 HOST, STALE = "A component would not survive a restart", "A backup is overdue"
 INTACT = "The other members have a quorum and all data."
 SYMPTOMS = (Cause.MEMBERS, Cause.DEPENDENCY, Cause.TIMEOUT)
+REPAIRED = (*SYMPTOMS, Cause.MEMBERS_DIFFER)
 OUTAGE = (*SYMPTOMS, Cause.NOT_READY, Cause.ENDPOINT, Cause.BACKUP, Cause.BACKUP_UNPROVEN)
 TABLE = {
     Cause.NO_RESPONSE: Advice("", "salt {node} test.ping", GONE, hides=SYMPTOMS),
@@ -71,9 +73,10 @@ TABLE = {
         "etcd has no quorum",
         hides=OUTAGE,
     ),
-    Cause.MEMBER_DAMAGED: Advice(f"etcd cannot use its data. {INTACT}", RUN + "repair", BROKEN, True, SYMPTOMS),
-    Cause.MEMBER_REMOVED: Advice(f"etcd has the data of a removed member. {INTACT}", RUN + "repair", BROKEN, True, SYMPTOMS),
-    Cause.MEMBER_DIVERGED: Advice("etcd has other data than the majority.", RUN + "repair", BROKEN, True, OUTAGE),
+    Cause.MEMBER_DAMAGED: Advice(f"etcd cannot use its data. {INTACT}", RUN + "repair", BROKEN, True, REPAIRED),
+    Cause.MEMBER_REMOVED: Advice(f"etcd has the data of a removed member. {INTACT}", RUN + "repair", BROKEN, True, REPAIRED),
+    Cause.MEMBER_DIVERGED: Advice("etcd has other data than the majority.", RUN + "repair", BROKEN, True, (*OUTAGE, *REPAIRED)),
+    Cause.MEMBERS_DIFFER: Advice("", "salt {node} k8s_etcd.members", "The members of etcd differ"),
     Cause.ETCD_FULL: Advice("", RUN + "defragment", "etcd is full", hides=OUTAGE),
     Cause.DISK_FULL: Advice("", "salt {node} disk.usage", "A disk is full", hides=SYMPTOMS),
     Cause.SLOW_DISK: Advice("etcd's disk is too slow.", "salt {node} status.diskstats", "A disk is slow", hides=SYMPTOMS),
@@ -89,7 +92,7 @@ TABLE = {
     ),
     Cause.WEBHOOK: Advice(
         "An admission webhook blocks writes. Repair its service, or save and delete its configuration.",
-        "kubectl get {subject} -o yaml > webhook.yaml && kubectl delete {subject}",
+        "kubectl get {subject} -o yaml > {file} && kubectl delete {subject}",
         "A webhook blocks writes",
         True,
         (Cause.NOT_READY,),
@@ -101,12 +104,12 @@ TABLE = {
     Cause.CRASHING: Advice("", JOURNAL, DOWN, hides=SYMPTOMS),
     Cause.NOT_READY: Advice("", JOURNAL, DOWN, hides=SYMPTOMS),
     Cause.DEPENDENCY: Advice("", RUN + "status", DOWN),
-    Cause.MEMBERS: Advice("", "salt {node} k8s_etcd.members", "The members of etcd differ"),
+    Cause.MEMBERS: Advice("", "salt {node} k8s_etcd.members", DOWN),
     Cause.CERTIFICATE: Advice("", RUN + "renew", "Everything has expired"),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
     Cause.ENDPOINT: Advice("", RUN + "deploy", "The shared address has several holders, or none"),
     Cause.BACKUP: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u {subject}'", STALE),
-    Cause.BACKUP_UNPROVEN: Advice("", RUN + "drill", STALE),
+    Cause.BACKUP_UNPROVEN: Advice("A drill of an encrypted backup needs identity=FILE.", RUN + "drill", STALE),
     Cause.TIMEOUT: Advice("", RUN + "status timeout_s=60", DOWN),
     Cause.CHECK_FAILED: Advice("", RUN + "support", DOWN),
 }
@@ -131,7 +134,8 @@ class Finding(NamedTuple):
 
     def problem(self, node: str, cluster: str | None = None) -> Problem:
         advice = TABLE[self.cause]
-        command = advice.command.format(node=shlex.quote(node), subject=shlex.quote(self.subject))
+        fields = {"node": node, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
+        command = advice.command.format_map({name: shlex.quote(value) for name, value in fields.items()})
         return {
             "nodes": [node],
             "cause": self.cause.value,

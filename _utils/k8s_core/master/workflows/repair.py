@@ -31,10 +31,13 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem]) -> It
     def nodes_with(*wanted: Cause) -> list[str]:
         return [*dict.fromkeys(node for problem in problems if problem["cause"] in wanted for node in problem["nodes"])]
 
-    members, servers = nodes_with(*causes.BROKEN_MEMBER), nodes_with(Cause.RBAC_DEFAULTS)[:1]
+    members, unfit = nodes_with(*causes.BROKEN_MEMBER), nodes_with(Cause.HOST_SETTING, Cause.DAMAGED_FILES, Cause.DISK_FULL)
+    servers = sorted(nodes_with(Cause.RBAC_DEFAULTS), key=lambda node: node in unfit)[:1]
     listing = "\n".join(map(causes.describe, problems))
     if nodes_with(Cause.NO_QUORUM) or servers and nodes_with(Cause.UNREADABLE_OBJECT):
         yield refusal(SAFE, f"{listing}\nNo repair is safe before the first problem is solved. Nothing was changed.")
+    elif servers and servers[0] in unfit:
+        yield refusal(SAFE, f"{listing}\nNo API server is sure to start again: fix one controller first. Nothing was changed.")
     elif not problems:
         yield Report(SAFE, Result("Nothing to repair.", summary="Nothing to repair."))
     elif not members and not servers:

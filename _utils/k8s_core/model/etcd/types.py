@@ -34,6 +34,7 @@ class Answer(TypedDict, total=False):
     applied: int  # index in the log
     hash: str | None
     compacted: bool  # beyond what another member has
+    apart: bool  # it lists other members than most controllers do
 
 
 class Position(TypedDict):

@@ -28,16 +28,16 @@ from k8s_core.system.pki import expiry
 Rows = Iterator[tuple[str, Answer]]  # a later row replaces an earlier one of the same name
 
 
-def answers(cfg: NodeConfig, timeout_s: float | None = None) -> dict[str, Answer]:
+def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float = cluster.SCAN_S) -> dict[str, Answer]:
     """
     Return what each check of this node found, by its name. One that fails has a ``finding``.
 
     The checks run side by side, because a controller that is gone costs each some seconds. After ``timeout_s``, what is known
-    by then is returned.
+    by then is returned. ``scan_s`` limits the search for objects that cannot be decrypted.
     """
     checks: dict[str, Callable[[], Rows]] = {name: functools.partial(_component, row) for name, row in cfg["components"].items()}
     for name, check in CHECKS.items():
-        checks[name] = functools.partial(check, cfg)
+        checks[name] = functools.partial(_objects, cfg, scan_s) if check is _objects else functools.partial(check, cfg)
     tables = {name: dict[str, Answer]() for name in checks}
 
     def collect(name: str) -> None:
@@ -110,16 +110,18 @@ def _host(cfg: NodeConfig) -> Rows:
     return _numbered("host", findings + inherited.findings(live))
 
 
-def _objects(cfg: NodeConfig) -> Rows:
+def _objects(cfg: NodeConfig, scan_s: float = cluster.SCAN_S) -> Rows:
     """Of an API server that does not serve, its own row tells the cause."""
     api = cfg["components"].get(API)
-    return _numbered("cluster", cluster.findings(api) if api and endpoint.serves(api) else [])
+    return _numbered("cluster", cluster.findings(api, scan_s=scan_s) if api and endpoint.serves(api) else [])
 
 
 def _members(cfg: NodeConfig) -> Rows:
     row, faults = cfg["components"].get("etcd"), member_faults(cfg["components"])
-    yield from _numbered("members of etcd", (Finding(Cause.MEMBERS, fault) for fault in itertools.chain(*faults)))
-    suspect = row and (faults.persistent or not datadir.has_data(row)) and endpoint.serves(row)
+    pending = [fault for fault in itertools.chain(*faults) if fault.endswith(members.PENDING)]
+    findings = [Finding(Cause.MEMBERS if fault in pending else Cause.MEMBERS_DIFFER, fault) for fault in faults.persistent]
+    yield from _numbered("members of etcd", [*findings, *(Finding(Cause.MEMBERS, fault) for fault in faults.transient)])
+    suspect = row and (faults.persistent or pending or not datadir.has_data(member.as_live(row))) and endpoint.serves(row)
     if row and suspect and (finding := member.is_broken(row)):
         yield "data of etcd", _failed(finding)
     if not cfg["etcd"]["managed"] and API in cfg["components"]:

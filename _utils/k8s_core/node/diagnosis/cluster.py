@@ -24,16 +24,39 @@ LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/"
 # An API server creates these at its start. Each is a role and a binding of the same name.
 CLUSTER_DEFAULTS = (
     *("cluster-admin", "system:basic-user", "system:discovery", "system:public-info-viewer", "system:node-proxier"),
-    *("system:kube-controller-manager", "system:kube-scheduler", "system:volume-scheduler"),
+    *("system:kube-controller-manager", "system:kube-scheduler", "system:volume-scheduler", "system:node", "system:kube-dns"),
+    *("system:monitoring", "system:service-account-issuer-discovery"),
+    *(
+        f"system:controller:{name}"
+        for name in (
+            "attachdetach-controller", "certificate-controller", "clusterrole-aggregation-controller", "cronjob-controller",
+            "daemon-set-controller", "deployment-controller", "disruption-controller", "endpoint-controller",
+            "endpointslice-controller", "generic-garbage-collector", "horizontal-pod-autoscaler", "job-controller",
+            "namespace-controller", "node-controller", "persistent-volume-binder", "pod-garbage-collector",
+            "pv-protection-controller", "pvc-protection-controller", "replicaset-controller", "replication-controller",
+            "resourcequota-controller", "root-ca-cert-publisher", "service-account-controller", "statefulset-controller",
+        )
+    ),
+)  # fmt: skip
+UNBOUND_ROLES = (
+    *("admin", "edit", "view", "system:aggregate-to-admin", "system:aggregate-to-edit", "system:aggregate-to-view"),
+    *("system:auth-delegator", "system:kubelet-api-admin", "system:node-bootstrapper"),
+    *(f"system:certificates.k8s.io:certificatesigningrequests:{name}" for name in ("nodeclient", "selfnodeclient")),
 )
-NAMESPACED_DEFAULTS = ("system::leader-locking-kube-controller-manager", "system::leader-locking-kube-scheduler")
+LOCKS = ("system::leader-locking-kube-controller-manager", "system::leader-locking-kube-scheduler")
+DEFAULTS = {
+    "clusterroles": (*CLUSTER_DEFAULTS, *UNBOUND_ROLES),
+    "clusterrolebindings": CLUSTER_DEFAULTS,
+    "roles": (*LOCKS, "extension-apiserver-authentication-reader"),
+    "rolebindings": (*LOCKS, "system::extension-apiserver-authentication-reader"),
+}
 # Rights that a component needs at its start, as verb and resource, by the name of its user, role and binding.
 RIGHTS = {
     "system:kube-controller-manager": (("list", "*"), ("create", "serviceaccounts/token"), ("update", "leases")),
     "system:kube-scheduler": (("list", "nodes"), ("list", "pods"), ("create", "pods/binding"), ("update", "leases")),
 }
 AUTOUPDATE = "rbac.authorization.kubernetes.io/autoupdate"
-CONTROLLER = "system:controller:"  # which of these exist depends on release and feature gates
+CONTROLLER = "system:controller:"  # which others exist depends on release and feature gates
 PROBE = {"metadata": {"name": "kubernetes-controller-probe"}}
 WRITES: dict[str, dict[str, Any]] = {
     "namespaces": PROBE,
@@ -48,18 +71,20 @@ UNDECODABLE = re.compile(
 )
 STORAGE_KEY = re.compile(r'[Kk]ey:? "?(/[^\s",]+)')
 WEBHOOK_S, RECENT_S, SCAN_S, PAGE = 4, 120, 3, 500
+Webhooks = list[tuple[str, dict[str, Any]]]  # each with the configuration that it belongs to
 
 
-def findings(api: Any, checks: Sequence[Callable[[Any], Finding | None]] = ()) -> list[Finding]:
+def findings(api: Any, checks: Sequence[Callable[[Any], Finding | None]] = (), scan_s: float = SCAN_S) -> list[Finding]:
     """A check that gets no answer finds nothing: the probe of the API server reports that."""
     results: list[Finding] = []
-    for check in checks or (unreadable_object, missing_rbac, blocking_webhook):
+    for check in checks or (functools.partial(unreadable_object, scan_s=scan_s), missing_rbac, blocking_webhook):
         with suppress(OSError, ValueError, KeyError, CommandExecutionError):
             results += filter(None, [check(api)])
     return results
 
 
-def missing_rbac(api: ApiRow) -> Finding | None:
+def missing_rbac(api: ApiRow, pattern: str = "") -> Finding | None:
+    """Only names that match ``pattern`` count."""
     flags = endpoint.live_flags(api)
     if "RBAC" not in flags.get("authorization-mode", "") and not flags.get("authorization-config"):
         return None
@@ -76,10 +101,10 @@ def missing_rbac(api: ApiRow) -> Finding | None:
     missing = [
         f"{kind.removesuffix('s')}/{name}"
         for kind, present in names.items()
-        for name in ((*CLUSTER_DEFAULTS, *sorted(controllers)) if kind.startswith("cluster") else NAMESPACED_DEFAULTS)
+        for name in dict.fromkeys([*DEFAULTS[kind], *(sorted(controllers) if kind.startswith("cluster") else ())])
         if name not in present
     ]
-    missing = missing or [*_edited_defaults(api)]
+    missing = [name for name in (*missing, *_edited_defaults(api)) if re.search(pattern, name)]
     return Finding(Cause.RBAC_DEFAULTS, f"{messages.some(missing, 2)}.") if missing else None
 
 
@@ -101,29 +126,44 @@ def _is_reconciled(document: dict[str, Any]) -> bool:
     return bool(document["metadata"].get("annotations", {}).get(AUTOUPDATE) != "false")
 
 
-def blocking_webhook(api: ApiRow) -> Finding | None:
+def blocking_webhook(api: ApiRow, leases_only: bool = False) -> Finding | None:
     """Try some writes as a dry run. A denial counts only for leases: of other objects it is the operator's policy."""
-    owners = {
-        webhook["name"]: f"{kind}/{configuration['metadata']['name']}"
-        for kind in ("validatingwebhookconfiguration", "mutatingwebhookconfiguration")
+    webhooks = [
+        (f"{kind}/{configuration['metadata']['name']}", webhook)
+        for kind in ("mutatingwebhookconfiguration", "validatingwebhookconfiguration")
         for configuration in (endpoint.get_json(api, f"{ADMISSION}/{kind}s") or {}).get("items", [])
         for webhook in configuration.get("webhooks", [])
-    }
-    for method, path, document, pattern in _writes(api) if owners else ():
+    ]
+    has_timed_out = False
+    for method, path, document, pattern in _writes(api) if webhooks else ():
+        if leases_only and method != "PUT":
+            break
         response = endpoint.api(api, f"{path}?dryRun=All&timeout={WEBHOOK_S}s", method, json.dumps(document))
-        message = _message(response)
-        if (match := re.search(pattern, message)) and (owner := owners.get(match[match.lastindex or 0])):
-            resource = "leases" if method == "PUT" else path.rpartition("/")[2]
+        message, resource = _message(response), "leases" if method == "PUT" else path.rpartition("/")[2]
+        if (match := re.search(pattern, message)) and (owner := _owner(webhooks, match[match.lastindex or 0], message)):
             return Finding(Cause.WEBHOOK, f"For {resource}: {message[match.start() :][:200]}", owner)
-    return _stalled_webhook(owners)
+        has_timed_out |= response["status"] >= 500
+    return _stalled_webhook(webhooks) if has_timed_out else None
 
 
-def _stalled_webhook(owners: dict[str, str]) -> Finding | None:
+def _owner(webhooks: Webhooks, name: str, error: str) -> str | None:
+    """Return the configuration of a webhook. Several can have the same name, and then the URL in the error tells."""
+
+    def is_quoted(client: dict[str, Any]) -> bool:
+        service = {"name": "", "namespace": "", "port": 443, "path": "", **client.get("service", {})}
+        url = client.get("url") or "https://{name}.{namespace}.svc:{port}{path}".format(**service)
+        return bool(re.search(re.escape(url.rstrip("/")) + r"/?\?", error))
+
+    owners = [(is_quoted(webhook["clientConfig"]), owner) for owner, webhook in webhooks if webhook["name"] == name]
+    return max(owners, key=lambda entry: entry[0])[1] if owners else None
+
+
+def _stalled_webhook(webhooks: Webhooks) -> Finding | None:
     """A webhook that hangs makes the dry run time out without its name. The API server logs that."""
-    for line in reversed(processes.journal(schema.API, time.monotonic() - WEBHOOK_S) if owners else []):
+    for line in reversed(processes.journal(schema.API, time.monotonic() - WEBHOOK_S)):
         match = re.search(r"Failed calling webhook, failing closed (\S+):", line)
-        if match and match[1] in owners and "deadline exceeded" in line:
-            return Finding(Cause.WEBHOOK, f'Webhook "{match[1]}" does not respond.', owners[match[1]])
+        if match and "deadline exceeded" in line and (owner := _owner(webhooks, match[1], line)):
+            return Finding(Cause.WEBHOOK, f'Webhook "{match[1]}" does not respond.', owner)
     return None
 
 
@@ -135,9 +175,11 @@ def _writes(api: ApiRow) -> Iterator[tuple[str, str, dict[str, Any], str]]:
         yield "POST", f"/api/v1/{collection}", document, FAILED_CALL
 
 
-def unreadable_object(api: Row) -> Finding | None:
+def unreadable_object(api: Row, scan_s: float = SCAN_S) -> Finding | None:
     """The cache of a running API server hides an object whose key is gone, and logs one that it cannot decode."""
-    if key := next(stored.without_key(api, time.monotonic() + SCAN_S), None):
+    for key, is_declared in stored.without_key(api, time.monotonic() + scan_s):
+        if is_declared:
+            return Finding(Cause.DAMAGED_FILES, f"{schema.API} lacks the key of {key}, which the pillar declares.")
         return Finding(Cause.UNREADABLE_OBJECT, f"{key} is encrypted with a key that the API server lacks.", key)
     lines = processes.journal(schema.API, time.monotonic() - RECENT_S)
     for resource in sorted({match[1] for line in lines if (match := STUCK_CACHE.search(line))}):

@@ -1,5 +1,6 @@
 """Why a component fails its probe."""
 
+import functools
 import time
 
 from salt.exceptions import CommandExecutionError
@@ -76,10 +77,12 @@ def _of_kubernetes(row: Row) -> Finding | None:
         errors = etcdctl.complaints(row)
         if errors and all(errors.values()):
             return Finding(Cause.DEPENDENCY, f"{API} reaches no healthy etcd.")
-        return next(iter(cluster.findings(row, (cluster.unreadable_object, cluster.missing_rbac))), None)
+        rbac = functools.partial(cluster.missing_rbac, pattern="public-info-viewer|system:discovery")  # they open /readyz
+        return next(iter(cluster.findings(row, (cluster.unreadable_object, rbac))), None)
     if not api:
         return None
-    if findings := cluster.findings(api, (cluster.missing_rbac, cluster.blocking_webhook)):
+    rbac = functools.partial(cluster.missing_rbac, pattern=f"{row['name']}|authentication-reader")
+    if findings := cluster.findings(api, (rbac, functools.partial(cluster.blocking_webhook, leases_only=True))):
         return findings[0]
     with suppress(OSError):
         if endpoint.api(api, "/readyz", probe=True)["status"] == 200:

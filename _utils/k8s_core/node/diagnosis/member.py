@@ -20,17 +20,34 @@ from k8s_core.system import https, processes
 DAMAGE = re.compile(r"database|bolt|\bwal|snap|raft|crc|corrupt|tocommit|page|freelist|backend|cluster.?id|fault address", re.I)
 OF_THE_HOST = re.compile(r"permission denied|no space left|read-only|bind:|too many open|cannot allocate|locked|timeout", re.I)
 FSYNCS = re.compile(r'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(0\.128|\+Inf)"\} (\S+)$', re.M)
+OF_THE_FLAGS = re.compile(r"environment variable|flag provided|invalid value|verify flags|usage:", re.I)
 SAMPLE_S, LEAST_FSYNCS, RECENT_S = 2, 3, 30
+
+
+def as_live(row: Row) -> Row:
+    """Return the row with the flags that etcd runs with. The pillar may already name other directories for its data."""
+    return {**row, "settings": endpoint.live_flags(row) or row["settings"]}
+
+
+def look(row: Row) -> Survey:
+    """Survey etcd. A member that was restored alone lists only itself, so the list of most controllers replaces that one."""
+    cluster, half = survey.survey(row, hashes=True), (len(row["neighbours"]) + 1) / 2
+    if cluster["members"] and len(cluster["members"]) <= half:
+        lists = survey.member_lists(row, cluster["asked"])
+        for agreed in (listed for listed in lists.values() if listed and [*lists.values()].count(listed) > half):
+            asked = {url: answer | {"apart": lists.get(url, agreed) != agreed} for url, answer in cluster["asked"].items()}
+            return {**cluster, "members": agreed, "asked": asked}
+    return cluster
 
 
 def failure(row: Row, complaint: str) -> Finding | None:
     """Return why the member does not serve, if its data or the quorum are the cause. ``complaint`` is why it last exited."""
-    cluster = survey.survey(row, hashes=True)
+    row, cluster = as_live(row), look(row)
     if not others_have_quorum(row, cluster):
         return Finding(Cause.NO_QUORUM) if etcdctl.is_isolated(row) else None
     if members.of_another(row, cluster):
         return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(row)} at this node.")
-    if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint):
+    if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint) and not OF_THE_FLAGS.search(complaint):
         return Finding(Cause.MEMBER_DAMAGED, LOG + complaint)
     return broken(row, cluster)
 
@@ -43,6 +60,8 @@ def broken(row: Row, cluster: Survey) -> Finding | None:
         return Finding(Cause.MEMBER_DAMAGED, f"{row['settings'].get('data-dir')} has no data.")
     answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
     own = next((answers[host] for host in map(net.host, _own_urls(row)) if host in answers), Answer())
+    if own.get("apart"):
+        return Finding(Cause.MEMBER_DIVERGED, "It has become a cluster of its own.")
     voters = sum(not member["learner"] for member in cluster["members"] or [])
     for key, label in (("cluster", "cluster ID"), ("hash", "hash at the same revision")):
         counts = collections.Counter(answer.get(key) for answer in answers.values() if answer.get(key))
@@ -63,7 +82,7 @@ def others_have_quorum(row: Row, cluster: Survey) -> bool:
 
 def is_broken(row: Row) -> Finding | None:
     with suppress(CommandExecutionError):
-        return broken(row, survey.survey(row, hashes=True))
+        return broken(as_live(row), look(row))
     return None
 
 

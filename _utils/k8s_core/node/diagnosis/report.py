@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import contextvars
+import math
 import socket
 import time
 
@@ -31,7 +32,7 @@ def diagnose(timeout_s: float | None) -> Diagnosis:
     cfg = pillar.valid(pillar=present)
     components, remaining_s = cfg["components"], timeout_s and max(timeout_s - (time.monotonic() - started), LEAST_S)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        checks = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s)
+        checks = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s, (remaining_s or math.inf) / 2)
         report: Diagnosis = {
             "drift": {name: reason for name, row in components.items() if (reason := _drift(row))},
             "releases": {name: release for name, row in components.items() if (release := disk.release(row["home"]))},

@@ -81,15 +81,22 @@ def unread(row: Row, access: etcdctl.Access, pairs: configuration.Pairs | None) 
     return sorted(missing)
 
 
-def without_key(row: Row, deadline: float) -> Iterator[str]:
-    """Yield the keys in etcd of objects that the live configuration cannot decrypt, as far as it gets by ``deadline``."""
-    pairs = configuration.flat(configured(row))
-    for resource in sorted(name for name in {"secrets", *pairs} if "*" not in name):
-        readers = configuration.read_with(pairs, resource)
-        for key, value in (entry for prefix in _prefixes(row, resource) for entry in _stored(row, prefix)):
+def without_key(row: Row, deadline: float) -> Iterator[tuple[str, bool]]:
+    """
+    Yield the keys in etcd of objects that the live configuration cannot decrypt, as far as it gets by ``deadline``. With each
+    comes whether the declared configuration can. Secrets are first, as no API server becomes ready without them.
+    """
+    pairs, wanted = configuration.flat(configured(row)), declared(row)
+    for resource in dict.fromkeys(["secrets", *("*.*" if "*" in name else name for name in sorted(pairs))]):
+        if resource == "*.*":  # a key in etcd does not tell its group, so any provider counts
+            prefixes = [f"{schema.prefix(disk.flags(row['home']))}/".encode()]
+            readers = [[configuration.PLAIN, *(pair for own in flat.values() for pair in own)] for flat in (pairs, wanted)]
+        else:
+            prefixes, readers = _prefixes(row, resource), [configuration.read_with(flat, resource) for flat in (pairs, wanted)]
+        for key, value in (entry for prefix in prefixes for entry in _stored(row, prefix)):
             with suppress(ValueError):  # a malformed prefix, which the API server logs
-                if configuration.unread({_writer(value)}, readers):
-                    yield key.decode()
+                if configuration.unread({_writer(value)}, readers[0]):
+                    yield key.decode(), not configuration.unread({_writer(value)}, readers[1])
             if time.monotonic() > deadline:
                 return
 

@@ -27,6 +27,7 @@ from k8s_core.system.pki import expiry
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
+PENDING = "`salt-run k8s_rollout.deploy` does that."
 MOVE = 'docs/controllers.md, "Move a controller to another address"'
 TIMEOUT_S = 60  # etcd takes no change of its members before all of them have been connected for 5 s
 # What etcd says of a change that an earlier try made, whose answer was lost.
@@ -375,7 +376,7 @@ def _faults(row: Row, cluster: Survey) -> Faults:
         persistent += membership.strangers(controllers, cluster["members"], known)
     for change in transition.changes(controllers, cluster, known):
         if not (change.how == "add" and change.member):  # which ``unwell`` reports
-            message = f"etcd: {change}. `salt-run k8s_rollout.deploy` does that."
+            message = f"etcd: {change}. {PENDING}"
             (transient if change.how in ("add", "vote") else persistent).append(message)
     return Faults(persistent, transient)
 

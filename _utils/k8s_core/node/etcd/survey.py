@@ -42,6 +42,13 @@ def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Surv
     return {"members": members, "asked": asked, "looks": looks}
 
 
+def member_lists(row: Row, asked: Answers) -> dict[str, list[Member]]:
+    """Return the members that each one lists who answers, by its URL."""
+    access = etcdctl.environment(row)
+    lists = {url: _members(row, access, {url: answer}) for url, answer in asked.items()}
+    return {url: sorted(members, key=lambda member: member["id"]) for url, members in lists.items() if members}
+
+
 def statuses(row: Row, access: Access, urls: list[str] | None = None) -> dict[str, dict[str, Any]]:
     """Return {URL: what etcd says of itself} of those at ``urls`` that answer (default: of all that ``access`` names)."""
     urls = etcdctl.servers(access) if urls is None else urls

@@ -79,7 +79,7 @@ def _fails_as_live(components: Components, name: str) -> str:
     live = _taking_part(components, [])
     if name not in live or not endpoint.serves(components[name]):  # then the change may be meant to repair it
         return ""
-    if name == API and (findings := cluster.findings(components[API], [cluster.unreadable_object])):
+    if name == API and (findings := cluster.findings(components[API], [cluster.unreadable_object])) and findings[0].subject:
         first = min([components[API]["minion"], *components[API]["neighbours"]])  # the same text on all controllers
         return findings[0].explain(first, "The live API server has the same fault")
     needed = {other: live[other] for other in live if other == name or other not in API_CLIENTS and name != "etcd"}

@@ -2,6 +2,7 @@
 
 import contextlib
 import fcntl
+import math
 import os
 import shutil
 import time
@@ -44,7 +45,7 @@ def is_required() -> bool:
 
 def problems(config: NodeConfig) -> list[str]:
     """Return what the health check finds. A backup that is overdue does not keep a node from returning."""
-    answers = health.answers(config)
+    answers = health.answers(config, scan_s=math.inf)
     return [f"{name}: {answer.message}" for name, answer in answers.items() if not answer.ok and not name.endswith("backup")]
 
 

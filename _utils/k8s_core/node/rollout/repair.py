@@ -3,6 +3,7 @@
 import base64
 import hashlib
 import json
+import math
 import os
 import time
 
@@ -13,7 +14,7 @@ from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.backup import data
 from k8s_core.node.component import endpoint
 from k8s_core.node.diagnosis import cluster, component, member
-from k8s_core.node.etcd import etcdctl, survey
+from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import disk
 from k8s_core.node.preflight import host
 from k8s_core.system import clock, files, processes
@@ -24,14 +25,14 @@ def move_data_aside(row: Row) -> list[str]:
     if errors := host.unfit({"etcd": row}):  # a data directory that is not mounted looks empty
         raise FormulaError(" ".join(errors))
     finding = member.is_broken(row) if endpoint.serves(row) else component.cause(row)
-    members = survey.survey(row, hashes=True)
+    members = member.look(row)
     if not member.others_have_quorum(row, members):
         raise FormulaError("The other members of etcd are no healthy quorum. Nothing was touched.")
     if not finding or finding.cause not in BROKEN_MEMBER:
         raise FormulaError("This member is not broken any more. Nothing was touched.")
     etcdctl.hand_over(row)
     processes.systemctl("stop", f"{row['name']}.service")
-    places = data.move_aside(row, f"repair-{_timestamp()}")
+    places = data.move_aside(member.as_live(row), f"repair-{_timestamp()}")
     others = [url for url, answer in members["asked"].items() if "CORRUPT" in answer.get("said", "")]
     if others := [url for url in others if url not in etcdctl.servers(etcdctl.environment(row))]:
         etcdctl.ask(row, ["alarm", "disarm"], etcdctl.at(etcdctl.environment(row), *others))
@@ -43,9 +44,9 @@ def quarantine(components: Components, key: str, test: bool) -> str:
     if schema.API not in components:
         raise FormulaError("This node runs no kube-apiserver.")
     api = components[schema.API]
-    finding = cluster.unreadable_object(api)
+    finding = cluster.unreadable_object(api, math.inf)
     if not finding or finding.subject != key:
-        other = f"It reports {finding.subject}." if finding else "It reports none."
+        other = f"It reports {finding.subject}." if finding and finding.subject else "Run `salt-run k8s_rollout.status`."
         raise FormulaError(f"key: {key} is not the object that this API server cannot read. {other} Nothing was touched.")
     access = etcdctl.environment(api)
     (pair,) = json.loads(etcdctl.ask(api, ["get", key, "--write-out=json"], access))["kvs"]
