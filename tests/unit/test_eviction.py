@@ -50,7 +50,7 @@ def test_all_that_a_machine_had_is_exchanged_once(core, resolve, tmp_path):
     assert had(cfg["pki"], "controller-9") == (False, every)
     keys, logins = core["master.eviction.by_hand"](cfg, "controller-2")
     assert keys.startswith("encryption-key1: what etcd stores is encrypted with it.")
-    assert "/etc/rclone.conf" in logins
+    assert "backups:remotes" in logins
     core["master.pki.rotation.exchange"](cfg["pki"], every)
     make(cfg["pki"])
     assert had(cfg["pki"], "controller-2") == (True, [])
