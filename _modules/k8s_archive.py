@@ -20,12 +20,12 @@ from k8s_core.system.pki import fingerprints
 
 def listed(directory: str, name: str = "**") -> list[str]:
     """
-    Return the paths of the kept versions, the latest first.
+    Return the paths of the archived versions of replaced files, newest first.
 
     directory
-        The directory of certificates.
+        PKI directory.
     name
-        Path below it of the file that was replaced (default: all).
+        Path of the replaced file, relative to ``directory`` (default: all files).
 
     CLI Example:
 
@@ -38,17 +38,17 @@ def listed(directory: str, name: str = "**") -> list[str]:
 
 def restore(directory: str, name: str, source: str | None = None) -> str | dict[str, Any]:
     """
-    Restore a lost CA, key or certificate of the master. Returns a sentence that names the source.
+    Restore a lost CA, key or certificate on the master. Returns a message that names the source.
 
     directory
-        The directory of certificates.
+        PKI directory.
     name
-        Path below it: ``authorities/…`` or ``shared/…``.
+        Path relative to ``directory``: ``authorities/…`` or ``shared/…``.
     source
-        Absolute path of the file in a backup (default: the latest copy on this master that fits).
+        Absolute path of the file in a backup (default: the newest matching copy on this master).
 
-    Fails, with the cause and exit status 1, if the source does not fit what is left (the key of a certificate, the certificate of
-    a key), or is another encryption key than the controllers use. A file that is there and another is kept first.
+    Reports the cause and exits with 1 if the source does not match the remaining half of its key and certificate pair, or is not
+    the encryption key that the controllers use. An existing file with different content is archived first.
 
     CLI Example:
 

@@ -16,14 +16,14 @@ from k8s_core.system.pki import expiry as certificates
 
 def expiry(within_days: float | None = None, short_lived: bool = False) -> dict[str, Any]:
     """
-    Return the certificates that this node's components run with: {component: {file: facts}}. The facts are
-    ``days`` (left), ``until`` and ``subject``; each is None if the certificate cannot be read.
+    Return the expiry of the certificates that this node's components use, as {component: {file: details}}. The details are
+    ``days`` (remaining), ``until`` and ``subject``. Each is None if the certificate cannot be read.
 
     within_days
-        Only those that end within so many days (default: all).
+        List only certificates that expire within this many days (default: all).
     short_lived
-        True: one that lives for a short time counts only in the last sixth of it, as its renewal begins with the last third
-        (default False).
+        True: ``within_days`` matches a short-lived certificate only in the last sixth of its lifetime, because renewal starts in
+        the last third (default False).
 
     CLI Example:
 

@@ -15,10 +15,10 @@ from k8s_core.system import pillar, processes
 
 def retry(name: str) -> list[str]:
     """
-    Let the next run try a generation of the component ``name`` again that failed its gate. Returns their digests.
+    Let the next run retry the generations of a component that failed their health gate. Returns their digests.
 
     name
-        The component, which is also the name of its unit; or ``endpoint`` for HAProxy and keepalived.
+        Component name, the same as its systemd unit, or ``endpoint`` for HAProxy and keepalived.
 
     CLI Example:
 
@@ -31,9 +31,9 @@ def retry(name: str) -> list[str]:
 
 def start() -> list[str]:
     """
-    Start all components of this controller from their live generations, and wait for none. Returns their names.
+    Start all components on this controller from their live generations, without waiting for them. Returns their names.
 
-    Raises FormulaError if the pillar is not in order, or if systemd refuses to start one of them.
+    Raises FormulaError if the pillar is invalid or systemd refuses to start a component.
 
     CLI Example:
 

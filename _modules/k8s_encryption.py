@@ -17,10 +17,11 @@ from k8s_core.system.loader import __salt__
 
 def live() -> dict[str, Any]:
     """
-    Return what this node's API server encrypts with: ``serves`` (bool), ``providers``, {resource: list of pairs}, ``elsewhere``,
-    the resources (list, wildcards too) that it keeps in an etcd of their own, and ``declared``, what this node's pillar says.
+    Return the encryption at rest configuration of this node's API server: ``serves`` (bool), ``providers`` ({resource: list of
+    pairs}), ``elsewhere`` (list of resources stored in a separate etcd, including wildcards) and ``declared`` (from this node's
+    pillar).
 
-    A pair is a kind of provider and the name of a key (of a provider without keys: its options). The first one writes.
+    Each pair is a provider type and a key name, or the provider's options if it has no keys. The first pair is used for writes.
 
     CLI Example:
 
@@ -33,13 +34,12 @@ def live() -> dict[str, Any]:
 
 def left(row: Row | None = None) -> dict[str, int]:
     """
-    Return how many stored objects are not under the key that the live configuration writes with: {resource: number}.
+    Count the stored objects that are not encrypted with the current write key, as {resource: count}.
 
     row
-        The row of kube-apiserver in the configuration's ``components``, or its ``api`` part; without it, it is taken from
-        the pillar.
+        The kube-apiserver entry in the configuration's ``components``, or its ``api`` part (default: read from the pillar).
 
-    etcd itself is asked; {} says that it holds none.
+    Queries etcd directly. {} means that no such objects remain.
 
     CLI Example:
 

@@ -15,13 +15,12 @@ from k8s_core.system.loader import __context__
 
 def members(name: str = "etcd") -> dict[str, Any]:
     """
-    Return the members of etcd as etcd lists them, with what is not in order.
+    Return etcd's member list and any problems with it.
 
     name
-        The component (default ``etcd``).
+        Component name (default ``etcd``).
 
-    Returns ``members`` (list of dicts) and ``faults`` (list of sentences). The return code is not zero if
-    there is a fault.
+    Returns ``members`` (list of dicts) and ``faults`` (list of messages). The return code is non-zero if there is a fault.
 
     CLI Example:
 
@@ -37,12 +36,12 @@ def members(name: str = "etcd") -> dict[str, Any]:
 
 def quarantine(key: str, test: bool = False) -> str:
     """
-    Save an object that the API server cannot read to a file on this node, and delete it in etcd.
+    Save an object that the API server cannot read to a file on this node, then delete it from etcd.
 
     key
-        Its key in etcd, as ``k8s_rollout.status`` names it. Any other key is refused.
+        The object's etcd key, as reported by ``k8s_rollout.status``. Any other key is refused.
     test
-        True: only say what would be done (default False).
+        True: dry run; only show what would be done (default False).
 
     CLI Example:
 

@@ -13,10 +13,10 @@ CURRENT = "k8s_synced_current"  # only this result is kept: the context outlives
 
 def stale(saltenv: str = "base") -> bool:
     """
-    Return whether the formula's modules here differ from those on the file server. Every SLS of the formula asks this first.
+    Return whether this machine's copy of the formula's modules differs from the file server's. Every SLS checks this first.
 
     saltenv
-        The environment to compare with (default ``base``).
+        Salt environment to compare with (default ``base``).
 
     CLI Example:
 

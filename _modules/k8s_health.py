@@ -16,12 +16,13 @@ from k8s_core.system.loader import __context__, __opts__
 
 def status() -> dict[str, Any]:
     """
-    Return a table of this node's components: what each says of itself at the address it really binds, and certificates
-    that end within ``pki:days_warning`` days (of short-lived ones, in the last sixth of their time). What a component would not
-    survive at its next restart is a row, too. Each row that is not OK has its cause and the next command.
+    Return a health table for this node. It shows each component's own health check, queried at the address that it binds to, and
+    anything that would break the component at its next restart. It also lists certificates that expire within
+    ``pki:days_warning`` days (short-lived ones only in the last sixth of their lifetime). Each failing row gives the cause and
+    the command to run next.
 
-    The return code is not zero when something is not healthy. ``kubectl get componentstatuses`` should have shown
-    this, but asks 127.0.0.1 whatever the flags say.
+    The return code is non-zero if anything is unhealthy. Use this instead of ``kubectl get componentstatuses``, which queries
+    127.0.0.1 regardless of the components' flags.
 
     CLI Example:
 
@@ -43,13 +44,12 @@ def status() -> dict[str, Any]:
 
 def metrics(path: str | None = None) -> str:
     """
-    Return the health of this node as metrics for Prometheus, or write them to a file.
+    Return this node's health as Prometheus metrics, or write them to a file.
 
     path
-        Absolute path of a file in the directory of the node exporter's textfile collector, with a name that ends in ``.prom``
-        (default: the metrics are returned).
+        Absolute path of a ``.prom`` file in the node exporter's textfile collector directory (default: return the metrics).
 
-    docs/monitoring.md names each metric, and how to schedule this.
+    docs/monitoring.md lists the metrics and shows how to schedule this function.
 
     CLI Example:
 

@@ -11,14 +11,15 @@ from k8s_core.node.preflight import published
 
 def publish(components: Components | None = None) -> bool:
     """
-    Tell the other controllers, by a key in etcd, what the live generations of this node accept (fingerprints only).
+    Publish fingerprints of what this node's live generations trust to an etcd key, for the other controllers to read.
 
     components
-        The configuration's ``components`` (dict of rows); without it they are taken from the pillar, and etcd is asked
-        whatever was published before.
+        The configuration's ``components`` (dict of entries). If omitted, they are read from the pillar, and etcd is always
+        queried.
 
-    Costs one etcdctl call, and none within an hour while nothing changed. Returns whether the key is there; raises
-    CommandExecutionError with etcd's reason.
+    Makes one etcdctl call to read the key, and a second if it needs updating. With ``components``, it makes none for an hour
+    unless something changes. Returns True once the key is published, or False if this node has no live API server generation.
+    Raises CommandExecutionError with etcd's error.
 
     CLI Example:
 

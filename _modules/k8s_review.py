@@ -12,16 +12,18 @@ from k8s_core.system import pillar
 
 def listed(since: str = "") -> dict[str, list[str]]:
     """
-    Return everything that gives power over the cluster, to review it after a break-in: {what: list of lines, the latest first}.
+    List the objects that grant privileged access to the cluster, for review after a compromise, as {category: lines, newest
+    first}.
 
     since
-        Only what was made or changed at this moment (UTC) or later, for instance ``2026-12-17`` (default: all).
+        List only objects created or changed at or after this time (UTC), such as ``2026-12-17`` (default: all).
 
-    These are bindings to roles that may do everything or give themselves more (by Secrets, tokens, pods or certificates, too),
-    webhooks, API services, approved certificate requests, and tokens without an end. What pods run is not judged. Kubernetes
-    deletes certificate requests after an hour; their certificates stay valid until the CA ``signer`` is exchanged.
+    The list covers bindings to roles that allow full access or privilege escalation (including through Secrets, tokens, pods or
+    certificates), admission webhooks, APIServices, approved CertificateSigningRequests, and tokens that never expire. It does not
+    inspect what pods run. Kubernetes deletes CertificateSigningRequests after an hour, but their certificates stay valid until
+    they expire or you rotate the ``signer`` CA.
 
-    Raises FormulaError if this node's API server does not answer.
+    Raises FormulaError if this node's API server does not respond.
 
     CLI Example:
 

@@ -11,11 +11,11 @@ from k8s_core.model.config.rows import Pki
 
 def status(directory: str) -> dict[str, str]:
     """
-    Return the present step of each rotation that is under way: {name: sentence}; {} if there is none. If the step cannot be
-    read, the sentence says what to do.
+    Return the current step of each rotation in progress, as {name: message}, or {} if there is none. If a step cannot be read,
+    the message says what to do.
 
     directory
-        The directory of certificates on the master.
+        PKI directory on the master.
 
     CLI Example:
 

@@ -11,10 +11,11 @@ from k8s_core.system.loader import __opts__, __salt__
 
 def errors(only_unsafe: bool = False) -> list[str]:
     """
-    Return a sentence for each setting of this minion with which the formula cannot work.
+    Return a message for each setting of this minion that is incompatible with the formula.
 
     only_unsafe
-        Only those with which a state run would skip a safety check (default False). Every SLS of the formula asks for these.
+        True: list only settings that would make a state run skip a safety check (default False). Every SLS checks these on a
+        minion.
 
     CLI Example:
 

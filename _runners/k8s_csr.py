@@ -31,20 +31,21 @@ def sign(
     cluster: OptionalName = None, test: Switch = False, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> dict[str, Any]:
     """
-    Sign all approved CertificateSigningRequests with the key that only the master has.
+    Sign all approved CertificateSigningRequests with the signer key that stays on the master.
 
     cluster
-        Its name. Needed only if the master has several.
+        Cluster name. Required only if the master manages several clusters.
     test
-        True: say what would be signed, and answer none.
+        True: dry run; show what would be signed, and update no request.
     saltenv, pillarenv
-        The environments of the formula and of the pillar (default: each machine's own).
+        Salt environments of the formula and the pillar (default: each machine's own).
 
-    For a cluster with ``pki:authorities:signer:key_on_nodes: false``. It serves the signers of Kubernetes for clients and
-    kubelets, by their rules. A request against them fails, and says why in its status. Nobody gets a certificate of
-    ``system:masters``.
+    Use this with ``pki:authorities:signer:key_on_nodes: false``. It handles Kubernetes' built-in client and kubelet signers and
+    enforces their rules. A request that breaks them is marked as failed, with the reason in its status. It never issues a
+    certificate for ``system:masters``.
 
-    Returns what became of each request. The exit status is 1 if one was refused.
+    Returns the result of each request. Exits with 1 if a request is refused or cannot be updated, if no API server responds, or
+    if the master is not this cluster's signer.
 
     CLI Example:
 

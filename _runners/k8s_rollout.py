@@ -64,23 +64,23 @@ def deploy(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Roll the control plane out, with a line for each node and step as it happens and a table at the end.
+    Roll out the control plane. Prints a line for each node and step as it runs, then a summary table.
 
     cluster
-        Its name. Needed only if the master has several (docs/multi-cluster.md); all commands take ``cluster=NAME`` then.
+        Cluster name. Required only if the master manages several clusters (docs/multi-cluster.md). Every command that acts on one
+        cluster takes ``cluster=NAME``.
     pillar
-        Pillar values for this run (dict), as for ``state.orchestrate``.
+        Pillar overrides for this run (dict), as for ``state.orchestrate``.
     test
-        True: say what would change, and change nothing. False: change also minions that have ``test: True``.
+        True: dry run; show what would change. False: apply changes even on minions configured with ``test: True``.
     saltenv, pillarenv
-        The environments of the formula and of the pillar, for the master and the controllers (default: each machine's own).
+        Salt environments of the formula and the pillar, for the master and the controllers (default: each machine's own).
 
-    ``state.orchestrate kubernetes_controller.orchestrate.deploy`` does the same. Returns the record, which is also left as JSON
-    below ``rollout:record_dir`` on the master; ``--out=json`` prints it on standard output, and the lines go to
-    standard error then. It has each certificate of controllers and master with its days left. The exit status is 1 when the
-    rollout failed or was stopped.
+    Equivalent to ``state.orchestrate kubernetes_controller.orchestrate.deploy``. Returns the run's record and saves it as JSON in
+    ``rollout:record_dir`` on the master. The record lists every certificate of the controllers and the master, with its days
+    left. With ``--out=json``, the record goes to stdout and progress to stderr. Exits with 1 if the rollout fails or is stopped.
 
-    Ctrl-C stops the rollout after the current step, which the nodes complete. A closed terminal does not.
+    Ctrl-C stops the rollout once the nodes finish the current step. Closing the terminal does not stop it.
 
     CLI Example:
 
@@ -103,16 +103,17 @@ def fleet(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Roll several clusters out, and begin with no other one after the first failure. There is a line for each.
+    Roll out several clusters, and print a line for each. After the first failure, no further cluster starts.
 
     names
-        Of clusters, in their order (list, or joined by commas; default: all, as the master's pillar has them).
+        Cluster names in rollout order (list or comma-separated; default: all, in the order of the master's pillar).
     at_once
-        How many are rolled out at the same time (default 1).
+        Number of clusters to roll out in parallel (default 1).
     pillar, test, saltenv, pillarenv
         See ``deploy``.
 
-    Returns a sentence for each. ``k8s_rollout.last NAME`` shows more. The exit status is 1 if one failed or was not begun.
+    Returns a summary for each cluster; ``k8s_rollout.last NAME`` shows the details. Exits with 1 if any cluster failed or was not
+    started.
 
     CLI Example:
 
@@ -129,15 +130,14 @@ def plan(
     cluster: OptionalName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> Record:
     """
-    Show what a rollout would do, without changing anything: what differs, why a component reloads or restarts, and in which
-    order.
+    Preview a rollout: what differs, why each component would reload or restart, and in what order. Changes nothing.
 
     cluster, pillar, saltenv, pillarenv
         See ``deploy``.
 
-    It is a test run of ``deploy``. The plan alone is on standard output, the lines of the run are on standard error, and the
-    record is kept as that of a rollout. The exit status is 0 if there is nothing to do, 2 if something would change, and 1 if the
-    rollout would be refused.
+    This is a dry run of ``deploy``, and saves a record like any rollout. The plan goes to stdout and progress to stderr. Exits
+    with 0 if there is nothing to do, 2 if something would change or is not known yet, and 1 if the rollout would be refused or
+    the dry run fails.
 
     CLI Example:
 
@@ -170,9 +170,9 @@ def renew(
     Renew the certificates that are due, and roll them out.
 
     force
-        True: all leaf certificates, due or not (default False).
+        True: renew all leaf certificates, even those that are not due (default False).
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
     CLI Example:
 
@@ -198,25 +198,29 @@ def rotate_ca(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Replace managed CAs: the next one is trusted everywhere, then it signs, then the former is dropped; three rollouts.
+    Rotate managed CAs in three rollouts: trust the new CA everywhere, sign with it, then drop the old CA.
 
     authority
-        ``kubernetes``, ``signer``, ``etcd``, ``front-proxy``, a list of them, or ``all``.
+        ``kubernetes``, ``signer``, ``etcd``, ``front-proxy``, a list of these, or ``all``.
     until
-        The last step to take now: ``trust`` or ``sign`` (default: to the end). Called again, it goes on from there,
-        as it does after a kill.
+        Stop after this step: ``trust`` or ``sign`` (default: run all steps). Run the command again to resume, as after an
+        interruption.
     overlap
-        False: the former CA is trusted nowhere as soon as the new one signs, for one that has expired, is lost or stolen. All
-        controllers stop and start together, and whoever has a certificate of the former one is refused.
+        False: stop trusting the old CA as soon as the new one signs. Use this for an expired, lost or stolen CA. All controllers
+        stop and start together, and certificates from the old CA are rejected.
     confirm
-        True: do that. Without it a run with ``overlap=False`` says what would end, changes nothing, and fails.
+        True: confirm ``overlap=False``. Otherwise that run lists what would stop working, changes nothing, and exits with 1.
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
     ignore_pods
-        True: drop the former CA or key at once, although running pods may still depend on it (default False).
+        True: drop the old CA or key without waiting for running pods that may depend on it (default False).
 
-    While pods depend on the former ``kubernetes`` CA, the rotation pauses at ``sign`` with exit status 3 and names them. Restart
-    them, and run the same command again.
+    If pods depend on the old ``kubernetes`` CA, the rotation pauses at ``sign``, lists them, and exits with 3. Restart them and
+    run the same command again. With ``until=sign``, it only warns about them and exits with 0.
+
+    A rotation of ``kubernetes`` or ``signer`` also stops at ``sign`` if some workers are not minions. It prints the commands that
+    update them and exits with 0 (3 if it also pauses for pods), although the rotation is unfinished. Update them before you run
+    it again: the next run does not check them before it drops the old CA.
 
     CLI Example:
 
@@ -243,13 +247,13 @@ def rotate_service_account(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Replace the key pair of service-account tokens: the next key is accepted everywhere, then it signs, then the former goes.
+    Rotate the service account signing key: trust the new key everywhere, sign tokens with it, then drop the old key.
 
     cluster, until, overlap, confirm, pillar, test, ignore_pods, saltenv, pillarenv
         See ``rotate_ca``.
 
-    While pods have tokens of the former key, the rotation pauses at ``sign`` with exit status 3, and says until when. Then run
-    the same command again.
+    If pods hold tokens signed with the old key, the rotation pauses at ``sign``, says how long to wait, and exits with 3. Run the
+    same command again after that. With ``until=sign``, it only warns about them and exits with 0.
 
     CLI Example:
 
@@ -270,13 +274,14 @@ def rotate_issuer(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Exchange the issuer of service-account tokens: first all API servers accept the declared one, then it signs.
+    Change the service account token issuer in two rollouts: all API servers accept the new issuer, then they issue tokens with
+    it.
 
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    List the former issuer behind the new one in ``apiserver:settings:service-account-issuer``: it is accepted until you take it
-    out. Each step is a rollout.
+    In ``apiserver:settings:service-account-issuer``, list the new issuer first and the old one after it. The old issuer is
+    accepted until you remove it.
 
     CLI Example:
 
@@ -296,10 +301,10 @@ def rotate_encryption(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Re-encrypt stored objects with the declared encryption keys.
+    Re-encrypt stored objects with the encryption keys declared in the pillar.
 
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
     CLI Example:
 
@@ -319,13 +324,13 @@ def defragment(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Let each member of etcd give back the room that its data do not use, one after another, the leader last.
+    Defragment the etcd members to free unused space, one at a time and the leader last.
 
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    A full etcd gives up former versions of its objects first, and takes writes again at the end. Each member answers nobody while
-    it is defragmented.
+    If etcd has reached its space quota, old revisions are compacted first, and etcd accepts writes again at the end. A member
+    serves no requests while it is being defragmented.
 
     CLI Example:
 
@@ -349,20 +354,21 @@ def evict(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Lock out an attacker who was root on a controller or a worker. No key of the cluster that he had is of use to him afterwards.
+    Lock out a controller or worker on which an attacker had root, and invalidate every cluster key that it held.
 
     minion
-        Its id, or the name of a worker. Take a controller out of ``kubernetes_controller:controllers`` first.
+        Minion ID or worker name. Remove a controller from ``kubernetes_controller:controllers`` first.
     confirm
-        True: do it. Without it the run says what would happen, changes nothing, and fails.
+        True: evict the machine. Otherwise the command shows what would happen, changes nothing, and exits with 1.
     since
-        For the list at the end: only what was made or changed at this moment (UTC) or later, such as ``2026-12-17``.
+        Limit the final list to objects created or changed at or after this time (UTC), such as ``2026-12-17``.
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    The master rejects its Salt key, its member leaves etcd, and all CAs and keys that it had (of a worker, the CAs ``kubernetes``
-    and ``signer``) are exchanged without overlap, at once: all controllers stop and start together. At the end there is a list of
-    what gives power over the cluster, for you to review. Killed anywhere, the same command goes on.
+    The master rejects the machine's Salt key and removes its etcd member. It then rotates every CA and key that the machine held
+    (for a worker, the ``kubernetes`` and ``signer`` CAs) at once, without overlap: all controllers stop and start together.
+    Finally, it lists the objects that grant privileged access to the cluster, for you to review. If interrupted, run the same
+    command to resume.
 
     CLI Example:
 
@@ -386,18 +392,18 @@ def worker(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Make what a machine needs to join as a worker, in one directory of the master, and say what goes where.
+    Generate the files that a worker needs to join, in one directory on the master, and print where to install them.
 
     name
-        Its name as a node; of a minion its id.
+        Node name. For a minion, use its minion ID.
     address
-        Its IP address, at which API servers reach its kubelet.
+        IP address at which the API servers reach its kubelet.
     server
-        URL at which it finds the API servers (default: ``endpoint``; without one the first controller).
+        API server URL for the worker (default: ``admin:server`` if set, then ``endpoint``, then the first controller).
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``.
 
-    Its certificate is renewed with those of the controllers. docs/workers.md tells the rest.
+    The worker's certificate is renewed along with the controllers' certificates. See docs/workers.md.
 
     CLI Example:
 
@@ -424,14 +430,15 @@ def backup(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Make a backup: one file with a verified snapshot of etcd, the master's certificates and keys, the pillar, and the releases.
+    Create a backup: one file with a verified etcd snapshot, the master's certificates and keys, the pillar, and the release
+    versions.
 
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    It is written to ``backups:sets``, encrypted for ``backups:recipients``, and copied to ``backups:destination``. Old ones are
-    pruned. Without recipients it is not encrypted, and whoever has it controls the cluster. The same command resumes an
-    interrupted transfer.
+    The file is written to ``backups:sets``, encrypted for ``backups:recipients``, and copied to ``backups:destination``. Old
+    backups are pruned. Without recipients, the file is not encrypted, and anyone who has it controls the cluster. Run the same
+    command to resume an interrupted transfer.
 
     CLI Example:
 
@@ -447,12 +454,12 @@ def backups(
     cluster: OptionalName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> Record:
     """
-    List the backups on the master, at the destination and on the controllers: age, size, revision, release, and last drill.
+    List the backups on the master, at the destination and on the controllers, with age, size, revision, release and last drill.
 
     cluster, pillar, saltenv, pillarenv
         See ``deploy``.
 
-    ``--out=json`` has each copy in ``backups``. The exit status is 1 if a place could not be listed.
+    With ``--out=json``, ``backups`` lists every copy. Exits with 1 if a location cannot be listed.
 
     CLI Example:
 
@@ -475,16 +482,16 @@ def drill(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Prove a backup: an API server starts on it in a controller's sandbox, with the keys in the file, and reads all encrypted data.
+    Test a backup: start an API server on it in a sandbox on one controller, and read all encrypted data with the backup's keys.
 
     file
-        A name from ``backups``, or a path on the master (default: the newest complete one, from the destination if possible).
+        A name from ``backups``, or a path on the master (default: the newest complete backup, from the destination if possible).
     identity, signer
-        See ``restore``. The identity does not leave the master.
+        See ``restore``. The identity never leaves the master.
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    Nothing that serves is touched. The exit status is 1 if the backup fails.
+    The running cluster is not affected. Exits with 1 if the backup fails the test.
 
     CLI Example:
 
@@ -506,16 +513,16 @@ def unpack(
     pillarenv: OptionalName = None,
 ) -> str | Record:
     """
-    Verify a backup and write its ``pillar.sls``, ``pki/``, ``etcd.db.gz`` and ``facts.json`` to a directory, for a new master.
+    Verify a backup and extract ``pillar.sls``, ``pki/``, ``etcd.db.gz`` and ``facts.json``, to set up a new master.
 
     file
         Path of the backup.
     directory
-        Where to put them; it must not exist. Remove it afterwards, because it has the keys of the cluster.
+        Target directory, which must not exist yet. Delete it afterwards: it contains the cluster's keys.
     identity, signer
         See ``restore``.
     saltenv, pillarenv
-        Have no effect: this reads neither the pillar nor the formula's defaults.
+        Ignored: this command reads neither the pillar nor the formula's defaults.
 
     Returns the directory.
 
@@ -546,25 +553,27 @@ def restore(
     **options: Any,
 ) -> Record:
     """
-    Give all members of etcd the data of a snapshot; the present data are moved aside.
+    Restore all etcd members from a snapshot. Their current data is moved aside.
 
     file
-        A name from ``backups``, or the path on the master of a backup, a snapshot of etcdctl or a copied ``member/snap/db``. It
-        may be encrypted (age) and compressed (gzip, xz, bzip2, zip, tar).
+        A name from ``backups``, or the path on the master of a backup, an etcdctl snapshot or a copy of ``member/snap/db``. The
+        file may be encrypted (age) and compressed (gzip, xz, bzip2, zip, tar).
     confirm
-        What the question names. Without it one controller tries the snapshot beside what serves, and says what would be lost.
+        The token that a run without ``confirm`` prints. That run restores nothing: it tests the snapshot on one controller,
+        alongside the running cluster, shows what would be lost, and exits with 0 if the test passes.
     former
-        In the place of a file: the name of an earlier restore, whose former data come back.
+        Instead of ``file``: the name of an earlier restore. Brings back the data that it moved aside.
     identity
-        Path on the master of the private key, for an encrypted file.
+        Path on the master of the private key that decrypts the file.
     signer
-        Who signed the keys in the backup, if neither this master nor the identity file knows; ``none`` accepts unsigned ones.
+        The signer of the keys in the backup, if neither this master nor the identity file knows it. ``none`` accepts unsigned
+        keys.
     options
-        ``from``, in the place of a file: the controller whose own data all get, if the others have lost theirs.
+        ``from``, instead of ``file``: the controller whose data all members get, if the others have lost theirs.
     cluster, pillar, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    The same command goes on where one was cut off.
+    If interrupted, run the same command to resume.
 
     CLI Example:
 
@@ -591,16 +600,16 @@ def status(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Show the cluster on one screen, and each problem with its cause and the next command. It changes nothing.
+    Show the cluster's status on one screen, with the cause of each problem and the command to run next. Changes nothing.
 
     cluster
-        Its name. Without it, a master with several clusters prints a line for each.
+        Cluster name. If omitted, a master with several clusters prints one line for each.
     timeout_s
-        How long the controllers may take (default 12). Checks that take longer are a problem.
+        Seconds to wait for the controllers (default 12). A check that times out counts as a problem.
     saltenv, pillarenv
         See ``deploy``.
 
-    The exit status is 1 if there is a problem. ``--out=json`` has them in ``problems``, and the rest in ``status``.
+    Exits with 1 if there is a problem. With ``--out=json``, problems are in ``problems`` and everything else is in ``status``.
 
     CLI Example:
 
@@ -624,14 +633,16 @@ def repair(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Repair what is safe to repair: rebuild a broken etcd member from a healthy quorum, and restore Kubernetes' RBAC defaults.
+    Make safe repairs: rebuild a broken etcd member from a healthy quorum, and restore Kubernetes' default RBAC roles and
+    bindings.
 
     confirm
-        True: do it. Without it the run says what it would do, changes nothing, and fails.
+        True: make the repairs, then roll out the pillar as ``deploy`` does. Otherwise the command shows what it would do, changes
+        nothing, and exits with 1 (0 if it finds no problem, or if a dry run with ``test=True`` passes).
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    A member's data are moved aside, never deleted. Without a quorum nothing is done.
+    A member's data is moved aside, never deleted. Nothing is repaired if etcd has lost quorum.
 
     CLI Example:
 
@@ -657,22 +668,22 @@ def reboot(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Reboot the controllers one at a time, each after it was drained, and wait until it serves again.
+    Drain and reboot the controllers one at a time, and wait for each to become ready again.
 
     nodes
-        Minion ids (list, or joined by commas; default: all).
+        Minion IDs (list or comma-separated; default: all controllers).
     confirm
-        True: do it. Without it the run says what it would do, changes nothing, and fails.
+        True: reboot. Otherwise the command shows what it would do, changes nothing, and exits with 1.
     if_required
-        True: only where the system requires a reboot.
+        True: reboot only the nodes whose operating system requires it.
     sls
-        Your own SLS to apply to each node before its reboot, such as package upgrades.
+        Your own SLS files to apply to each node before it reboots, for example to upgrade packages.
     timeout_s
-        How long a node may take to return (default 900).
+        Seconds to wait for a node to come back (default 900).
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    It stops at the first node that does not return. The same command resumes there.
+    Stops at the first node that does not come back. Run the same command to resume from that node.
 
     CLI Example:
 
@@ -694,10 +705,10 @@ def migrate(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Migrate all stored objects to their current storage version. Run it after an upgrade to another minor release.
+    Migrate all stored objects to their current storage version. Run this after a minor version upgrade.
 
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
     CLI Example:
 
@@ -713,10 +724,11 @@ def support(
     path: OptionalName = None, cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> Record:
     """
-    Write one archive for a bug report: status, the last records, versions, the configuration without secrets, and journals.
+    Write a support archive for a bug report: status, recent records, versions, the configuration without secrets, and journal
+    logs.
 
     path
-        Where to write it (default: below ``rollout:record_dir``).
+        Output file or directory (default: ``rollout:record_dir``).
     cluster, saltenv, pillarenv
         See ``deploy``.
 
@@ -745,18 +757,18 @@ def kubeconfig(
     pillarenv: OptionalName = None,
 ) -> Record:
     """
-    Write a short-lived kubeconfig for a colleague, without a rollout. RBAC decides what it may do.
+    Write a short-lived kubeconfig for a user, without a rollout. RBAC determines the user's permissions.
 
     user, groups
-        The name that the cluster sees, and its groups (list, or joined by commas). ``system:masters`` is refused.
+        Kubernetes username and groups (list or comma-separated). ``system:masters`` and other ``system:`` names are refused.
     days
-        How long it is valid (1 to 30, default 1). It cannot be revoked.
+        Validity in days (1 to 30, default 1). The certificate cannot be revoked.
     path
-        Where to write it (default: ``kubeconfigs/USER`` below ``rollout:record_dir``).
+        Output file (default: ``kubeconfigs/USER`` in ``rollout:record_dir``).
     cluster, pillar, test, saltenv, pillarenv
-        See ``deploy``, as for all that is printed and kept.
+        See ``deploy``. The output and the record are the same, too.
 
-    The record of the run says who got one.
+    The run's record shows who received the kubeconfig.
 
     CLI Example:
 
@@ -777,16 +789,17 @@ def emergency_kubeconfig(
     pillarenv: OptionalName = None,
 ) -> str | Record:
     """
-    Make a kubeconfig that may do everything, even if RBAC is lost or the operator's own has expired. It needs no controller.
+    Write a break-glass kubeconfig with full access. It works even if RBAC is broken or the admin kubeconfig has expired, and
+    writing it needs no controller.
 
     path
-        Where to write it (default: ``admin/emergency`` below ``pki:directory``).
+        Output file (default: ``admin/emergency`` in ``pki:directory``).
     days
-        How long it is valid (1 to 30, default 1). Nobody can take it back before, but by a new CA of the cluster.
+        Validity in days (1 to 30, default 1). The only way to revoke it earlier is to rotate the cluster CA.
     cluster, saltenv, pillarenv
         See ``deploy``.
 
-    Returns the path. The exit status is 1 if it cannot be made.
+    Returns the path. Exits with 1 if the kubeconfig cannot be created.
 
     CLI Example:
 
@@ -808,12 +821,14 @@ def emergency_kubeconfig(
 @RUNNER.command()
 def last(cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None) -> Record:
     """
-    Show the table of the last rollout, renewal or rotation again, not of a test run or a plain ``state.apply``.
+    Show the summary of the last run that could change a controller, such as a rollout, renewal or rotation. If there is none,
+    show the newest record, even of a dry run. A plain ``state.apply`` is never shown.
 
     cluster, saltenv, pillarenv
         See ``deploy``.
 
-    If it still runs, its progress is shown, and the exit status is 2; else it is that of the rollout. Returns the record.
+    Returns the record. If the run is still in progress, shows its progress and exits with 2. Otherwise exits with the run's own
+    status, or with 1 if there is no record.
 
     CLI Example:
 
@@ -837,18 +852,18 @@ def report(
     pillarenv: OptionalName = None,
 ) -> str | Record:
     """
-    Write the record of a rollout as one page of HTML, for a browser or a phone: a time line, what changed, what failed, and the
-    certificates by days left. It needs no network and has no script.
+    Write a rollout's record as one HTML page for a desktop or phone browser: timeline, changes, failures, and certificates by
+    days left. The page needs no network and contains no scripts.
 
     record
-        Name of the record below ``rollout:record_dir``, for instance ``rollout-20261217T204409Z`` (default: the newest).
+        Name of a record in ``rollout:record_dir``, such as ``rollout-20261217T204409Z`` (default: the newest).
     path
-        Where to write the page (default: beside the record).
+        Output file (default: next to the record).
     cluster, saltenv, pillarenv
         See ``deploy``.
 
-    Returns the path of the page. Of a rollout that still runs, the page has what is known by now. The exit status is 1 if there
-    is no such record or the page cannot be written.
+    Returns the page's path. For a running rollout, the page shows the progress so far. Exits with 1 if the record does not exist
+    or the page cannot be written.
 
     CLI Example:
 

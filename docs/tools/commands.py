@@ -38,10 +38,10 @@ runner, and `salt MINION sys.doc NAME` for an execution function.
 
 | Exit status | Meaning |
 |---|---|
-| 0 | success |
-| 1 | failed, refused, stopped, or not confirmed |
+| 0 | success; also a `restore` without `confirm`, and a rotation that stops at `until` or for workers that are not minions |
+| 1 | failed, refused, stopped, or `confirm=True` is missing |
 | 2 | `plan`: something would change; `last`: the rollout is still running |
-| 3 | a rotation has paused; run it again when its message says so |
+| 3 | a rotation has paused for pods that depend on the old CA or key; follow its message, then run it again |
 """
 ARGUMENT = re.compile(r"^(\w+(?:, \w+)*)\n((?: {4}.+\n?)+)", re.M)
 

@@ -22,16 +22,16 @@ cis:
   - id: 1.1.13
     about: mode of the administrator's kubeconfig
     nowhere: system:masters
-    fixed: The formula puts no administrator's credential on a controller; kube-bench looks for `/etc/kubernetes/admin.conf`
+    fixed: The formula stores no admin credentials on controllers. kube-bench looks for `/etc/kubernetes/admin.conf`
   - id: 1.1.14
     about: owner of the administrator's kubeconfig
     nowhere: system:masters
-    fixed: As 1.1.13. The operator's kubeconfig is on the master, root's, mode 0600
+    fixed: As 1.1.13. The admin kubeconfig is on the master, owned by root with mode 0600
   - id: 1.1.15
     about: mode of the scheduler's kubeconfig
     paths: [/var/lib/kube-scheduler/live/kubeconfig]
     mode: "600"
-    deviation: &group The component runs as a user of its own, not as root, and its group has to read the file. Root owns it, mode 0640, so that the component cannot change it
+    deviation: &group The component runs as its own non-root user and reads the file through its group. The file is owned by root with mode 0640, so the component cannot modify it
   - {id: 1.1.16, about: owner of the scheduler's kubeconfig, paths: [/var/lib/kube-scheduler/live/kubeconfig], owner: "root:root", deviation: *group}
   - {id: 1.1.17, about: mode of the controller manager's kubeconfig, paths: [/var/lib/kube-controller-manager/live/kubeconfig], mode: "600", deviation: *group}
   - {id: 1.1.18, about: owner of the controller manager's kubeconfig, paths: [/var/lib/kube-controller-manager/live/kubeconfig], owner: "root:root", deviation: *group}
@@ -39,7 +39,7 @@ cis:
     about: owner of certificates and keys
     paths: ["/var/lib/kube*/generations", "/var/lib/kube*/generations/*", "/var/lib/kube*/generations/*/*"]
     owner: root:root
-    deviation: Root owns them all, and the group is the component's, for the reason of 1.1.15. kube-bench looks at `/etc/kubernetes/pki`, which is not there
+    deviation: Root owns all of them, but the group is the component's (see 1.1.15). kube-bench checks `/etc/kubernetes/pki`, which does not exist
   - {id: 1.1.20, about: mode of certificates, manual: true, paths: ["/var/lib/kube*/generations/*/*.crt"], mode: "644"}
   - {id: 1.1.21, about: mode of keys, manual: true, paths: ["/var/lib/kube*/generations/*/*.key"], mode: "600", deviation: *group}
 
@@ -48,14 +48,14 @@ cis:
     manual: true
     component: kube-apiserver
     flags: {anonymous-auth: {is: "false"}}
-    deviation: Load balancers and gates ask `/livez`, `/readyz` and `/healthz` without a credential. `authentication.yaml` lets nobody ask for more; the flag excludes that file
+    deviation: Load balancers and health gates probe `/livez`, `/readyz` and `/healthz` without credentials. `authentication.yaml` limits anonymous requests to these paths, and `--anonymous-auth` cannot be combined with that configuration
   - {id: 1.2.2, about: no static tokens, component: kube-apiserver, flags: {token-auth-file: absent}}
   - id: 1.2.3
     about: DenyServiceExternalIPs
     manual: true
     component: kube-apiserver
     flags: {enable-admission-plugins: {has: DenyServiceExternalIPs}}
-    deviation: &choice It changes what users of the cluster may do or need; `apiserver:settings:enable-admission-plugins` is the operator's to set
+    deviation: &choice This admission plugin changes what cluster users can or must do, so the choice is yours. Enable it in `apiserver:settings:enable-admission-plugins`
   - {id: 1.2.4, about: certificate for kubelets, component: kube-apiserver, flags: {kubelet-client-certificate: present, kubelet-client-key: present}}
   - {id: 1.2.5, about: CA of kubelets, component: kube-apiserver, flags: {kubelet-certificate-authority: present}}
   - {id: 1.2.6, about: not AlwaysAllow, component: kube-apiserver, flags: {authorization-mode: {lacks: AlwaysAllow}}}
@@ -100,7 +100,7 @@ cis:
     about: bound to 127.0.0.1
     component: kube-controller-manager
     flags: {bind-address: {is: 127.0.0.1, or: absent}}
-    deviation: &bound It listens on the controller's address, so that a monitoring system reaches it, as the interface of the pillar promises. Without a certificate or token it tells its health only (`/healthz`; the scheduler `/livez` and `/readyz`, too); `settings:bind-address` with 127.0.0.1 satisfies the check
+    deviation: &bound The component listens on the controller's address so that monitoring can reach it, as the pillar's `interface` specifies. Without a certificate or token, it serves only health endpoints (`/healthz`, and also `/livez` and `/readyz` on the scheduler). To pass the check, set `settings:bind-address` to 127.0.0.1
   - {id: 1.4.1, about: no profiling, component: kube-scheduler, flags: {profiling: {is: "false"}}}
   - {id: 1.4.2, about: bound to 127.0.0.1, component: kube-scheduler, flags: {bind-address: {is: 127.0.0.1, or: absent}}, deviation: *bound}
 
@@ -115,12 +115,12 @@ cis:
 
 # What `systemd-analyze security` still counts against the units, and why it stays.
 systemd:
-  PrivateNetwork=: The component serves the network
-  RestrictAddressFamilies=~AF_(INET|INET6): The component serves the network
-  RestrictAddressFamilies=~AF_UNIX: systemd's notification and the journal are local sockets
-  IPAddressDeny=: "Whom to admit is the operator's to know; `unit:Service` takes `IPAddressDeny: any` and `IPAddressAllow`"
-  PrivateUsers=: In a user namespace root's files would be nobody's, and the group that reads keys is mapped away
-  DeviceAllow=: "`PrivateDevices` leaves `/dev/null`, `/dev/random` and their like, which every program needs"
-  SystemCallFilter=~@privileged: "Only `chown`, for the API server and etcd: both call it when they rotate a log file"
+  PrivateNetwork=: The component serves requests over the network
+  RestrictAddressFamilies=~AF_(INET|INET6): The component serves requests over the network
+  RestrictAddressFamilies=~AF_UNIX: systemd notifications and the journal use Unix sockets
+  IPAddressDeny=: "Only you know which clients to allow. Set `IPAddressDeny: any` and `IPAddressAllow` in `unit:Service`"
+  PrivateUsers=: In a user namespace, root's files would appear to belong to `nobody`, and the group that reads the keys would be unmapped
+  DeviceAllow=: "`PrivateDevices` still allows `/dev/null`, `/dev/random` and similar devices, which every program needs"
+  SystemCallFilter=~@privileged: "Only `chown` is allowed. The API server and etcd call it when they rotate log files"
   ProcSubset=: Without `/proc/sys`, Go limits each listen queue to 128 connections
-  RootDirectory=/RootImage=: The binaries are those of the node; `ProtectSystem=strict` lets it write nowhere else
+  RootDirectory=/RootImage=: The components run binaries installed on the node. `ProtectSystem=strict` makes everything but their own paths read-only
