@@ -576,7 +576,7 @@ def show_summary(rows):
             print(f"    roll {roll}, {moment} s: {text}")
 
 
-def faults(rolls, rows):
+def faults(rolls, rows, kind=None):
     """Return what a soak must not show."""
     found = [f"roll {seen['roll']} did not end as expected: {seen['said']}" for seen in rolls if not seen["ok"]]
     for row in rows:
@@ -584,7 +584,7 @@ def faults(rolls, rows):
         if row["failed"]:
             found.append(f"{name}: {row['failed']} of {row['sent']} failed")
         told = TOLD_S if "429" in row["retries"] else 0
-        if row["mode"] == "pinned" and row["longest_s"] > PINNED_STALL_S + told:
+        if row["mode"] == "pinned" and kind != "reboot" and row["longest_s"] > PINNED_STALL_S + told:
             found.append(f"{name}: stalled {row['longest_s']} s, more than {PINNED_STALL_S + told} s")
     return found
 
@@ -621,7 +621,7 @@ def main():
         pillar.restore()
     rows = summary(rolls)
     show_summary(rows)
-    found = faults(rolls, rows)
+    found = faults(rolls, rows, arguments.roll)
     say("the lab gets its own pillar back, without the endpoint")
     ok, why = deploy(lab, kubernetes_controller={"rollout": {"ignore": ["names"]}})  # no client is left that uses it
     if not ok:

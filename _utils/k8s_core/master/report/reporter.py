@@ -176,4 +176,5 @@ class Reporter:
 def master_certificates(root: str) -> dict[str, Any]:
     shares = glob.glob(f"hosts/*/{workers.KEY}", root_dir=root)
     parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *shares)}
+    parts["admin"].pop("emergency", None)  # meant to expire, so it would hide the next one that matters
     return {part: certificates for part, certificates in parts.items() if certificates}
