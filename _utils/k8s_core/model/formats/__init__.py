@@ -1,0 +1,1 @@
+"""One writer for each format that another program reads. Each quotes by the rules of its format."""
