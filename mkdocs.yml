@@ -26,6 +26,7 @@ nav:
   - Look up:
       - docs/commands.md
       - docs/pillar.md
+      - docs/pillar-keys.md
       - pillar.example.md
       - docs/overrides.md
       - docs/preflight.md

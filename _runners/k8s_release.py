@@ -3,6 +3,7 @@ The releases that controllers install.
 """
 
 import contextlib
+import dataclasses
 import os
 import shutil
 import sys
@@ -24,7 +25,7 @@ from k8s_core.master.declaration import Declaration
 from k8s_core.master.runner import Runner
 from k8s_core.master.transport import Transport
 from k8s_core.model.arguments import OptionalName, Switch
-from k8s_core.model.config import kinds
+from k8s_core.model.config import schema, values
 from k8s_core.model.config.rows import Config
 from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__, __salt__
@@ -32,10 +33,7 @@ from k8s_core.system.loader import __context__, __opts__, __salt__
 RUNNER = Runner("k8s_release", __opts__, __context__, __salt__)
 
 
-def _release(value: object) -> str:
-    if not kinds.release.test(value):
-        raise ValueError("a release with three numbers, such as 1.37.2")
-    return str(value)
+_release = dataclasses.replace(values.release, expected="a release with three numbers, such as 1.37.2")
 
 
 def _writable(value: object) -> str:
@@ -118,7 +116,7 @@ def _architectures(cfg: Config) -> set[str]:
     nodes = list(cfg["controllers"])
     with contextlib.closing(Transport(__opts__)) as transport:
         responses = transport.call(nodes, "grains.get", "cpuarch")
-    architectures = {kinds.ARCHITECTURES[machine] for machine in responses.values() if machine in kinds.ARCHITECTURES}
+    architectures = {schema.ARCHITECTURES[machine] for machine in responses.values() if machine in schema.ARCHITECTURES}
     if not architectures:
         raise FormulaError(f"No controller told its architecture. Look at `salt -L {','.join(nodes)} test.ping`.")
     return architectures

@@ -1,7 +1,5 @@
 # What the formula does when the pillar is silent. The pillar key `kubernetes_controller` is merged over this file:
-# dictionaries merge, lists and scalars replace, null removes an entry of an open table (settings, files, unit ...).
-# Words in braces are filled in for each node: {live} {address} {id} {port} {log_dir} {data_dir} {release} {domain}
-# {cluster_name} {pod_cidr} {service_cidr} {service_ip} {endpoint_host} {endpoint_address} {api_server} {etcd_servers} ...
+# docs/pillar.md says how, and what the words in braces stand for. docs/pillar-keys.md describes each key.
 version: 0.2.0
 release: 1.37.2
 controllers: {}
@@ -88,61 +86,62 @@ apiserver:
   settings:
     advertise-address: "{address}"
     allow-privileged: true
-    audit-log-maxage: 30
-    audit-log-maxbackup: 10
-    audit-log-maxsize: 100
+    audit-log-maxage: 30 # days
+    audit-log-maxbackup: 10 # files
+    audit-log-maxsize: 100 # MiB per file
     audit-log-path: "{log_dir}/kube-apiserver/audit.log"
     audit-policy-file: "{live}/audit-policy.yaml"
-    authentication-config: "{live}/authentication.yaml"
+    authentication-config: "{live}/authentication.yaml" # excludes the flag anonymous-auth, and with jwt oidc-*
     authorization-mode: [Node, RBAC]
-    bind-address: "{address}"
+    bind-address: "{address}" # 0.0.0.0: all addresses; the gate then asks the controller's address
     client-ca-file: "{live}/client-ca.crt"
-    enable-admission-plugins: [NodeRestriction]
+    enable-admission-plugins: [NodeRestriction] # in addition to those that Kubernetes enables by itself
     encryption-provider-config: "{live}/encryption.yaml"
     encryption-provider-config-automatic-reload: true
     etcd-cafile: "{live}/etcd-ca.crt"
     etcd-certfile: "{live}/etcd-client.crt"
     etcd-keyfile: "{live}/etcd-client.key"
-    etcd-servers: "{etcd_servers}"
-    goaway-chance: 0.001
+    etcd-servers: "{etcd_servers}" # see etcd:servers
+    goaway-chance: 0.001 # 0 to 0.02: how often a client must connect again, so that load spreads
     kubelet-certificate-authority: "{live}/kubelet-ca.crt"
     kubelet-client-certificate: "{live}/kubelet-client.crt"
     kubelet-client-key: "{live}/kubelet-client.key"
     kubelet-preferred-address-types: [InternalIP, Hostname, ExternalIP]
     profiling: false
-    proxy-client-cert-file: "{live}/front-proxy-client.crt"
+    proxy-client-cert-file: "{live}/front-proxy-client.crt" # the formula also uses it to ask the API server
     proxy-client-key-file: "{live}/front-proxy-client.key"
     requestheader-allowed-names: [front-proxy-client]
     requestheader-client-ca-file: "{live}/front-proxy-ca.crt"
     requestheader-extra-headers-prefix: X-Remote-Extra-
     requestheader-group-headers: X-Remote-Group
     requestheader-username-headers: X-Remote-User
-    secure-port: "{port}"
+    secure-port: "{port}" # set apiserver:port instead
     service-account-extend-token-expiration: false
+    # One, or a list: the first one signs, all are accepted. To replace one: docs/networking.md.
     service-account-issuer: "https://kubernetes.default.svc.{domain}"
     service-account-key-file: "{live}/service-account.pub"
     service-account-max-token-expiration: 24h # upstream has 136 years
     service-account-signing-key-file: "{live}/service-account.key"
-    service-cluster-ip-range: "{service_cidr}"
-    shutdown-delay-duration: 3s
-    shutdown-send-retry-after: true
+    service-cluster-ip-range: "{service_cidr}" # set cluster:service_cidr instead
+    shutdown-delay-duration: 3s # at least (fall x inter) + 2 s of the load balancer
+    shutdown-send-retry-after: true # without it each restart takes 60 s more
     shutdown-watch-termination-grace-period: 1ms # ends watches at once; 0 would keep a closed port for 2 s
     tls-cert-file: "{live}/tls.crt"
-    tls-cipher-suites: &ciphers
+    tls-cipher-suites: &ciphers # of TLS 1.2; those of 1.3 cannot be chosen
       - TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256
       - TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384
       - TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256
       - TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256
       - TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384
       - TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256
-    tls-min-version: VersionTLS12
+    tls-min-version: VersionTLS12 # or VersionTLS13
     tls-private-key-file: "{live}/tls.key"
   # One row per file of the generation. A row says where its content comes from: pki (names in the pillar's
   # certificate material, several are joined), yaml or text (here), encryption (below), kubeconfig, or pillar (a key).
   # reload: the component takes a new content up by itself and the gate can prove it; any other change is a restart.
   # fits: of several certificates only the one that belongs to this key (one that signs must be one).
   files:
-    ca.crt: {pki: [kubernetes-ca.crt]}
+    ca.crt: {pki: [kubernetes-ca.crt]} # what the gate verifies the API server against
     client-ca.crt: {pki: [kubernetes-ca.crt, signer-ca.crt]}
     kubelet-ca.crt: {pki: [kubernetes-ca.crt, signer-ca.crt]}
     tls.crt: {pki: [apiserver.crt], reload: true}
@@ -157,7 +156,8 @@ apiserver:
     front-proxy-client.key: {pki: [front-proxy-client.key]}
     service-account.pub: {pki: [service-account.pub]}
     service-account.key: {pki: [service-account.key]}
-    encryption.yaml: {encryption: true}
+    encryption.yaml: {encryption: true} # the API server rereads it within a minute; the formula restarts it to be sure
+    # Anonymous requests: only health checks. To let users log in with OIDC, add `jwt`: docs/access.md.
     authentication.yaml:
       yaml:
         apiVersion: apiserver.config.k8s.io/v1
@@ -165,6 +165,7 @@ apiserver:
         anonymous:
           enabled: true
           conditions: [{path: /livez}, {path: /readyz}, {path: /healthz}]
+    # What the audit log records. The first matching rule counts.
     audit-policy.yaml:
       yaml:
         apiVersion: audit.k8s.io/v1
@@ -215,13 +216,14 @@ apiserver:
       Documentation: https://kubernetes.io/docs/reference/command-line-tools-reference/kube-apiserver/
       Wants: network-online.target
       After: [network-online.target, etcd.service]
-      StartLimitIntervalSec: 0
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
     Service:
-      Type: notify
-      LimitNOFILE: 65536
+      Type: notify # the API server and etcd report to systemd that they are up; the others do not
+      LimitNOFILE: 65536 # open files
+      # chown: when the API server begins a new audit log, it gives it the owner of the old one.
       SystemCallFilter: ["@system-service", "~@privileged @resources", "chown fchownat"]
-      TimeoutStartSec: 90
-      TimeoutStopSec: 75
+      TimeoutStartSec: 90 # seconds
+      TimeoutStopSec: 75 # seconds; at least shutdown-delay-duration + 15, or + 65 without send-retry-after
   probe: {path: /readyz}
 
 controller_manager:
@@ -234,22 +236,24 @@ controller_manager:
     allocate-node-cidrs: true
     authentication-kubeconfig: "{live}/kubeconfig"
     authorization-kubeconfig: "{live}/kubeconfig"
-    bind-address: "{address}"
+    bind-address: "{address}" # the health checks follow it
     client-ca-file: "{live}/client-ca.crt"
     cluster-cidr: "{pod_cidr}"
     cluster-name: "{cluster_name}"
-    cluster-signing-cert-file: "{live}/signer.crt"
+    cluster-signing-cert-file: "{live}/signer.crt" # left out if pki:authorities:signer:enabled is false
     cluster-signing-key-file: "{live}/signer.key"
     kubeconfig: "{live}/kubeconfig"
     leader-elect: true
     profiling: false
     requestheader-allowed-names: [front-proxy-client]
     requestheader-client-ca-file: "{live}/front-proxy-ca.crt"
-    root-ca-file: "{live}/ca.crt"
-    secure-port: "{port}"
+    root-ca-file: "{live}/ca.crt" # what pods get as the cluster's CA
+    secure-port: "{port}" # set controller_manager:port instead
     service-account-private-key-file: "{live}/service-account.key"
     service-cluster-ip-range: "{service_cidr}"
-    terminated-pod-gc-threshold: 12500
+    terminated-pod-gc-threshold: 12500 # terminated pods that may stay
+    # If you set these two to null, and also tls.crt and tls.key in `files`, the controller manager makes its own certificate,
+    # which the gate does not verify.
     tls-cert-file: "{live}/tls.crt"
     tls-cipher-suites: *ciphers
     tls-min-version: VersionTLS12
@@ -266,12 +270,12 @@ controller_manager:
     service-account.key: {pki: [service-account.key]}
     kubeconfig:
       kubeconfig:
-        server: "{api_server}"
+        server: "{api_server}" # the node's own API server, which is never older than this component
         user: system:kube-controller-manager
         authority: [kubernetes-ca.crt]
         certificate: controller-manager.crt
         key: controller-manager.key
-        embed: true
+        embed: true # false: the kubeconfig names files beside it
   pairs:
     tls.crt: {key: tls.key, authority: ca.crt, usage: serverAuth}
     signer.crt: {key: signer.key}
@@ -283,10 +287,10 @@ controller_manager:
       Documentation: https://kubernetes.io/docs/reference/command-line-tools-reference/kube-controller-manager/
       Wants: network-online.target
       After: [network-online.target, kube-apiserver.service]
-      StartLimitIntervalSec: 0
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
     Service:
       Type: exec
-      TimeoutStopSec: 30
+      TimeoutStopSec: 30 # seconds
   probe: {path: /healthz, lease: "{lease}"}
 
 scheduler:
@@ -301,7 +305,7 @@ scheduler:
     bind-address: "{address}"
     client-ca-file: "{live}/client-ca.crt"
     config: "{live}/scheduler.yaml"
-    profiling: false
+    profiling: false # deprecated, but the CIS benchmark looks only here
     requestheader-allowed-names: [front-proxy-client]
     requestheader-client-ca-file: "{live}/front-proxy-ca.crt"
     secure-port: "{port}"
@@ -340,10 +344,10 @@ scheduler:
       Documentation: https://kubernetes.io/docs/reference/command-line-tools-reference/kube-scheduler/
       Wants: network-online.target
       After: [network-online.target, kube-apiserver.service]
-      StartLimitIntervalSec: 0
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
     Service:
       Type: exec
-      TimeoutStopSec: 30
+      TimeoutStopSec: 30 # seconds
   probe: {path: /readyz, lease: "{lease}"}
 
 etcd:
@@ -377,7 +381,7 @@ etcd:
     peer-trusted-ca-file: "{live}/etcd-ca.crt"
     peer-cert-file: "{live}/peer.crt"
     peer-key-file: "{live}/peer.key"
-    cipher-suites: *ciphers
+    cipher-suites: *ciphers # of TLS 1.2; null with tls-min-version: TLS1.3
     tls-min-version: TLS1.2
   files:
     etcd-ca.crt: {pki: [etcd-ca.crt]}
@@ -396,15 +400,15 @@ etcd:
       Documentation: https://etcd.io/docs/
       Wants: network-online.target
       After: network-online.target
-      StartLimitIntervalSec: 0
+      StartLimitIntervalSec: 0 # seconds; 0: systemd restarts it however often it ends
       JobRunningTimeoutSec: 90 # systemctl and the API server's unit wait no longer for it; etcd itself goes on starting
     Service:
       Type: notify
-      LimitNOFILE: 65536
-      OOMScoreAdjust: -500
+      LimitNOFILE: 65536 # open files
+      OOMScoreAdjust: -500 # -1000 to 1000; the higher it is, the earlier the kernel kills it if memory is short
       SystemCallFilter: ["@system-service", "~@privileged @resources", "chown fchownat"] # enable-log-rotation calls chown
       TimeoutStartSec: infinity # a new member is ready only after the leader's snapshot, and a restart begins that again
-      TimeoutStopSec: 30
+      TimeoutStopSec: 30 # seconds
   probe: {path: "/health?exclude=NOSPACE"}
 
 # What the units of all components have in common; each component's own unit is merged over it.
@@ -415,9 +419,11 @@ unit:
     User: "{user}"
     Group: "{group}"
     Restart: always
-    RestartSec: 1
-    CapabilityBoundingSet: ""
-    LimitCORE: 0
+    RestartSec: 1 # seconds
+    # The following options limit what the processes can do, see systemd.exec(5). The formula also closes the directories of
+    # the other components (InaccessiblePaths), except those that a flag names.
+    CapabilityBoundingSet: "" # a port below 1024 needs CAP_NET_BIND_SERVICE here and in AmbientCapabilities
+    LimitCORE: 0 # a core dump has the keys of the process in it
     LockPersonality: true
     MemoryDenyWriteExecute: true
     NoNewPrivileges: true
@@ -431,7 +437,7 @@ unit:
     ProtectKernelModules: true
     ProtectKernelTunables: true
     ProtectProc: invisible
-    ProtectSystem: strict
+    ProtectSystem: strict # they can write to their `directories` only, and to ReadWritePaths
     RemoveIPC: true
     RestrictAddressFamilies: AF_INET AF_INET6 AF_UNIX
     RestrictNamespaces: true
@@ -483,6 +489,7 @@ pki:
         - "{address}"
         - "{endpoint_host}"
         - "{endpoint_address}"
+    # Kubelets know the API server by this name; objects:kubelet-client-binding gives it its rights.
     apiserver-kubelet-client: {authority: kubernetes, usage: [clientAuth], common_name: kube-apiserver-kubelet-client}
     # With an address that nobody has, etcd takes this certificate from clients, and refuses it between members.
     apiserver-etcd-client: {authority: etcd, usage: [clientAuth], common_name: kube-apiserver, sans: [0.0.0.0]}
@@ -493,13 +500,13 @@ pki:
       authority: kubernetes
       usage: [serverAuth]
       common_name: kube-controller-manager
-      sans: [kube-controller-manager]
+      sans: [kube-controller-manager] # with a name or address of the node, clients could take it for the API server
     scheduler: {authority: kubernetes, usage: [clientAuth], common_name: "system:kube-scheduler"}
     scheduler-server:
       authority: kubernetes
       usage: [serverAuth]
       common_name: kube-scheduler
-      sans: [kube-scheduler]
+      sans: [kube-scheduler] # with a name or address of the node, clients could take it for the API server
     etcd-server:
       authority: etcd
       usage: [serverAuth, clientAuth]
@@ -509,12 +516,12 @@ pki:
       authority: etcd
       usage: [serverAuth, clientAuth]
       common_name: "{id}"
-      sans: ["{id}", "{address}", etcd-peer]
+      sans: ["{id}", "{address}", etcd-peer] # see etcd:settings:peer-cert-allowed-hostname
     admin:
       authority: kubernetes
       usage: [clientAuth]
       common_name: kubernetes-admin
-      organization: kubernetes-controller:admins
+      organization: kubernetes-controller:admins # the group that objects:admins-binding gives its rights
       days_valid: 30
       for: master
 
@@ -596,6 +603,7 @@ worker:
 
 # Objects that the cluster gets from any node that finds them different; applied with the API server's own front proxy.
 objects:
+  # What the API server may do on kubelets (logs, exec, metrics).
   kubelet-client-role:
     apiVersion: rbac.authorization.k8s.io/v1
     kind: ClusterRole
@@ -604,6 +612,7 @@ objects:
       - apiGroups: [""]
         resources: [nodes/proxy, nodes/stats, nodes/log, nodes/spec, nodes/metrics, nodes/configz, nodes/healthz, nodes/pods]
         verbs: ["*"]
+  # Must name the user of apiserver-kubelet-client.
   kubelet-client-binding:
     apiVersion: rbac.authorization.k8s.io/v1
     kind: ClusterRoleBinding
@@ -611,6 +620,7 @@ objects:
     roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:kube-apiserver-to-kubelet"}
     subjects:
       - {apiGroup: rbac.authorization.k8s.io, kind: User, name: kube-apiserver-kubelet-client}
+  # Lets each kubelet renew its own client certificate.
   kubelet-certificate-binding:
     apiVersion: rbac.authorization.k8s.io/v1
     kind: ClusterRoleBinding
@@ -620,12 +630,14 @@ objects:
       kind: ClusterRole
       name: "system:certificates.k8s.io:certificatesigningrequests:selfnodeclient"
     subjects: &nodes [{apiGroup: rbac.authorization.k8s.io, kind: Group, name: "system:nodes"}]
+  # kube-proxy uses the credentials of the kubelet on the same node.
   kube-proxy-binding:
     apiVersion: rbac.authorization.k8s.io/v1
     kind: ClusterRoleBinding
     metadata: {name: "kubernetes-controller:kube-proxy"}
     roleRef: {apiGroup: rbac.authorization.k8s.io, kind: ClusterRole, name: "system:node-proxier"}
     subjects: *nodes
+  # The rights of the operator's kubeconfig. The group is that of pki:certificates:admin.
   admins-binding:
     apiVersion: rbac.authorization.k8s.io/v1
     kind: ClusterRoleBinding

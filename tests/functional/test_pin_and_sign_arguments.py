@@ -21,7 +21,7 @@ def run(node, helpers):
     ("command", "positional", "keywords", "name"),
     [
         ("k8s_release.pin", [1.37], {}, "release"),
-        ("k8s_release.pin", ["v1.37.2"], {}, "release"),
+        ("k8s_release.pin", ["1.37"], {}, "release"),
         ("k8s_release.pin", ["1.37.2", "/srv/pillar/pins.sls"], {}, "etcd"),
         ("k8s_release.pin", [], {"path": "/nonexistent/pins.sls"}, "path"),
         ("k8s_release.pin", [], {"path": "/"}, "path"),

@@ -107,26 +107,6 @@ def test_architecture_names_every_core_package():
     assert packages <= set(documented)
 
 
-def keys(tree, path=""):
-    for key, value in (tree or {}).items():
-        yield f"{path}:{key}"
-        if isinstance(value, dict):
-            yield from keys(value, f"{path}:{key}")
-
-
-def test_pillar_example_has_every_key_of_the_defaults_and_no_other(defaults):
-    example = yaml.safe_load((ROOT / "pillar.example").read_text())
-    assert list(example) == ["kubernetes_controller"]
-    expected = set(keys({key: value for key, value in defaults.items() if key != "version"}))
-    found = set(keys(example["kubernetes_controller"]))
-    assert (sorted(expected - found), sorted(found - expected)) == ([], [])
-
-
-def test_pillar_example_is_the_defaults(defaults):
-    example = yaml.safe_load((ROOT / "pillar.example").read_text())["kubernetes_controller"]
-    assert example == {key: value for key, value in defaults.items() if key != "version"}
-
-
 @pytest.fixture
 def of_system_tests(monkeypatch):
     """Return a function that imports a module of the system tests, which needs no node."""

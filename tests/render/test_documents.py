@@ -1,16 +1,16 @@
 """What the documents name exists: files and headings, commands and their options, pillar keys, overrides, messages."""
 
 import ast
-import inspect
 import json
 import re
 import sys
 from pathlib import Path
+from typing import get_args
 
 import pytest
 import yaml
 
-from k8s_core.model.config import schema
+from k8s_core.model.config import sections
 from k8s_core.node.rollout import promotion
 
 ROOT = Path(__file__).parents[2]
@@ -137,7 +137,7 @@ def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve
 def test_the_reference_has_each_override_and_no_other():
     rows = re.findall(r"^\| (`ignore: .*?) \|", (ROOT / "docs/overrides.md").read_text(), re.M)
     documented = [name for row in rows for name in re.findall(r"\[([\w-]+)\]", row)]
-    assert sorted(documented) == sorted(inspect.getclosurevars(schema.TABLE["rollout"]["ignore"]).nonlocals["names"])
+    assert sorted(documented) == sorted(get_args(sections.Override))
 
 
 def test_the_reference_has_each_area_of_the_pillar(defaults):

@@ -31,3 +31,9 @@ def test_reference_has_every_command_that_the_manual_runs(reference):
 @pytest.mark.parametrize("index", ["README.md", "mkdocs.yml"])
 def test_every_page_is_listed(index):
     assert set(re.findall(r"docs/[\w-]+\.md", (ROOT / index).read_text())) == PAGES
+
+
+def test_schema_and_pillar_reference_are_current():
+    files = runpy.run_path(str(ROOT / "docs/tools/pillar.py"))["render"]()
+    stale = [name for name, content in files.items() if (ROOT / name).read_text() != content]
+    assert stale == [], "Run: python3 docs/tools/pillar.py"

@@ -144,6 +144,15 @@ def test_the_flags_that_are_repeated_are_those_that_the_binaries_say(core, real_
     assert found == table
 
 
+def test_the_flags_that_are_lists_are_those_that_the_binaries_say(core, real_binaries):
+    options = [core["node.preflight.accepted.options"](real_binaries[name])["flags"] for name in COMPONENTS]
+    lists = {flag for flags in options[:3] for flag, option in flags.items() if option["type"] == "strings"}
+    trimmed = {"emulated-version", "min-compatibility-version", "strict-transport-security-directives"}  # by Kubernetes itself
+    table = set(core.names("model.config.flags")["LISTS"])
+    assert lists - trimmed <= table
+    assert table - lists <= set(options[3])
+
+
 def test_repeated_flags_pass_with_their_order_and_a_list_for_one_value_does_not(ask, material):
     files = {
         name: {"text": material["apiserver.crt" if name.endswith("crt") else "apiserver.key"]} for name in ("b.crt", "b.key")

@@ -5,23 +5,18 @@
 - {at: "rollout:gate:timeout", pillar: {rollout: {gate: {timeout: 1}}}, says: ["no such key", "(nearest: timeout_s)"]}
 - {at: "pki:authorities:kubernets", pillar: {pki: {authorities: {kubernets: {}}}}, says: ["no such key", "(nearest: kubernetes)"]}
 - {at: "apiserver", pillar: {apiserver: yes please}, says: ["expected a dictionary, found 'yes please'"]}
-- {at: "apiserver:settings", pillar: {apiserver: {settings: [v=2]}}, says: ["expected a dictionary, found ['v=2']"]}
 - {at: "unit:Service", pillar: {unit: {Service: x}}, says: ["expected a dictionary, found 'x'"]}
-- {at: "release", pillar: {release: 1.37}, says: ["expected a string, found 1.37. Quote it"]}
-- {at: "interface", pillar: {interface: null}, says: ["expected a string, found None"]}
-- {at: "apiserver:port", pillar: {apiserver: {port: "6443"}}, says: ["expected a whole number, found '6443'"]}
+- {at: "release", pillar: {release: 1.37}, says: ["1.37 is not a release, expected three numbers, such as 1.37.2"]}
+- {at: "interface", pillar: {interface: null}, says: ["has no value"]}
 - {at: "apiserver:port", pillar: {apiserver: {port: true}}, says: ["expected a whole number, found True"]}
-- {at: "etcd:managed", pillar: {etcd: {managed: "yes"}}, says: ["expected true or false, found 'yes'"]}
-- {at: "rollout:gate:interval_s", pillar: {rollout: {gate: {interval_s: fast}}}, says: ["expected a number, found 'fast'"]}
+- {at: "rollout:gate:interval_s", pillar: {rollout: {gate: {interval_s: fast}}}, says: ["expected a number of seconds, found 'fast'"]}
 - {at: "rollout:turn:neighbours_timeout_s", pillar: {rollout: {turn: {neighbours_timeout_s: -1}}}, says: ["-1, expected 0 or more seconds"]}
 - {at: "rollout:turn:neighbours_timeout_s", pillar: {rollout: {turn: {neighbours_timeout_s: soon}}}, says: ["expected a number"]}
 - {at: "rollout:gate:consecutive", pillar: {rollout: {gate: {consecutive: 0}}}, says: ["0, expected 1 or more answers"]}
-- {at: "binaries:names", pillar: {binaries: {names: kubectl}}, says: ["expected a list, found 'kubectl'"]}
-- {at: "release", pillar: {release: v1.37.2}, says: ["'v1.37.2' is not a release", "1.37.2"]}
 - {at: "etcd:release", pillar: {etcd: {release: "3.7"}}, says: ["'3.7' is not a release"]}
 - {at: "cluster:pod_cidr", pillar: {cluster: {pod_cidr: 10.200.0.0}}, says: ["10.200.0.0 is one address, expected something like"]}
 - {at: "cluster:pod_cidr", pillar: {cluster: {pod_cidr: 10.200.1.0/16}}, says: ["has host bits set", "10.32.0.0/16"]}
-- {at: "cluster:service_cidr", pillar: {cluster: {service_cidr: many}}, says: ["'many' does not appear to be"]}
+- {at: "cluster:service_cidr", pillar: {cluster: {service_cidr: many}}, says: ["'many' is not a range"]}
 - {at: "cluster:dns_ip", pillar: {cluster: {dns_ip: coredns}}, says: ["is not an IP address"]}
 - {at: "apiserver:port", pillar: {apiserver: {port: 0}}, says: ["0 is not a port"]}
 - {at: "scheduler:port", pillar: {scheduler: {port: 65536}}, says: ["65536 is not a port"]}
@@ -60,7 +55,7 @@
 - at: "encryption"
   pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [service-account.key]}}]}]}
   says: ["service-account.key is the name of another key"]
-- at: "encryption"
+- at: "encryption:resources"
   pillar: {encryption: [{resources: [secret, deployments.apps, "*."], providers: [{identity: {}}]}]}
   says: ["no such resource as 'secret' (nearest: secrets)"]
 - {at: "interface", pillar: {interface: eth0}, seen_by: node, says: ["controller-1 has no interface 'eth0' (it has lo, tap0)"]}
@@ -89,9 +84,9 @@
 - {at: "apiserver:pairs:tls.crt:usage", pillar: {apiserver: {pairs: {tls.crt: {usage: server}}}}, says: ["serverAuth"]}
 - {at: "apiserver:files:../x", pillar: {apiserver: {files: {../x: {text: a}}}}, says: ["not a file name that a generation can have"]}
 - {at: "apiserver:files:start", pillar: {apiserver: {files: {start: {text: a}}}}, says: ["not a file name that a generation can have"]}
-- {at: "apiserver:files:x", pillar: {apiserver: {files: {x: {text: a, yaml: {}}}}}, says: ["has yaml and text (null removes one), expected exactly one of pki, yaml, text"]}
+- {at: "apiserver:files:x", pillar: {apiserver: {files: {x: {text: a, yaml: {}}}}}, says: ["has yaml and text, expected exactly one of pki, yaml, text"]}
 - {at: "apiserver:files:x", pillar: {apiserver: {files: {x: {}}}}, says: ["expected exactly one of pki"]}
-- {at: "apiserver:files:x", pillar: {apiserver: {files: {x: content}}}, says: ["expected exactly one of pki"]}
+- {at: "apiserver:files:x", pillar: {apiserver: {files: {x: content}}}, says: ["expected a dictionary of pki, yaml"]}
 - {at: "apiserver:files:x:owner", pillar: {apiserver: {files: {x: {text: a, owner: me}}}}, says: ["no such key (known: "]}
 - at: "scheduler:settings:kubeconfig"
   pillar: {scheduler: {settings: {kubeconfig: "{live}/kubecfg"}}}
@@ -111,7 +106,6 @@
   pillar: {cluster: {service_cidr: "10.96.0.0/16,fd01::/112"}, apiserver: {settings: {service-cluster-ip-range: [10.96.0.0/16, "fd01::/112"]}}}
   ok: true
 - {at: "etcd:settings:listen-client-urls", pillar: {etcd: {settings: {listen-client-urls: "https://{address}:1,https://{address}:2"}}}, ok: true}
-- {at: "scheduler:settings:--v", pillar: {scheduler: {settings: {--v: 2}}}, says: ["not a flag name", "without leading dashes"]}
 - {at: "scheduler:settings:v", pillar: {scheduler: {settings: {v: [[1]]}}}, says: ["expected a string, number, boolean, list or dictionary of those"]}
 - {at: "scheduler:settings:v", pillar: {scheduler: {settings: {v: {a: {b: 1}}}}}, says: ["expected a string, number"]}
 - {at: "scheduler:settings:v", pillar: {scheduler: {settings: {v: "1\n2"}}}, says: ["a flag cannot have a line break"]}
@@ -123,24 +117,23 @@
   pillar: {apiserver: {settings: {service-account-key-file: ["{live}/service-account.pub", "{live}/old.pub"]}}}
   says: ["live/old.pub is not a file of the generation"]
 - {at: "encryption", pillar: {encryption: [secrets]}, says: ["secrets"]}
-- {at: "encryption", pillar: {encryption: [{resources: [secrets], providers: [secretbox]}]}, says: ["secretbox"]}
+- {at: "encryption:providers", pillar: {encryption: [{resources: [secrets], providers: [secretbox]}]}, says: ["secretbox"]}
 - {at: "encryption", pillar: {encryption: [{providers: [{secretbox: {}}]}]}, says: ["found a dictionary of providers."]}
-- at: "encryption"  # the keys themselves, which are not to be told
+- at: "encryption:providers"  # the keys themselves, which are not to be told
   pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [{name: key1, secret: c2VjcmV0}]}}]}]}
   says: ["where NAME is that of a file of certificate material, found a dictionary of secretbox."]
 - {at: "objects:mine", pillar: {objects: {mine: {kind: Namespace}}}, says: ["metadata"]}
 - {at: "unit:Sevice", pillar: {unit: {Sevice: {Nice: 5}}}, says: ["no such key", "(nearest: Service)"]}
 # Rows of tables and what is in them.
-- {at: "apiserver:files:ca.crt", pillar: {apiserver: {files: {ca.crt: 5}}}, says: ["expected exactly one of pki"]}
-- {at: "apiserver:files:x:pki", pillar: {apiserver: {files: {x: {pki: [5]}}}}, says: ["expected a name or a list of names, found [5]"]}
+- {at: "apiserver:files:ca.crt", pillar: {apiserver: {files: {ca.crt: 5}}}, says: ["expected a dictionary of pki, yaml"]}
+- {at: "apiserver:files:x:pki", pillar: {apiserver: {files: {x: {pki: [5]}}}}, says: ["expected the name of certificate material, found 5"]}
 - {at: "apiserver:files:x:text", pillar: {apiserver: {files: {x: {text: 5}}}}, says: ["expected a string, found 5. Quote it"]}
 - {at: "apiserver:files:x:encryption", pillar: {apiserver: {files: {x: {encryption: "no"}}}}, says: ["expected true, found 'no'"]}
-- {at: "apiserver:files:x:reload", pillar: {apiserver: {files: {x: {text: a, reload: "yes"}}}}, says: ["expected true or false, found 'yes'"]}
 - at: "apiserver:files:x:mode"
   pillar: {apiserver: {files: {x: {text: a, mode: 416}}}}
   says: ['expected an octal mode in quotes, such as "0640", found 416. Quote it']
 - {at: "apiserver:files:x:mode", pillar: {apiserver: {files: {x: {text: a, mode: "0888"}}}}, says: ["found '0888'"]}
-- {at: "apiserver:directories:/x", pillar: {apiserver: {directories: {/x: 488}}}, says: ["octal mode in quotes", "found 488. Quote it"]}
+- {at: "apiserver:directories:/x", pillar: {apiserver: {directories: {/x: 488}}}, says: ["octal mode in quotes", "found 488"]}
 - {at: "apiserver:directories:x", pillar: {apiserver: {directories: {x: "0750"}}}, says: ["not an absolute path"]}
 - at: "apiserver:directories:{log_dri}/x"
   pillar: {apiserver: {directories: {"{log_dri}/x": "0750"}}}
@@ -148,7 +141,7 @@
 - at: "apiserver:directories:{id}/x"
   pillar: {apiserver: {directories: {"{id}/x": "0750"}}}
   says: ["means controller-1/x, which is not an absolute path"]
-- {at: "apiserver:directories:{log-dir}/x", pillar: {apiserver: {directories: {"{log-dir}/x": "0750"}}}, says: ["not an absolute path"]}
+- {at: "apiserver:directories:{log-dir}/x", pillar: {apiserver: {directories: {"{log-dir}/x": "0750"}}}, says: ["{log-dir} is not a placeholder (nearest: log_dir)"]}
 - {at: "apiserver:directories:/srv/{id}", pillar: {apiserver: {directories: {"/srv/{id}": "0750"}}}, ok: true}
 - {at: "apiserver:directories:/var/log", pillar: {apiserver: {directories: {/var/log: "0755"}}}, says: ["it belongs to the whole system", "directory for it alone"]}
 - at: "etcd:directories:/var/lib/kubernetes-etcd"
@@ -168,30 +161,24 @@
 - {at: "apiserver:files:x:kubeconfig", pillar: {apiserver: {files: {x: {kubeconfig: abc}}}}, says: ["expected a dictionary of server, user", "found 'abc'"]}
 - at: "apiserver:files:x:kubeconfig:authority"
   pillar: {apiserver: {files: {x: {kubeconfig: {server: a, user: b, certificate: c.crt, key: c.key}}}}}
-  says: ["missing, expected a name or a list of names"]
+  says: ["missing, expected a list"]
 - at: "scheduler:files:kubeconfig:kubeconfig:sever"
   pillar: {scheduler: {files: {kubeconfig: {kubeconfig: {sever: "https://x"}}}}}
   says: ["no such key (nearest: server)"]
-- at: "scheduler:files:kubeconfig:kubeconfig:embed"
-  pillar: {scheduler: {files: {kubeconfig: {kubeconfig: {embed: 1}}}}}
-  says: ["expected true or false, found 1"]
 - at: "apiserver:files:x:text"  # what may be a key is not told
   pillar: {apiserver: {files: {x: {text: ["AAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA="]}}}}
   says: ["found [a text of 44 characters]"]
 - {at: "apiserver:pairs:tls.crt", pillar: {apiserver: {pairs: {tls.crt: x}}}, says: ["expected a dictionary of key, authority"]}
 - {at: "apiserver:pairs:tls.crt:autority", pillar: {apiserver: {pairs: {tls.crt: {autority: ca.crt}}}}, says: ["(nearest: authority)"]}
-- {at: "apiserver:pairs:tls.crt:sans", pillar: {apiserver: {pairs: {tls.crt: {sans: foo}}}}, says: ["expected a list of strings, found 'foo'"]}
-- {at: "pki:certificates:apiserver:sans", pillar: {pki: {certificates: {apiserver: {sans: foo}}}}, says: ["expected a list of strings, found 'foo'"]}
-- {at: "pki:certificates:apiserver:usage", pillar: {pki: {certificates: {apiserver: {usage: serverAuth}}}}, says: ["expected a list of"]}
-- {at: "pki:certificates:apiserver:for", pillar: {pki: {certificates: {apiserver: {for: me}}}}, says: ["expected master, found 'me'"]}
-- {at: "pki:certificates:apiserver:days_valid", pillar: {pki: {certificates: {apiserver: {days_valid: 0}}}}, says: ["1 to 36500 days, found 0"]}
+- {at: "pki:certificates:apiserver:for", pillar: {pki: {certificates: {apiserver: {for: me}}}}, says: ["'me', expected master"]}
+- {at: "pki:certificates:apiserver:days_valid", pillar: {pki: {certificates: {apiserver: {days_valid: 0}}}}, says: ["0, expected 1 to 36500 days"]}
 - {at: "pki:certificates:mine:common_name", pillar: {pki: {certificates: {mine: {authority: etcd, usage: [clientAuth]}}}}, says: ["missing"]}
 - {at: "pki:authorities:etcd:days_valid", pillar: {pki: {authorities: {etcd: {days_valid: -1}}}}, says: ["-1, expected 1 to 36500 days"]}
 - {at: "pki:days_valid", pillar: {pki: {days_valid: 1000000}}, says: ["1000000, expected 1 to 36500 days"]}
 - {at: "pki:files:admin.crt", pillar: {pki: {files: {admin.crt: ../x}}}, says: ["expected the name of a file, found '../x'"]}
 - {at: "pki:algorithm", pillar: {pki: {algorithm: md5}}, says: ["'md5', expected ec or rsa"]}
 - {at: "binaries:algorithm", pillar: {binaries: {algorithm: md5}}, says: ["'md5', expected sha256 or sha512"]}
-- {at: "binaries:names", pillar: {binaries: {names: [{}]}}, says: ["expected a list of strings, found [an empty dictionary]"]}
+- {at: "binaries:names", pillar: {binaries: {names: [{}]}}, says: ["expected the name of a file, found an empty dictionary"]}
 - {at: "binaries:checksums:kubectl", pillar: {binaries: {checksums: {kubectl: {sha256: aa}}}}, says: ["each architecture (amd64, arm64,", "found a dictionary of sha256"]}
 - {at: "binaries:checksums:kubectl", pillar: {binaries: {checksums: {kubectl: {}}}}, says: ["expected a checksum", "found an empty dictionary"]}
 - {at: "binaries:checksums:kubectl", pillar: {binaries: {checksums: {kubectl: {amd64: 12}}}}, says: ["expected a checksum"]}
@@ -208,20 +195,19 @@
 - {at: "binaries:mirror", pillar: {binaries: {mirror: "salt://kubernetes"}}, ok: true}
 - {at: "binaries:ca", pillar: {binaries: {ca: company.pem}}, says: ["'company.pem' is not an absolute path"]}
 - {at: "etcd:checksums:etcd-v3.7.3-linux-amd64.tar.gz", pillar: {etcd: {checksums: {etcd-v3.7.3-linux-amd64.tar.gz: 12}}}, says: ["expected a string, found 12. Quote it"]}
-- {at: "encryption", pillar: {encryption: [{resources: [secrets], providers: [{secretbox: 5}]}]}, says: ["found a dictionary of secretbox."]}
-- {at: "encryption", pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: []}}]}]}, says: ["keys: [NAME]"]}
-- {at: "encryption", pillar: {encryption: [{resources: [secrets], providers: [{identity: 5}]}]}, says: ["found a dictionary of identity."]}
-- {at: "encryption", pillar: {encryption: [{resources: [secrets], providers: [{secretbx: {keys: [a]}}]}]}, says: ["no such provider as 'secretbx' (nearest: secretbox)"]}
-- {at: "encryption", pillar: {encryption: [{resources: [secrets], providers: {secretbox: {keys: [a]}}}]}, says: ["expected a provider", "found a dictionary of secretbox."]}
-- {at: "encryption:resources", pillar: {encryption: [{resources: [5], providers: [{identity: {}}]}]}, says: ["expected a list of strings, found [5]"]}
+- {at: "encryption:providers", pillar: {encryption: [{resources: [secrets], providers: [{secretbox: 5}]}]}, says: ["found a dictionary of secretbox."]}
+- {at: "encryption:providers", pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: []}}]}]}, says: ["keys: [NAME]"]}
+- {at: "encryption:providers", pillar: {encryption: [{resources: [secrets], providers: [{identity: 5}]}]}, says: ["found a dictionary of identity."]}
+- {at: "encryption:providers", pillar: {encryption: [{resources: [secrets], providers: [{secretbx: {keys: [a]}}]}]}, says: ["no such provider as 'secretbx' (nearest: secretbox)"]}
+- {at: "encryption:resources", pillar: {encryption: [{resources: [5], providers: [{identity: {}}]}]}, says: ["expected a resource", "found 5"]}
 - {at: "encryption", pillar: {encryption: [{resources: [secrets], providers: [{kms: {apiVersion: v2, name: a, endpoint: "unix:///x"}}, {identity: null}]}]}, ok: true}
 # Ranges, times, places.
 - {at: "cluster:service_cidr", pillar: {cluster: {service_cidr: 10.32.0.0/32}}, says: ["10.32.0.0/32 has 1 addresses", "at least 8"]}
-- {at: "rollout:gate:timeout_s", pillar: {rollout: {gate: {timeout_s: 0}}}, says: ["0, expected 1 or more seconds"]}
-- {at: "rollout:gate:interval_s", pillar: {rollout: {gate: {interval_s: 0}}}, says: ["0, expected 1 or more seconds"]}
+- {at: "rollout:gate:timeout_s", pillar: {rollout: {gate: {timeout_s: 0}}}, says: ["0, expected more than 0 seconds"]}
+- {at: "rollout:gate:interval_s", pillar: {rollout: {gate: {interval_s: 0}}}, says: ["0, expected more than 0 seconds"]}
 - {at: "rollout:gate:window_s", pillar: {rollout: {gate: {window_s: .nan}}}, says: ["nan, expected 0 or more seconds"]}
 - {at: "rollout:turn:ttl_s", pillar: {rollout: {turn: {ttl_s: 0}}}, says: ["0, expected 1 or more seconds"]}
-- {at: "rollout:rehearsal:timeout_s", pillar: {rollout: {rehearsal: {timeout_s: 0}}}, says: ["0, expected 1 or more seconds"]}
+- {at: "rollout:rehearsal:timeout_s", pillar: {rollout: {rehearsal: {timeout_s: 0}}}, says: ["0, expected more than 0 seconds"]}
 - {at: "rollout:keep_generations", pillar: {rollout: {keep_generations: 0}}, says: ["0, expected 1 or more."]}
 - {at: "rollout:keep_releases", pillar: {rollout: {keep_releases: -1}}, says: ["-1, expected 0 or more."]}
 - {at: "rollout:snapshots:keep", pillar: {rollout: {snapshots: {keep: -1}}}, says: ["-1, expected 0 or more."]}
@@ -259,19 +245,14 @@
 - {at: "pki:service_account", pillar: {pki: {service_account: "-----BEGIN PRIVATE KEY-----"}}, says: ["found a text of 27 characters"]}
 - {at: "admin:kubeconfig", pillar: {admin: {kubeconfig: "client-key-data: c2VjcmV0"}}, says: ["a text of 25 characters is not an absolute path"]}
 - {at: "apiserver:settings:token-auth-file", pillar: {apiserver: {settings: {token-auth-file: [{token: c2VjcmV0}]}}}, says: ["list or dictionary of those."]}
-- {at: "apiserver:files:tls.key:pki", pillar: {apiserver: {files: {tls.key: {pki: "-----BEGIN PRIVATE KEY-----"}}}}, says: ["a name or a list of names", "found a text of 27 characters"]}
-- {at: "unit:Unit", pillar: {unit: {Unit: null}}, says: ["expected a dictionary, found None"]}
+- {at: "apiserver:files:tls.key:pki", pillar: {apiserver: {files: {tls.key: {pki: "-----BEGIN PRIVATE KEY-----"}}}}, says: ["the name of certificate material", "found a text of 27 characters"]}
 - {at: "scheduler:unit:Install", pillar: {scheduler: {unit: {Install: 5}}}, says: ["expected a dictionary, found 5"]}
 - {at: "unit:support", pillar: {unit: {support: x}}, says: ["no such key"]}
 - {at: "rollout:snapshots:directory", pillar: {rollout: {snapshots: {directory: backups}}}, says: ["'backups' is not an absolute path"]}
 - {at: "rollout:gate:window_s", pillar: {rollout: {gate: {window_s: .inf}}}, says: ["inf, expected 0 or more seconds"]}
-- {at: "conf_dir", pillar: {conf_dir: /var/lib/kubernetes/}, says: ["not in its plain form; write /var/lib/kubernetes."]}
 - {at: "etcd:release_dir", pillar: {etcd: {release_dir: /opt/kubernetes}}, says: ["/opt/kubernetes is kubernetes_controller:release_dir already"]}
 - {at: "binaries:names", pillar: {binaries: {names: [kube-apiserver, kubectl, kubectl]}}, says: ["a name occurs twice"]}
-- {at: "admin:server", pillar: {admin: {server: "10.8.0.1:6443"}}, says: ["'10.8.0.1:6443' is not an https URL, such as https://"]}
-- {at: "endpoint:host", pillar: {endpoint: {host: "k8s.example.org:6443"}}, says: ["the port is kubernetes_controller:endpoint:port"]}
 - {at: "endpoint:host", pillar: {endpoint: {host: "fd00::1"}}, ok: true}
-- {at: "controllers:controller-2", pillar: {controllers: {controller-2: "FD00:0::2"}}, says: ["write FD00:0::2 as fd00::2"]}
 - {at: "unit:Service:Nice", pillar: {unit: {Service: {Nice: "5\nUser=root"}}}, says: ["an option cannot have a line break"]}
 - {at: "unit:Service:Nice", pillar: {unit: {Service: {Nice: ["5\nUser=root"]}}}, says: ["an option cannot have a line break"]}
 - {at: "pki:certificates:mine:authority", pillar: {pki: {authorities: {signer: {enabled: false}}, certificates: {mine: {authority: signer, usage: [clientAuth], common_name: x, for: master}}}}, says: ["signer is switched off"]}
@@ -309,16 +290,13 @@
 - {at: "scheduler:conf_dir", pillar: {scheduler: {conf_dir: /var/lib}}, says: ["/var/lib belongs to the whole system"]}
 - {at: "rollout:record_dir", pillar: {rollout: {record_dir: /var/log}}, says: ["/var/log belongs to the whole system"]}
 - {at: "pki:directory", pillar: {pki: {directory: /srv}}, says: ["/srv belongs to the whole system"]}
-- {at: "log_dir", pillar: {log_dir: //var/log/k8s}, says: ["not in its plain form; write /var/log/k8s"]}
 - {at: "release_dir", pillar: {release_dir: "/opt/my k8s"}, says: ["contains ' ', which systemd would misread"]}
 - {at: "log_dir", pillar: {log_dir: "/var/log/%H"}, says: ["contains '%'"]}
-- {at: "binaries:names", pillar: {binaries: {names: [kube-apiserver, ""]}}, says: ["['kube-apiserver', ''] is not names of files"]}
-- {at: "binaries:names", pillar: {binaries: {names: ["kube-apiserver, kubectl"]}}, says: ["is not names of files"]}
+- {at: "binaries:names", pillar: {binaries: {names: [kube-apiserver, ""]}}, says: ["expected the name of a file, found ''"]}
 - {at: "apiserver:user", pillar: {apiserver: {user: ""}}, says: ["'' is not the name of an account"]}
 - {at: "apiserver:user", pillar: {apiserver: {user: "1000"}}, says: ["'1000' is not the name of an account"]}
 - {at: "etcd:group", pillar: {etcd: {group: "etcd users"}}, says: ["'etcd users' is not the name of an account"]}
 - {at: "cluster:name", pillar: {cluster: {name: ""}}, says: ["'' is not a name"]}
-- {at: "cluster:domain", pillar: {cluster: {domain: cluster.local.}}, says: ["'cluster.local.' is not a DNS domain"]}
 - {at: "cluster:domain", pillar: {cluster: {domain: ""}}, says: ["'' is not a DNS domain"]}
 - {at: "rollout:turn:key", pillar: {rollout: {turn: {key: ""}}}, says: ["'' is not a key such as /kubernetes_controller/turn"]}
 - {at: "pki:pillar", pillar: {pki: {pillar: "my:pki"}}, says: ["'my:pki' is not a key of the pillar"]}
@@ -331,8 +309,6 @@
 - {at: "scheduler:settings:secure-port", pillar: {scheduler: {settings: {secure-port: 10359}}}, ok: true}  # it is asked where it binds
 - {at: "etcd:settings:data-dir", pillar: {etcd: {settings: {data-dir: /data}}}, says: ["Set kubernetes_controller:etcd:data_dir instead"]}
 - {at: "rollout:ignore", pillar: {rollout: {ignore: [etcd, etcd]}}, ok: true}  # pillar_merge_lists: True
-- {at: "pki:certificates:admin:sans", seen_by: master, pillar: {pki: {certificates: {admin: {sans: ["a,b"]}}}}, says: ["'a,b' is neither a name nor an address"]}
-- {at: "pki:certificates:admin:sans", seen_by: master, pillar: {pki: {certificates: {admin: {sans: ["DNS:k8s.example"]}}}}, says: ["leave out a prefix"]}
 - {at: "", seen_by: master, pillar: {pki: {certificates: {admin: {sans: ["*.k8s.example", my_host, "fd00::1"]}}}}, ok: true}
 # The address that controllers share.
 - {at: "endpoint:address", pillar: {endpoint: {managed: true}}, says: ["empty", "Name a free address in the network of kubernetes_controller:interface"]}

@@ -35,7 +35,7 @@ def refused(pillar, name=None):
 
 @pytest.mark.parametrize("pillar", [{}, EU, {ONE: None}, {ONE: "text"}, {**EU, KEY: {}}])
 def test_a_single_cluster_has_its_pillar_as_it_is(pillar):
-    assert clusters.declared(pillar) is pillar.get(ONE)
+    assert clusters.declared(pillar) == pillar.get(ONE)
     assert clusters.names(pillar) == []
 
 

@@ -7,6 +7,9 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.config import kinds, merge, normalise
+from k8s_core.model.config.table import TABLE
+
 FAULTS = yaml.safe_load(Path(__file__).with_name("config_faults.yaml").read_text())
 EXTERNAL = {"etcd": {"managed": False, "servers": ["https://etcd-1.example.com:2379"]}}
 ENCRYPTED = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["mine"]}}, {"identity": {}}]}]}
@@ -86,7 +89,7 @@ def test_all_faults_are_told_at_once(resolve):
 @pytest.mark.parametrize(
     ("node", "who"), [({"id": "web-1", "interfaces": {}}, "minion web-1"), (None, "the master's own minion id, controller-1")]
 )
-@pytest.mark.parametrize("pillar", [None, {}, "text", []])
+@pytest.mark.parametrize("pillar", [None, {}, "", []])
 def test_without_a_pillar_it_is_said_who_lacks_it(core, defaults, node, who, pillar):
     with pytest.raises(CommandExecutionError) as raised:
         core["model.config.resolve.resolve"](defaults, pillar, node, master_id="controller-1")
@@ -97,35 +100,21 @@ def test_without_a_pillar_it_is_said_who_lacks_it(core, defaults, node, who, pil
 # -- the table of the schema ------------------------------------------------------------------------------------------
 
 
-def test_each_number_of_the_defaults_has_a_range_in_the_table(core, defaults):
-    def bare(cfg, rows, above=""):
-        for key, default in cfg.items():
-            row = rows.get(key, {})
-            if isinstance(default, dict) and isinstance(row, dict):  # else it is open
-                yield from bare(default, row, f"{above}{key}:")
-            elif type(default) in (int, float) and not row:
-                yield f"{above}{key}"
+def test_the_table_and_the_defaults_have_the_same_keys(defaults):
+    def differences(section, cfg, above=""):
+        if not above.endswith("unit:"):  # a component need not have options in each section
+            yield from (above + key for key in section.keys.keys() ^ cfg.keys())
+        for key, kind in section.keys.items():
+            if isinstance(kind, kinds.Section) and key in cfg:
+                yield from differences(kind, cfg[key], f"{above}{key}:")
 
-    # What that one can be depends on the algorithm.
-    assert list(bare(defaults, core.names("model.config.schema")["TABLE"])) == ["pki:key_size_bits"]
+    assert list(differences(TABLE, defaults)) == ["version"]
 
 
-def test_the_table_has_no_key_that_the_defaults_lack(core, defaults):
-    def strange(rows, cfg, above=""):
-        for key, row in rows.items():
-            if key not in cfg and not above.endswith("unit:"):  # a component need not have options in each section
-                yield f"{above}{key}"
-            elif isinstance(row, dict):
-                yield from strange(row, cfg[key], f"{above}{key}:")
-
-    assert list(strange(core.names("model.config.schema")["TABLE"], defaults)) == []
-
-
-def test_the_defaults_are_what_the_table_allows(core, defaults):
+def test_the_defaults_are_in_normal_form(defaults):
     pillar = {key: value for key, value in defaults.items() if key != "version"}
-    cfg, faults = core["model.config.merge.over"](defaults, pillar)
-    assert cfg == pillar
-    assert [fault.split(": ")[0].split(":", 1)[1] for fault in faults] == ["controllers", "etcd:servers"]
+    assert normalise.read(pillar) == (pillar, [])
+    assert merge.over(defaults, pillar) == (pillar, [])
 
 
 # -- flags ------------------------------------------------------------------------------------------------------------
@@ -159,7 +148,7 @@ def test_a_setting_becomes_one_flag(resolve, value, flag):
     ("flag", "value", "given"),
     [
         ("service-account-issuer", ["https://{id}", "https://a"], ["https://controller-1", "https://a"]),
-        ("service-account-issuer", "https://b,https://a", "https://b,https://a"),
+        ("service-account-issuer", ["https://b,https://a"], "https://b,https://a"),
         ("service-account-issuer", ["https://{id}", "{endpoint_host}"], "https://controller-1"),
         ("service-account-key-file", ["/b.pub", "/a.pub"], ["/b.pub", "/a.pub"]),
         ("tls-sni-cert-key", ["/b.crt,/b.key:b.com", "/a.crt,/a.key"], ["/b.crt,/b.key:b.com", "/a.crt,/a.key"]),

@@ -7,18 +7,18 @@ A parser returns the value in its one form, or raises ValueError with what it ex
 import datetime
 import difflib
 import inspect
-import ipaddress
 import re
 import urllib.parse
 from collections.abc import Callable, Mapping, Sequence
+from dataclasses import replace
 from typing import Annotated, Any
 
 from k8s_core.errors import ConfigError, suppress
+from k8s_core.model.config import values as kinds
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Declared
 
 Parser = Callable[[Any], Any]
-BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 DATE = re.compile(
     r"(\d{4})(?:[-/]?(\d\d)(?:[-/]?(\d\d)(?:[T ](\d\d)(?::?(\d\d)(?::?(\d\d))?)?(?:Z|([+-]\d\d):?(\d\d))?)?)?)?", re.ASCII
 )
@@ -26,10 +26,7 @@ DATE = re.compile(
 SECTIONS = Declared.__annotations__.keys() - {"unsaid"}
 
 
-def boolean(value: object) -> bool:
-    if str(value).lower() not in BOOLEANS:
-        raise ValueError("True or False")
-    return BOOLEANS[str(value).lower()]
+boolean: Parser = replace(kinds.switch, expected="True or False")
 
 
 def text(value: object) -> str:
@@ -65,13 +62,6 @@ def until(value: object) -> str:
     if value not in ("trust", "sign"):
         raise ValueError("trust or sign")
     return str(value)
-
-
-def address(value: object) -> str:
-    try:
-        return str(ipaddress.ip_address(str(value)))
-    except ValueError:
-        raise ValueError("an IP address") from None
 
 
 def https_url(value: object) -> str:
@@ -121,7 +111,7 @@ Identity = Annotated[str, identity]
 Names = Annotated[str | list[str], names]
 OptionalNames = Annotated[list[str] | None, names]
 Seconds = Annotated[int, SECONDS]
-Address = Annotated[str, address]
+Address = Annotated[str, kinds.address]
 Url = Annotated[str, https_url]
 PastTime = Annotated[str, past_time]
 Until = Annotated[str | None, until]

@@ -6,10 +6,14 @@ from collections.abc import Collection, Iterable
 from typing import Any
 
 
+def closest(word: object, known: Iterable[str]) -> str:
+    """Return the known name that is most like a word; "" if none is like it."""
+    return next(iter(difflib.get_close_matches(str(word)[:200], map(str, known), n=1, cutoff=0.5)), "")
+
+
 def hint(word: str, known: Iterable[str]) -> str:
     """Return what ``nearest`` does, but "" if the word is like nothing that is known."""
-    close = difflib.get_close_matches(str(word), map(str, known), n=1, cutoff=0.5)
-    return f" (nearest: {close[0]})" if close else ""
+    return f" (nearest: {name})" if (name := closest(word, known)) else ""
 
 
 def nearest(word: str, known: Iterable[str]) -> str:

@@ -5,7 +5,6 @@ A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated
 """
 
 import contextlib
-import json
 import os
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
@@ -16,10 +15,9 @@ import salt.utils.state
 
 from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model import messages
-from k8s_core.model.config import certificates, clusters, downloads, notes, releases, resolve
-from k8s_core.model.config.kinds import ARCHITECTURES
+from k8s_core.model.config import certificates, clusters, downloads, limits, normalise, releases, resolve
 from k8s_core.model.config.rows import Components, NodeConfig, Row
-from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
+from k8s_core.model.config.schema import ARCHITECTURES, CONTROL_PLANE, PILLAR
 from k8s_core.model.request import OVERRIDES, with_overrides
 from k8s_core.system import files, rendering
 from k8s_core.system.loader import __context__, __grains__, __opts__, __pillar__, __salt__
@@ -56,7 +54,11 @@ def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Ma
         pillar = of_orchestration()
     elif pillar is None:
         pillar = present_pillar() if fresh and __opts__.get("file_client") == "remote" else __pillar__
-    declared = json.dumps([pillar.get(key) for key in (*KEYS, OVERRIDES)], sort_keys=True, default=str)
+    try:
+        limits.check(pillar.get(PILLAR), PILLAR)
+    except ConfigError as exc:
+        return {"errors": exc.errors}
+    declared = repr([pillar.get(key) for key in (*KEYS, OVERRIDES)])
     known = __context__.get("k8s_config", {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
         is_outdated = __opts__.get("__role") == "master" and outdated()
@@ -91,9 +93,7 @@ def components(fresh: bool = False) -> Components:
 
 def remotes() -> dict[str, Any]:
     """Return ``backups:remotes`` with their credentials, which the configuration leaves out."""
-    return {
-        str(name): options for name, options in (_declared(__pillar__).get("backups", {}).get("remotes") or {}).items() if options
-    }
+    return {name: options for name, options in _declared(__pillar__).get("backups", {}).get("remotes", {}).items() if options}
 
 
 def api_server() -> Row:
@@ -128,7 +128,7 @@ def leaving() -> dict[str, Any]:
     controllers = declared.get("controllers") if isinstance(declared, dict) else None
     if not isinstance(controllers, dict) or not controllers:
         return load()
-    address = controllers.get(__opts__["id"]) or _some_address()
+    address = controllers.get(__opts__["id"]) or _some_address(declared.get("interface", "tap0"))
     declared = {**declared, **_without_lease(declared), "controllers": {**controllers, __opts__["id"]: address}}
     cfg = load(pillar={PILLAR: {**declared, **_switched_on(declared)}})
     if "errors" in cfg:  # maybe since what is off is not whole
@@ -260,16 +260,18 @@ def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster
                 return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=__opts__["id"]))
             declared = _declared(pillar)
             cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, node)
-            remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + notes.notes(cfg, declared or {})
+            remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + cfg["notes"]
             return {**cfg, "notes": remarks + certificates.notes(cfg, os.path.lexists)}
     except ConfigError as exc:
         return {"errors": exc.errors}
 
 
 def _declared(pillar: Mapping[str, Any]) -> Any:
-    """Return the pillar key of the formula, with the overrides that the master gave this state run."""
+    """Return the pillar key of the formula, normalised, with the overrides that the master gave this state run."""
     declared, overrides = pillar.get(PILLAR), pillar.get(OVERRIDES)
-    return with_overrides(declared, overrides) if declared and isinstance(declared, dict) and overrides else declared
+    return normalise.form(
+        with_overrides(declared, overrides) if declared and isinstance(declared, dict) and overrides else declared
+    )
 
 
 def _node() -> dict[str, Any]:
@@ -282,10 +284,14 @@ def _node() -> dict[str, Any]:
     }
 
 
-def _some_address() -> str:
-    """Return an address of this minion on the declared interface, or of the loopback."""
-    interface = __pillar__[PILLAR].get("interface", "tap0")
-    return next(iter(_node()["interfaces"].get(interface, [])), "127.0.0.1")
+def _some_address(interface: object) -> str:
+    """Return an address of this minion: of the declared interface, or else of any other but the loopback."""
+    interfaces = _node()["interfaces"]
+    addresses = [
+        *interfaces.get(str(interface), []),
+        *(address for name in interfaces if name != "lo" for address in interfaces[name]),
+    ]
+    return next((address for address in addresses if not address.startswith(("fe80:", "169.254."))), "127.0.0.1")
 
 
 def _addresses(facts: Mapping[str, Any]) -> list[str]:

@@ -10,8 +10,8 @@ from k8s_core.master.backup import archives
 from k8s_core.master.pki import material
 from k8s_core.model.backup import Contents
 from k8s_core.model.config.certificates import encryption_keys
-from k8s_core.model.config.kinds import PROVIDERS
 from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.encryption import configuration
 from k8s_core.model.pki.pairs import InUse
 from k8s_core.system import files

@@ -53,11 +53,11 @@ def file_name(cfg: AnyConfig, reference: str) -> str:
 def of_row(cfg: AnyConfig, row: Mapping[str, Any]) -> list[str]:
     """Return the names of material that a row of a component's ``files`` refers to, without what the signer does not give."""
     if "pki" in row:
-        names = [*listed(row["pki"]), *listed(row.get("fits", []))]
+        names = [*row["pki"], *listed(row.get("fits", []))]
         return [name for name in names if _authority(cfg, name).get("enabled", True) and (name != SIGNER_KEY or signs(cfg))]
     if "kubeconfig" in row:
         kubeconfig = row["kubeconfig"]
-        return [*listed(kubeconfig["authority"]), kubeconfig["certificate"], kubeconfig["key"]]
+        return [*kubeconfig["authority"], kubeconfig["certificate"], kubeconfig["key"]]
     return list(encryption_keys(cfg["encryption"])) if "encryption" in row else []
 
 
@@ -84,8 +84,12 @@ def kinds(cfg: Declared) -> dict[str, list[str]]:
     """
     uses: dict[str, list[str]] = {}
     for key in filter(lambda key: runs(cfg, key), CONTROL_PLANE):
+        readers: dict[str, list[str]] = {}
+        for flag, value in cfg[key]["settings"].items():
+            for name in re.findall(r"\{live\}/([\w.-]+)", str(value)):
+                readers.setdefault(name, []).append(flag)
         for name, row in cfg[key]["files"].items():
-            flags = [flag for flag, value in cfg[key]["settings"].items() if f"{{live}}/{name}" in str(value)]
+            flags = readers.get(name)
             for reference in of_row(cfg, row):
                 role = "key" if reference == row.get("kubeconfig", {}).get("key") else "certificate"
                 uses.setdefault(reference, []).extend([role] if "kubeconfig" in row else flags or [name])
@@ -101,7 +105,7 @@ def _kind(cfg: Declared, reference: str, uses: list[str]) -> str:
     if reference in encryption_keys(cfg["encryption"]):
         return SECRET
     if suffix == ".key":
-        return PRIVATE_KEY if authority or base in (*cfg["pki"]["certificates"], "service-account") else ""
+        return PRIVATE_KEY if authority or base == "service-account" or base in cfg["pki"]["certificates"] else ""
     if authority:
         return SERVER_AUTHORITY if base == "etcd-ca" and not authority["managed"] else AUTHORITY
     if suffix == ".pub" or {*uses} == {"service-account-key-file"}:
@@ -124,8 +128,9 @@ def made(cfg: Declared) -> dict[str, DeclaredCertificate]:
 def rows(cfg: Declared) -> list[Certificate]:
     """Return a row for each certificate that the master makes: those of each controller, and its own (``minion`` is None)."""
     pki, result, certificates = cfg["pki"], [], made(cfg)
+    common = placeholders.values(cfg, None)
     for minion in (*cfg["controllers"], None):
-        words = placeholders.values(cfg, minion)
+        words = common | placeholders.of_node(cfg, minion)
         directory = _share(pki, minion) if minion else f"{pki['directory']}/admin"
         for name, row in certificates.items():
             if (row.get("for") == "master") != (minion is None):
@@ -266,5 +271,5 @@ def _subject(row: Mapping[str, Any], here: str) -> Iterator[str]:
         name = san.partition(":")[2]
         if not san.isascii():
             yield f"{here}:sans: {name!r} is not in ASCII; write its DNS form (xn--)."
-        elif san.startswith("DNS:") and not NAME.fullmatch(name):
-            yield f"{here}:sans: {name!r} is neither a name nor an address; leave out a prefix such as `DNS:`."
+        elif san.startswith("DNS:") and not (len(name) < 1000 and NAME.fullmatch(name)):
+            yield f"{here}:sans: {name!r} is neither a name nor an address. Leave out a scheme or port."

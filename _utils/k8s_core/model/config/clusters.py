@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.errors import ConfigError
+from k8s_core.model.config import normalise
 from k8s_core.model.config.schema import PILLAR, PREFIX, listed
 
 LOCAL = re.compile(r"https?://(localhost|127\.|\[::1\])")  # another etcd on each machine
@@ -37,7 +38,7 @@ def names(pillar: Mapping[str, Any]) -> list[str]:
 
 def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
     """
-    Return what the master's pillar declares for one cluster, as its minions have it below ``kubernetes_controller``.
+    Return what the master's pillar declares for one cluster, as its minions have it below ``kubernetes_controller``, normalised.
 
     pillar
         The pillar of the master's own id, or that of a run. If clusters have names, ``kubernetes_controller`` itself has only
@@ -47,7 +48,7 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
 
     Raises ConfigError if it is not clear which one is meant, or if another one has something of it.
     """
-    named, once = _named(pillar), pillar.get(PILLAR)
+    named, once = _named(pillar), normalise.form(pillar.get(PILLAR))
     name = str(name or pillar.get(CLUSTER) or (next(iter(named)) if len(named) == 1 else ""))
     if not named and (not name or "_errors" in pillar):  # Salt itself refuses to go on with an SLS that does not render
         return once
@@ -78,7 +79,7 @@ def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
         if not NAME.fullmatch(name):
             raise ConfigError([f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."])
         places = {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
-        declaration = own.get(PILLAR) if isinstance(own, dict) else None
+        declaration = normalise.form(own.get(PILLAR)) if isinstance(own, dict) else None
         clusters[name] = _merged(places, declaration) if isinstance(declaration, dict) else {}
     return clusters
 
@@ -128,7 +129,7 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
 def _keyspace(declared: dict[str, Any]) -> set[tuple[str, str]]:
     """Return where a cluster has its objects in an external etcd, as (server, prefix), if no placeholder says it."""
     etcd, settings = _section(declared, "etcd"), _section(_section(declared, "apiserver"), "settings")
-    servers = [] if etcd.get("managed") else listed(etcd.get("servers") or [])
+    servers = [] if etcd.get("managed") is True else listed(etcd.get("servers") or [])
     prefix = "/" + str(settings.get("etcd-prefix") or PREFIX).strip("/")
     return {
         (str(server).rstrip("/"), prefix) for server in servers if "{" not in f"{server}{prefix}" and not LOCAL.match(str(server))

@@ -1,9 +1,10 @@
 """One row for each component of a node, with everything that its states need."""
 
+import re
 from collections.abc import Mapping
 from typing import Any, cast
 
-from k8s_core.model.config import certificates, consistency, election, flags, placeholders, schema, work
+from k8s_core.model.config import certificates, consistency, election, flags, placeholders, schema, values, work
 from k8s_core.model.config.rows import ApiRow, Common, Components, InRehearsal, Row, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, listed
 from k8s_core.model.config.sections import (
@@ -15,6 +16,7 @@ from k8s_core.model.config.sections import (
     Probe,
     Unit,
 )
+from k8s_core.model.formats import systemd
 from k8s_core.model.paths import holds
 
 # What a member of etcd without data reads at its first start (node/etcd/members.py writes it).
@@ -85,7 +87,8 @@ def _row(
         unit["Service"] |= {option: [*listed(unit["Service"].get(option, [])), ours] for option, ours in NEVER_EMPTY.items()}
     directories, directory_errors = _directories(declared["directories"], words, f"{here}:directories")
     writable = listed(unit["Service"].get("ReadWritePaths", []))
-    unit["Service"]["ReadWritePaths"] = writable + [path for path in directories if path not in writable]
+    typed = dict.fromkeys(placeholders.fill(path, words) for path in declared["directories"])  # another spelling would restart it
+    unit["Service"]["ReadWritePaths"] = writable + [path for path in typed if path not in writable]
     needed, kept = [home, owner["release_dir"], *directories], unit["Service"].get("InaccessiblePaths", [])
     unit["Service"]["InaccessiblePaths"] = _closed(cfg, needed, settings, kept)
     row: Row = {
@@ -122,10 +125,8 @@ def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[s
         row = placeholders.fill(declared, words)
         if "pki" in row:
             row["pki"] = certificates.of_row(cfg, {"pki": row["pki"]})
-            if not row["pki"] or ("fits" in row and not certificates.of_row(cfg, {"pki": row["fits"]})):
+            if not row["pki"] or ("fits" in row and not certificates.of_row(cfg, {"pki": [row["fits"]]})):
                 continue
-        if "kubeconfig" in row:
-            row["kubeconfig"]["authority"] = listed(row["kubeconfig"]["authority"])
         if row.pop("config", None):
             row["yaml"] = placeholders.fill(cfg["scheduler"]["config"], words)
         if "encryption" in row:
@@ -137,10 +138,21 @@ def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[s
 def _unit(common: Mapping[str, Any], own: Mapping[str, Any], words: Mapping[str, Any]) -> Unit:
     """Return the systemd unit as a dictionary of sections; the component's own options replace the common ones."""
     unit = {section: {**common.get(section, {}), **own.get(section, {})} for section in SECTIONS}
-    return {
+    unit = {
         section: placeholders.fill({option: value for option, value in options.items() if value is not None}, words)
         for section, options in unit.items()
     }
+    if variables := unit["Service"].get("Environment"):
+        lines = [line for part in listed(variables) for line in _assignments(part)]
+        unit["Service"]["Environment"] = lines if isinstance(variables, (list, dict)) else variables
+    return unit
+
+
+def _assignments(value: Any) -> list[Any]:
+    """Return the lines for a value of ``Environment``. A dictionary has plain values, and a text has systemd's syntax."""
+    if not isinstance(value, dict):
+        return [value]
+    return [*map(systemd.word, flags.each({name: part for name, part in value.items() if part is not None}))]
 
 
 def _own_options(cfg: Declared, key: ComponentKey, defaults: Mapping[str, Any]) -> dict[str, str]:
@@ -165,10 +177,10 @@ def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) ->
     declared
         What the unit has for this option.
     """
-    values = "\n".join(part for value in settings.values() for part in listed(value))
+    arguments = "\n".join(part for value in settings.values() for part in listed(value))
     homes = schema.homes(cfg).values()
     others = [path for path in (*homes, cfg["etcd"]["data_dir"]) if not any(holds(path, needed) for needed in own)]
-    return [*listed(declared), *(f"-{path}" for path in others if f"{path}/" not in values)]
+    return [*listed(declared), *(f"-{path}" for path in others if f"{path}/" not in arguments)]
 
 
 def _joined(declared: Mapping[str, Any], defaults: Mapping[str, Any], settings: Settings) -> list[str]:
@@ -183,10 +195,14 @@ def _directories(declared: Mapping[str, str], words: Mapping[str, Any], here: st
     filled, errors = {}, []
     for name, mode in declared.items():
         place, unknown = placeholders.fill(name, words), placeholders.unknown(name, words, f"{here}:{name}")
-        errors += unknown
-        if not unknown and not place.startswith("/"):
+        if unknown:
+            errors += unknown
+        elif not place.startswith("/") or len(place) > values.PATH_MAX:
             errors.append(f"{here}:{name}: {'not' if place == name else f'means {place}, which is not'} an absolute path.")
-        filled[place] = mode
+        elif invalid := re.search(r"""[\s"'\\%\0]""", place):
+            errors.append(f"{here}:{name}: contains {invalid[0]!r}, which systemd would misread.")
+        else:
+            filled[values.plain_path(place)] = mode
     return filled, errors
 
 
@@ -194,5 +210,5 @@ def _probe(probe: Probe, name: str, settings: Settings, files: Mapping[str, File
     """Return what the gate asks. If the operator names no lease, it is that of the flags and the configuration."""
     if probe.get("lease") != "{lease}":
         return probe
-    file = files.get(settings.get("config", "").removeprefix(f"{live}/"), {})
+    file = files.get(str(settings.get("config", "")).removeprefix(f"{live}/"), {})
     return {**probe, "lease": election.lease(name, settings, file.get("yaml", file.get("text"))), "by_flags": True}

@@ -2,7 +2,7 @@
 Faults that only show when several keys of the pillar are compared, or the pillar with the node.
 
 Every function returns a sentence for each fault, with its pillar key and the way out. What one key alone can have wrong is in
-``schema``.
+``table``.
 """
 
 import ipaddress
@@ -10,19 +10,18 @@ import re
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
-from k8s_core.model import messages, net
-from k8s_core.model.config import downloads, kinds, schema
+from k8s_core.model import messages, net, paths
+from k8s_core.model.config import downloads, flags, schema, values
 from k8s_core.model.config.rows import Components, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
 )
-from k8s_core.model.paths import holds
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
 # Options of a unit that decide on a process's variables, and those that etcd reads.
 VARIABLES = ("Environment", "PassEnvironment", "UnsetEnvironment")
-MINION = re.compile(r"(?!\.{1,2}$)[^\s/\\,=]+")
+MINION = re.compile(r"(?!\.{1,2}$)[^\s/\\,=\0]+")
 ETCD_VARIABLE = re.compile(r"\bETCD_\w+")
 # Flags that could differ from what everything else uses: the placeholder with that value, and the key to use instead.
 GOVERNED = {
@@ -57,7 +56,7 @@ def of_keys(cfg: Declared) -> list[str]:
         The merged configuration, in which each value has at least the right type.
     """
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
-    return [fault for check in (*checks, _destination) for fault in check(cfg)]
+    return [fault for check in (*checks, _destination, _objects) for fault in check(cfg)]
 
 
 def _destination(cfg: Declared) -> Iterator[str]:
@@ -71,6 +70,14 @@ def _destination(cfg: Declared) -> Iterator[str]:
         yield f"{key}:destination: {backups['destination']} is where backups are made. Name a place off these machines."
 
 
+def _objects(cfg: Declared) -> Iterator[str]:
+    keys: dict[tuple[str, ...], str] = {}
+    for key, document in cfg["objects"].items():
+        identity = document["kind"], document["metadata"].get("namespace", ""), document["metadata"]["name"]
+        if keys.setdefault(identity, key) != key:
+            yield f"{PILLAR}:objects:{key}: has the same kind, namespace and name as {keys[identity]}. Write both under one key."
+
+
 def _controllers(cfg: Declared) -> Iterator[str]:
     """Check that there is a controller, and that each has an address of its own."""
     if not cfg["controllers"]:
@@ -82,20 +89,21 @@ def _controllers(cfg: Declared) -> Iterator[str]:
                 f"{PILLAR}:controllers:{minion}: not the id of a minion. Directories and members of etcd are named after it: no "
                 "slash, space, comma or =."
             )
-        if isinstance(address, str) and net.is_ip(address):
-            if address in seen:
-                yield f"{PILLAR}:controllers:{minion}: {address} belongs to {seen[address]} already."
-            seen[address] = minion
-            if _is_local(address):
-                yield f"{PILLAR}:controllers:{minion}: {address} is not reachable from other machines. Write its own address."
-            if ipaddress.ip_address(address).is_link_local:
-                yield (
-                    f"{PILLAR}:controllers:{minion}: {address} is a link-local address, which Kubernetes does not take. "
-                    "Write another one of this machine."
-                )
+        if seen.setdefault(address, minion) != minion:
+            yield f"{PILLAR}:controllers:{minion}: {address} belongs to {seen[address]} already."
+        if _is_local(address):
+            yield f"{PILLAR}:controllers:{minion}: {address} is not reachable from other machines. Write its own address."
+        if ipaddress.ip_address(address).is_link_local:
+            yield (
+                f"{PILLAR}:controllers:{minion}: {address} is a link-local address, which Kubernetes does not take. "
+                "Write another one of this machine."
+            )
     for minion in cfg["rollout"]["replace"]:
         if minion not in cfg["controllers"]:
-            yield f"{PILLAR}:rollout:replace: {minion} is not a controller{messages.nearest(minion, cfg['controllers'])}."
+            yield (
+                f"{PILLAR}:rollout:replace: {minion} is not a controller{messages.nearest(minion, cfg['controllers'])}. "
+                f"Correct it, or add {PILLAR}:controllers:{minion}."
+            )
 
 
 def _is_local(address: str) -> bool:
@@ -187,7 +195,7 @@ def _signer(cfg: Declared) -> Iterator[str]:
             "with a key that it made."
         )
     for name, row in cfg["pki"]["certificates"].items():
-        if not enabled and isinstance(row, dict) and row.get("authority") == "signer":
+        if not enabled and row.get("authority") == "signer":
             yield f"{PILLAR}:pki:certificates:{name}:authority: signer is switched off ({PILLAR}:pki:authorities:signer:enabled)."
 
 
@@ -195,7 +203,7 @@ def _config_files(cfg: Declared) -> Iterator[str]:
     """Check that only components with the key ``config`` have a file with its content."""
     for key in CONTROL_PLANE:
         for name, row in cfg[key]["files"].items():
-            if "config" not in cfg[key] and isinstance(row, dict) and "config" in row:
+            if "config" not in cfg[key] and "config" in row:
                 here = f"{PILLAR}:{key}:files:{name}:config"
                 yield f"{here}: {key} has no key `config`, only the scheduler has; write the content as yaml."
 
@@ -235,12 +243,14 @@ def _pins(cfg: Declared) -> Iterator[str]:
 # -- the pillar with the node -----------------------------------------------------------------------------------------
 
 
-def of_node(cfg: Declared, node: Mapping[str, Any]) -> list[str]:
+def of_node(cfg: Declared, node: Mapping[str, Any], is_declared: bool) -> list[str]:
     """
     Compare the pillar with the node that it is for.
 
     node
         Facts of the minion, as for ``resolve``.
+    is_declared
+        Whether the pillar names the interface.
     """
     minion, name = node["id"], cfg["interface"]
     if minion not in cfg["controllers"]:
@@ -248,6 +258,8 @@ def of_node(cfg: Declared, node: Mapping[str, Any]) -> list[str]:
             f"{PILLAR}:controllers: minion {minion} is not in it (it has {', '.join(cfg['controllers'])}). "
             f"Add `{minion}: ADDRESS`, or target the controllers only."
         ]
+    if name not in node["interfaces"] and not is_declared:
+        return [f"{PILLAR}:controllers:{minion}: no interface of {minion} has {cfg['controllers'][minion]}. Correct the address."]
     if name not in node["interfaces"]:
         return [f"{PILLAR}:interface: {minion} has no interface {name!r} (it has {', '.join(sorted(node['interfaces']))})."]
     address, addresses = cfg["controllers"][minion], node["interfaces"][name]
@@ -277,9 +289,10 @@ def of_flags(key: str, settings: Settings, files: Mapping[str, Any], words: Mapp
     words
         Values of its placeholders.
     """
-    check = {"etcd": _of_etcd, "apiserver": _families}.get(key)
+    has_range = key == "apiserver" and "service-cluster-ip-range" in settings
     return [
-        *(check(settings, words["address"]) if check else []),
+        *(_of_etcd(settings, words["address"]) if key == "etcd" else []),
+        *(_families(words["service_cidr"], settings.get("advertise-address", words["address"])) if has_range else []),
         *_governed(key, settings, words),
         *_authentication(key, settings, files),
         *_dangling(key, settings, files, words["live"]),
@@ -308,7 +321,7 @@ def of_pairs(key: str, declared: Mapping[str, Any], defaults: Mapping[str, Any])
 def _governed(key: str, settings: Settings, words: Mapping[str, Any]) -> Iterator[str]:
     """Check that no flag contradicts the key that everything else uses."""
     for flag, (word, path) in GOVERNED.get(key, {}).items():
-        if settings.get(flag, str(words[word])) != str(words[word]):
+        if str(settings.get(flag, words[word])).replace(" ", "") != str(words[word]):
             yield (
                 f"{PILLAR}:{key}:settings:{flag}: is not {words[word]}, which everything else uses. "
                 f"Set {PILLAR}:{path} instead, and leave out this flag."
@@ -320,7 +333,7 @@ def _authentication(key: str, settings: Settings, files: Mapping[str, Any]) -> I
     file = str(settings.get("authentication-config", "")).rpartition("/")[2]
     if key != "apiserver" or not file:
         return
-    here, document = f"{PILLAR}:{key}:settings", files.get(file, {}).get("yaml") or {}
+    here, document = f"{PILLAR}:{key}:settings", files.get(file, {}).get("yaml")
     content = f"{PILLAR}:{key}:files:{file}:yaml"
     if oidc_flags := [flag for flag in settings if flag.startswith("oidc-")]:
         yield (
@@ -328,18 +341,18 @@ def _authentication(key: str, settings: Settings, files: Mapping[str, Any]) -> I
             f"an entry of {content}:jwt (https://kubernetes.io/docs/reference/access-authn-authz/authentication/), and leave "
             f"{', '.join(oidc_flags)} out."
         )
-    if "anonymous-auth" in settings and "anonymous" in document:
+    if "anonymous-auth" in settings and isinstance(document, dict) and "anonymous" in document:
         off = " To switch anonymous requests off, write {enabled: false, conditions: null} there."
         yield (
-            f"{here}:anonymous-auth: kube-apiserver does not take it beside {content}:anonymous, which says the same. Leave this "
-            f"flag out.{off * (settings['anonymous-auth'] == 'false')}"
+            f"{here}:anonymous-auth: kube-apiserver does not take it beside {content}:anonymous. Leave this flag out."
+            + off * (flags.is_on(settings["anonymous-auth"]) is False)
         )
 
 
-def _families(settings: Settings, address: str) -> Iterator[str]:
+def _families(services: str, own: Any) -> Iterator[str]:
     """Check that the first range of Services is of the IP family at which API servers are asked: otherwise none would start."""
-    first, own = str(settings.get("service-cluster-ip-range", "")).split(",")[0], settings.get("advertise-address", address)
-    if first and net.is_ip(own) and ipaddress.ip_network(first).version != ipaddress.ip_address(own).version:
+    first = services.split(",")[0]
+    if net.is_ip(own) and ipaddress.ip_network(first).version != ipaddress.ip_address(own).version:
         example = "fd01::/112" if ":" in own else "10.32.0.0/16"
         yield (
             f"{PILLAR}:cluster:service_cidr: {first} comes first, and API servers have addresses of the other IP family ({own}): "
@@ -359,21 +372,21 @@ def _of_etcd(settings: Settings, address: str) -> Iterator[str]:
             )
     for flag, value in settings.items():
         urls = [url for url in ",".join(listed(value)).split(",") if url] if flag.endswith("-urls") else []
-        yield from (f"{here}:{flag}: {fault}." for fault in map(kinds.url_fault, urls) if fault)
-    peers = [url for url in str(settings.get("initial-advertise-peer-urls", "")).split(",") if url and not kinds.url_fault(url)]
+        yield from (f"{here}:{flag}: {fault}." for fault in map(values.url_fault, urls) if fault)
+    peers = [url for url in str(settings.get("initial-advertise-peer-urls", "")).split(",") if url and not values.url_fault(url)]
     if peers and not any(net.host(url) == address for url in peers):
         yield (
             f"{here}:initial-advertise-peer-urls: {', '.join(peers)} does not have this controller's address ({address}), by "
             "which the formula knows its member. Write https://{address}:PORT, and after it the URL that etcd has."
         )
     quota = str(settings.get("quota-backend-bytes", ""))
-    if quota.isdecimal() and 0 < int(quota) < LEAST_QUOTA:
+    if quota.isdecimal() and len(quota) < 20 and 0 < int(quota) < LEAST_QUOTA:
         yield (
             f"{here}:quota-backend-bytes: {quota} bytes are too few for the data of any cluster, and etcd would take no writes. "
             "8 GiB are 8589934592."
         )
     for flag in ("force-new-cluster", "force-new-cluster-bump-amount"):
-        if settings.get(flag, "false") != "false":
+        if flags.is_on(settings.get(flag, "false")) is not False:
             yield (
                 f"{here}:{flag}: makes one member a cluster of its own, and is never a flag of a service. Remove it. To "
                 'restore a cluster see docs/runbook.md, "Restore etcd from a snapshot by hand".'
@@ -416,9 +429,10 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
         others = [
             path for other in components.values() if (other["user"], other["group"]) != account for path in other["directories"]
         ]
+        below = {parent: path for path in reversed([*homes, *places, *others]) for parent in paths.lineage(path)}
+        closed = {*inner, *others}
         for directory in row["directories"]:
-            taken = [path for path in (*homes, *places, *others) if holds(directory, path)]
-            taken += [path for path in (*inner, *others) if holds(path, directory)]
+            taken = [*filter(None, [below.get(directory)]), *(path for path in paths.lineage(directory) if path in closed)]
             if SHARED.fullmatch(directory) or taken:
                 reason = f"{taken[0]} has another owner" if taken else "it belongs to the whole system"
                 errors.append(

@@ -5,10 +5,9 @@ from typing import Literal
 
 from k8s_core.model import messages
 from k8s_core.model.config import schema
-from k8s_core.model.config.kinds import ARCHITECTURES
 from k8s_core.model.config.releases import unsupported
 from k8s_core.model.config.rows import Components, Download, NodeConfig, Releases, Row
-from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.config.sections import (
     Shared,
 )
@@ -25,11 +24,11 @@ def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
     """
     binaries, etcd, downloads = cfg["binaries"], cfg["etcd"], []
     for name in binaries["names"]:
-        source = f"{binaries['mirror'].rstrip('/')}/v{cfg['release']}/bin/linux/{arch}/{name}"
+        source = f"{binaries['mirror']}/v{cfg['release']}/bin/linux/{arch}/{name}"
         downloads.append(
             _row(cfg, arch, components.get("kube-apiserver"), "binaries", name, source, f"{source}.{binaries['algorithm']}")
         )
-    base = f"{etcd['mirror'].rstrip('/')}/v{etcd['release']}"
+    base = f"{etcd['mirror']}/v{etcd['release']}"
     source = f"{base}/{etcd_archive(cfg, arch)}"
     return [*downloads, _row(cfg, arch, components.get("etcd"), "etcd", "etcd", source, f"{base}/SHA256SUMS")]
 

@@ -6,6 +6,7 @@ from typing import Any
 import yaml
 
 from k8s_core.errors import log_ignored
+from k8s_core.model.config.flags import is_on
 
 # How flags and a kube-scheduler's configuration name the leader's lease.
 ELECTION = {
@@ -36,6 +37,6 @@ def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
     section = config.get("leaderElection") if isinstance(config, Mapping) else None
     options = section if isinstance(section, Mapping) else {}
     elects, own, namespace = (flags.get(flag, options.get(key)) for flag, key in ELECTION.items())
-    if str(elects).lower() in ("false", "f", "0"):
+    if is_on(elects) is False:
         return ""
     return f"{namespace}/{own or name}" if namespace and namespace != SYSTEM else str(own or name)

@@ -1,16 +1,144 @@
-"""The flags of a component: what the pillar's ``settings`` become on its command line."""
+"""The flags of a component: how the pillar's ``settings`` are read, and what they become on its command line."""
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
 from typing import Any
 
-from k8s_core.model.config import placeholders, schema
+from k8s_core.model.config import kinds, placeholders, schema
+from k8s_core.model.config.kinds import Invalid, Json, Kind, Place, Table
 from k8s_core.model.config.rows import Settings
 
+# Rendering has no binary to ask for the type of a flag. The preflight asks it, and a test compares these with all binaries.
 # Flags that Kubernetes takes once per element and never splits at commas: stringArray, namedCertKey and a mapStringString
-# that is not split, in k8s.io/kubernetes pkg/kubeapiserver/options and k8s.io/apiserver pkg/server/options. Rendering has no
-# binary to ask; the preflight asks it, and a test compares this with all of them.
+# that is not split, in k8s.io/kubernetes pkg/kubeapiserver/options and k8s.io/apiserver pkg/server/options.
 REPEATED = ("oidc-required-claim", "service-account-issuer", "service-account-key-file", "tls-sni-cert-key")
+# Flags that are split at commas, where a space becomes part of the element.
+LISTS = (
+    *("admission-control", "api-audiences", "authorization-always-allow-paths", "authorization-mode", "controllers"),
+    *("cors-allowed-origins", "disable-admission-plugins", "disabled-metrics", "enable-admission-plugins", "etcd-servers"),
+    *("etcd-servers-overrides", "kubelet-preferred-address-types", "oidc-signing-algs", "requestheader-allowed-names"),
+    *("requestheader-extra-headers-prefix", "requestheader-group-headers", "requestheader-uid-headers"),
+    *("requestheader-username-headers", "tls-cipher-suites", "watch-cache-sizes"),
+    *("cipher-suites", "client-cert-allowed-hostname", "peer-cert-allowed-cn", "peer-cert-allowed-hostname"),  # of etcd
+)
+MAPS = ("feature-gates", "runtime-config")  # a second flag adds to the first
+NAME = re.compile(r"[a-z0-9][a-z0-9.-]*")
+SEVERAL = {
+    "service-account-issuer": r",\s*https?://",
+    "service-account-key-file": r",\s*[/{]",
+    "oidc-required-claim": r",\s*\w+=",
+}
+
+
+@dataclass(frozen=True)
+class Value(Kind):
+    """A text keeps its spelling, such as "True": only the binary knows its type, and another one would restart it."""
+
+    @property
+    def words(self) -> str:
+        return "a string, number, boolean, list or dictionary of those"
+
+    def parse(self, value: Any, place: Place) -> Any:
+        flag = place.path[-1]
+        if advice := kinds.unquoted(value):
+            raise Invalid(advice)
+        if isinstance(value, Mapping):
+            entries = kinds.pairs(value.items(), place)
+            if advice := next(filter(None, (kinds.missing_space(name, part) for name, part in entries.items())), ""):
+                raise Invalid(advice)
+            return {self._part(name, flag): None if part is None else self._part(part, flag) for name, part in entries.items()}
+        if isinstance(value, list):
+            return [self._part(part, flag) for part in value]
+        if flag in SEVERAL and re.search(SEVERAL[flag], str(value)):
+            raise Invalid("Kubernetes does not split this flag at commas. Write a list; if it is one value, a list of one")
+        return self._part(value, flag)
+
+    def _part(self, value: Any, flag: str) -> Any:
+        if not isinstance(value := kinds.plain(value), (str, int, float)):
+            raise Invalid(kinds.unquoted(value) or f"expected {self.words}")  # it may be a secret
+        if not isinstance(value, str):
+            return value
+        text = ",".join(map(str.strip, value.split(","))) if flag in LISTS else value.rstrip("\r\n")
+        if re.search(r"[\n\0]", text):
+            raise Invalid("a flag cannot have a line break")
+        return text
+
+    def json(self) -> Json:
+        scalar = ["string", "number", "boolean"]
+        return {
+            "type": [*scalar, "array", "object"],
+            "items": {"type": scalar},
+            "additionalProperties": {"type": [*scalar, "null"]},
+        }
+
+
+@dataclass(frozen=True)
+class Flags(Table):
+    """A dictionary, or a list of ``--name=value`` or of kubeadm's ``{name: …, value: …}``."""
+
+    entry: Kind = Value()
+
+    @property
+    def words(self) -> str:
+        return "a dictionary of flags, or a list of --name=value"
+
+    def items(self, value: Any, place: Place) -> Iterator[tuple[Any, Any]]:
+        if not isinstance(value, (Mapping, list, type(None))):
+            raise self.mismatch(value)
+        listed = [pair for entry in value for pair in _pairs(entry, place)] if isinstance(value, list) else []
+        given: dict[str, list[Any]] = {}
+        for name, part in listed or kinds.pairs(dict(value or {}).items(), place).items():
+            # A null keeps its name: `--profiling: null` has never removed the flag, and gets a note.
+            given.setdefault(name if part is None else _name(name), []).append(part)
+        for name, parts in given.items():
+            is_joined = listed and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS)
+            yield from [(name, parts)] if is_joined else ((name, part) for part in parts)
+
+    def _entry(self, name: str, value: Any, place: Place) -> Any:
+        if NAME.fullmatch(name if value is not None else _name(name)):
+            return super()._entry(name, value, place)
+        spelling = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|\s+", "-", name.strip()).lower()
+        if advice := kinds.missing_space(name.lstrip("-"), value):
+            place.fail(advice)
+        elif value is None:
+            place.fail("not a flag name. Between braces a comma ends a value: write a list, such as [A, B], or quote the value")
+        else:
+            place.fail("not a flag name" + f"; write {spelling}" * bool(NAME.fullmatch(spelling)))
+        return value
+
+    def json(self) -> Json:
+        return super().json() | {
+            "items": {"type": ["object", "string"]},
+            "propertyNames": {"pattern": "^-*[a-z0-9][a-z0-9._-]*$"},
+        }
+
+
+def _name(name: str) -> str:
+    """Kubernetes reads an underscore in a name as a dash."""
+    return name.replace("_", "-").lstrip("-")
+
+
+def _pairs(entry: Any, place: Place) -> Iterator[tuple[str, Any]]:
+    """Yield name and value of the flags in one entry of a list."""
+    if isinstance(entry, Mapping) and {*entry} == {"name", "value"} and isinstance(entry["name"], str):
+        if entry["value"] is None:
+            raise Invalid(f"{entry['name']} has no value. Write one, or remove the entry")
+        yield entry["name"], entry["value"]
+    elif isinstance(entry, Mapping) and "value" not in entry and ("name" not in entry or place.path[0] == "etcd"):
+        yield from kinds.pairs(entry.items(), place).items()
+    elif isinstance(entry, str) and (match := re.fullmatch(r"(-*[A-Za-z][\w.-]*)(?:(?:=| +)(.*))?", entry.strip(), re.S)):
+        if match[2] is None and not entry.startswith("-"):
+            raise Invalid(f"{kinds.outline(entry)} is no flag. Write --name=value, and quote an entry that has a comma")
+        quoted = re.fullmatch(r"""(["'])([^"']*)\1""", match[2] or "")  # as in a unit or a shell
+        yield match[1], True if match[2] is None else quoted[2] if quoted else match[2]
+    else:
+        raise Invalid(f"expected --name=value, or a dictionary of name and value, found {kinds.outline(entry)}")
+
+
+def is_on(value: object) -> bool | None:
+    """Return what Go reads for a boolean flag; None if it is not set, or no boolean."""
+    return {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}.get(str(value).lower())
 
 
 def of_settings(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> tuple[Settings, list[str]]:
@@ -27,49 +155,25 @@ def of_settings(settings: Mapping[str, Any], words: Mapping[str, Any], here: str
     """
     flags: Settings = {}
     errors = []
-    for flag, value in sorted((str(flag), value) for flag, value in settings.items()):
-        place = f"{here}:{flag}"
-        if not re.fullmatch(r"[a-z0-9][a-z0-9.-]*", flag):
-            errors.append(f"{place}: not a flag name; write it without leading dashes.")
-            continue
-        errors += placeholders.unknown(value, words, place)
+    for flag, value in sorted(settings.items()):
+        errors += placeholders.unknown(value, words, f"{here}:{flag}")
         filled = placeholders.fill(value, words)
-        elements = _elements(filled) if flag in REPEATED else [as_text(filled)]
-        written = [element for element in elements if element is not None]
-        if len(written) < len(elements):
-            errors.append(f"{place}: expected a string, number, boolean, list or dictionary of those.")
-        elif not elements:
-            errors.append(f"{place}: is empty. Name an element, or set it to null.")
+        if elements := each(filled) if flag in REPEATED else [as_text(filled)]:
+            flags[flag] = elements if len(elements) > 1 else elements[0]
         else:
-            errors += [f"{place}: a flag cannot have a line break."] * any("\n" in element for element in written)
-            flags[flag] = written if len(written) > 1 else written[0]
+            errors.append(f"{here}:{flag}: is empty. Name an element, or set it to null.")
     return flags, errors
 
 
-def as_text(value: Any) -> str | None:
-    """
-    Return a value of the pillar as programs write it, or None if none can.
+def as_text(value: Any) -> str:
+    """Return a string, number or boolean, or a list or dictionary of those, as programs write it."""
+    if isinstance(value, (dict, list)):
+        return ",".join(each(value))
+    return str(value).lower() if isinstance(value, bool) else str(value)
 
-    value
-        A string, number or boolean, or a list or dictionary of those.
-    """
+
+def each(value: Any) -> list[str]:
+    """Return the elements of a value as texts, those of a dictionary as k=v."""
     if isinstance(value, dict):
-        pairs = {name: _scalar(part) for name, part in value.items()}
-        return None if None in pairs.values() else ",".join(f"{name}={part}" for name, part in sorted(pairs.items()))
-    if isinstance(value, list):
-        parts = [_scalar(part) for part in value]
-        return None if None in parts else ",".join(map(str, parts))
-    return _scalar(value)
-
-
-def _scalar(value: Any) -> str | None:
-    if isinstance(value, bool):
-        return "true" if value else "false"
-    return str(value) if isinstance(value, (str, int, float)) else None
-
-
-def _elements(value: Any) -> list[str | None]:
-    """Return what a repeated flag is written with, once each (None: not a flag's value)."""
-    if isinstance(value, dict):
-        return [as_text({name: part}) for name, part in sorted(value.items())]
-    return [_scalar(part) for part in schema.listed(value)]
+        return [f"{name}={as_text(part)}" for name, part in sorted(value.items())]
+    return [*map(as_text, schema.listed(value))]

@@ -1,12 +1,14 @@
 """Settings that are allowed, but seldom intended: what each run tells the operator, and does all the same."""
 
 import ipaddress
+import json
 import re
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Any
 
-from k8s_core.model.config import flags
-from k8s_core.model.config.schema import PILLAR, listed
+from k8s_core.model import messages, net
+from k8s_core.model.config import flags, placeholders
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
     Shared,
@@ -16,13 +18,13 @@ from k8s_core.model.config.sections import (
 ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "replace")
 LASTING = ["plain-mirror"]  # of ignore: a mirror stays as it is, so this is no override of one run
 DEFAULT_PROFILE = "default-scheduler"
-DURATION = re.compile(r"(?:(\d+)h)?(?:(\d+)m)?(?:(\d+)(?:\.\d+)?s)?")  # as Go writes one, from a second on
+DURATION = re.compile(r"(?:(\d{1,9})h)?(?:(\d{1,9})m)?(?:(\d{1,9})(?:\.\d+)?s)?")  # as Go writes one, from a second on
 AFTER_DELAY_S = 15  # that an API server may take to end requests, once it refuses new connections
 START_S = 60  # within which one is ready, also on a busy machine
 
 
 def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
-    """Return a sentence for each setting that is allowed, but seldom intended. ``pillar`` is what the operator declared."""
+    """Return a sentence for each setting that is allowed, but seldom intended. ``pillar`` is the normalised one."""
     pods = [ipaddress.ip_network(cidr) for cidr in cfg["cluster"]["pod_cidr"].split(",")]
     services = [ipaddress.ip_network(cidr) for cidr in cfg["cluster"]["service_cidr"].split(",")]
     own = [(minion, ipaddress.ip_address(address)) for minion, address in cfg["controllers"].items()]
@@ -56,7 +58,58 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
             f"{PILLAR}:pki:days_valid: 1 day: all certificates expire before a daily renewal makes new ones. Write 2 or more, or "
             "renew every 6 hours."
         )
+    warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar)]
     return warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
+
+
+def _networks(cfg: Declared) -> Iterator[str]:
+    cluster, words = cfg["cluster"], placeholders.values(cfg, None)
+    services = [ipaddress.ip_network(cidr) for cidr in cluster["service_cidr"].split(",")]
+    if cluster["dns_ip"] and not any(ipaddress.ip_address(cluster["dns_ip"]) in network for network in services):
+        yield (
+            f"{PILLAR}:cluster:dns_ip: {cluster['dns_ip']} is outside of service_cidr ({cluster['service_cidr']}), "
+            "so no Service can have it. That is right only for a DNS cache on each node."
+        )
+    for flag, key in (("cluster-cidr", "pod_cidr"), ("service-cluster-ip-range", "service_cidr")):
+        value = flags.as_text(placeholders.fill(cfg["controller_manager"]["settings"].get(flag, words[key]), words))
+        if cfg["controller_manager"]["enabled"] and value.replace(" ", "") != words[key]:
+            yield (
+                f"{PILLAR}:controller_manager:settings:{flag}: is not {words[key]}, which everything else uses. Set "
+                f"{PILLAR}:cluster:{key} instead, and leave out this flag."
+            )
+    for name, row in cfg["pki"]["certificates"].items():
+        for san in (san for san in row.get("sans", []) if re.fullmatch(r"[0-9.]+", san) and not net.is_ip(san)):
+            yield f"{PILLAR}:pki:certificates:{name}:sans: {san} is not an IP address, so it is taken as a DNS name."
+
+
+def _anonymous(cfg: Shared) -> Iterator[str]:
+    """Of a file that comes from the pillar or the node, the content is not known here."""
+    settings = cfg["apiserver"]["settings"]
+    path = str(settings.get("authentication-config", ""))
+    file = cfg["apiserver"]["files"].get(name := path.removeprefix("{live}/"), {})
+    if not cfg["apiserver"]["enabled"] or flags.is_on(settings.get("anonymous-auth")) is False:
+        return
+    if path and "yaml" not in file and ("text" not in file or "anonymous" in file["text"]):
+        return
+    section = file["yaml"].get("anonymous") if isinstance(file.get("yaml"), dict) else None
+    if not isinstance(section, dict) or section.get("enabled") and not section.get("conditions"):
+        key = f"files:{name}:{'yaml:anonymous' if 'yaml' in file else 'text'}" if path else "settings:authentication-config"
+        yield (
+            f"{PILLAR}:apiserver:{key}: anonymous requests are not limited to health checks any more, so they get all that RBAC "
+            "grants to system:unauthenticated. Remove this key to get the default, or write `anonymous` with `conditions`."
+        )
+
+
+def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
+    """Outside of flags, braces may mean something else, so these are no errors."""
+    words = {**placeholders.values(cfg, None), **dict.fromkeys(("live", "port", "user", "group"))}
+    sections = {"unit": pillar.get("unit", {}), "worker:files": pillar.get("worker", {}).get("files", {})}
+    sections |= {f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("files", "unit")}
+    for place, text in ((f"{key}:{name}", json.dumps(value)) for key, part in sections.items() for name, value in part.items()):
+        for word in placeholders.misspelled(re.sub(r"\$\{", "", text), words)[:1]:
+            yield f"{PILLAR}:{place}: {{{word}}} is not a placeholder{messages.hint(word.lower(), words)}, and stays as it is."
+        for word in [word for word in re.findall(r"\$\{([a-z_]+)\}", text) if word in words][:1]:
+            yield f"{PILLAR}:{place}: in ${{{word}}}, the placeholder {{{word}}} is filled in. To keep it, see docs/pillar.md."
 
 
 def _for_one_run(cfg: Shared) -> list[str]:
@@ -103,7 +156,7 @@ def _killed(cfg: Shared) -> list[str]:
 def _replaced(cfg: Shared) -> list[str]:
     """Return a sentence for each list of the operator's that replaces the formula's and leaves out what most clusters need."""
     warnings = []
-    plugins = (flags.as_text(cfg["apiserver"]["settings"].get("enable-admission-plugins")) or "").split(",")
+    plugins = flags.as_text(cfg["apiserver"]["settings"].get("enable-admission-plugins", "")).split(",")
     if cfg["apiserver"]["enabled"] and "NodeRestriction" not in plugins:
         warnings.append(
             f"{PILLAR}:apiserver:settings:enable-admission-plugins: NodeRestriction is not in this list, so each kubelet may "
@@ -122,13 +175,13 @@ def _replaced(cfg: Shared) -> list[str]:
 
 def _unused(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
     """Return a sentence for each thing that the operator declared, and that nothing uses since something else is switched off."""
-    api, scheduler, etcd = cfg["apiserver"], cfg["scheduler"], pillar.get("etcd") or {}
+    api, scheduler, etcd = cfg["apiserver"], cfg["scheduler"], pillar.get("etcd", {})
     encrypts = api["settings"].get("encryption-provider-config") and any("encryption" in row for row in api["files"].values())
     configures = any("config" in row for row in scheduler["files"].values())
     external = f"as {PILLAR}:etcd:managed is false"
     unused = {
         "encryption": api["enabled"] and "encryption" in pillar and not encrypts,
-        "scheduler:config": scheduler["enabled"] and (pillar.get("scheduler") or {}).get("config") and not configures,
+        "scheduler:config": scheduler["enabled"] and pillar.get("scheduler", {}).get("config") and not configures,
         "backups:schedule": cfg["backups"]["schedule"] and not cfg["etcd"]["managed"],
         **{f"etcd:{key}": etcd.get(key) and not cfg["etcd"]["managed"] for key in ("files", "settings", "unit")},
     }

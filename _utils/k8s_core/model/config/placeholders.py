@@ -12,6 +12,7 @@ from k8s_core.model.config.sections import (
 )
 
 WORD = re.compile(r"\{([a-z_]+)\}")
+MISSPELLED = re.compile(r"\{( ?[A-Za-z][A-Za-z_. -]{0,40})\}")
 LITERAL = re.compile(r"\{(\{[a-z_]+\})\}|" + WORD.pattern)  # {{id}}, which stands for {id} itself
 
 
@@ -22,11 +23,9 @@ def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
     minion
         Id of the controller; None: the master.
     """
-    address = cfg["controllers"].get(minion or "", "")
     services = ipaddress.ip_network(cfg["cluster"]["service_cidr"].split(",")[0])
     words = {
-        "id": minion or "",
-        "address": address,
+        **of_node(cfg, minion),
         "release": cfg["release"],
         "domain": cfg["cluster"]["domain"],
         "cluster_name": cfg["cluster"]["name"],
@@ -36,17 +35,26 @@ def values(cfg: Shared, minion: str | None) -> dict[str, Any]:
         "dns_ip": cfg["cluster"]["dns_ip"] or str(services[min(10, services.num_addresses - 2)]),
         "endpoint_host": cfg["endpoint"]["host"],
         "endpoint_address": cfg["endpoint"]["address"],
-        "api_server": net.url(address, cfg["apiserver"]["port"]),
         "log_dir": cfg["log_dir"],
         "data_dir": cfg["etcd"]["data_dir"],
         "etcd_servers": ",".join(cfg["etcd"]["servers"]),
-        "etcd_client_url": net.url(address, cfg["etcd"]["client_port"]),
-        "etcd_peer_url": net.url(address, cfg["etcd"]["peer_port"]),
     }
     # etcd looks for its own name in this list; those of the others each of them tells when it starts.
     names = {minion: fill(cfg["etcd"]["settings"].get("name", minion), words)}
     peers = {peer: net.url(host, cfg["etcd"]["peer_port"]) for peer, host in cfg["controllers"].items()}
     return words | {"etcd_initial_cluster": ",".join(f"{names.get(peer, peer)}={url}" for peer, url in peers.items())}
+
+
+def of_node(cfg: Shared, minion: str | None) -> dict[str, str]:
+    """Return those of ``values`` that differ between controllers."""
+    address = cfg["controllers"].get(minion or "", "")
+    return {
+        "id": minion or "",
+        "address": address,
+        "api_server": net.url(address, cfg["apiserver"]["port"]),
+        "etcd_client_url": net.url(address, cfg["etcd"]["client_port"]),
+        "etcd_peer_url": net.url(address, cfg["etcd"]["peer_port"]),
+    }
 
 
 def fill(value: Any, words: Mapping[str, Any]) -> Any:
@@ -82,5 +90,15 @@ def unknown(value: Any, words: Mapping[str, Any], here: str) -> list[str]:
     here
         The place of the value in the pillar.
     """
-    names = [word for word in WORD.findall(json.dumps(value, default=str)) if word not in words]
-    return [f"{here}: {{{word}}} is not a placeholder{messages.nearest(word, words)}." for word in names[:1]]
+    text = json.dumps(value)
+    names = [word for word in WORD.findall(text) if word not in words] + misspelled(text, words)
+    return [f"{here}: {{{word}}} is not a placeholder{messages.nearest(_spelling(word), words)}." for word in names[:1]]
+
+
+def misspelled(text: str, words: Mapping[str, Any]) -> list[str]:
+    """Return the words in braces that are a placeholder but for case, dashes or spaces."""
+    return [word for word in MISSPELLED.findall(text) if word not in words and _spelling(word) in words]
+
+
+def _spelling(word: str) -> str:
+    return re.sub(r"(?<=[a-z])(?=[A-Z])|[. -]", "_", word.strip()).lower()

@@ -32,8 +32,7 @@ def of_start(start: str) -> str | None:
 
 def unsaid(pillar: Mapping[str, Any]) -> list[str]:
     """Return the keys of releases that the pillar leaves to the formula."""
-    etcd = pillar.get("etcd")
-    return [key for key, section in (("release", pillar), ("etcd:release", etcd)) if not (section or {}).get("release")]
+    return [key for key, section in (("release", pillar), ("etcd:release", pillar.get("etcd", {}))) if "release" not in section]
 
 
 def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> dict[str, Any]:
@@ -43,7 +42,7 @@ def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> d
     defaults
         The content of ``defaults.yaml``.
     pillar
-        The pillar key ``kubernetes_controller``. What it names itself counts, whatever is live.
+        The pillar key ``kubernetes_controller``, normalised. What it names itself counts, whatever is live.
     read
         Returns the content of a file of this node, or "".
     """

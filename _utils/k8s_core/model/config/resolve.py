@@ -8,7 +8,7 @@ from typing import Any, cast, overload
 
 from k8s_core.errors import ConfigError
 from k8s_core.model import net
-from k8s_core.model.config import certificates, components, consistency, downloads, merge, releases, schedule
+from k8s_core.model.config import certificates, components, consistency, downloads, merge, normalise, notes, releases, schedule
 from k8s_core.model.config.rows import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import (
@@ -43,19 +43,48 @@ def resolve(
     master_id
         The master's own minion id, for the error about a missing pillar.
 
-    Returns the merged dictionary with ``components`` and ``downloads`` beside it, or for the cluster
+    Returns the merged dictionary with ``components``, ``downloads`` and ``notes`` beside it, or for the cluster
     with the rows that the master makes (``pki:certificates``) and hands to each minion (``pki:deliveries``).
     Raises ConfigError with every fault found.
     """
-    if not isinstance(pillar, dict) or not pillar:
+    if not pillar:
         master = "the master's own minion id" + (f", {master_id}" if master_id else "")
         whose = f"minion {node['id']}" if node else master
         fault = (
             f"Pillar has no key `{PILLAR}` for {whose}. Add it, with `controllers` at least (see pillar.example), to a pillar SLS"
         )
         raise ConfigError([f"{fault} that top.sls gives to {whose}."])
-    cfg, errors = merge.over(defaults, pillar)
-    _refuse(errors or certificates.misnamed(cfg) + (consistency.of_node(cfg, node) if node else []))
+    pillar, errors = normalise.read(pillar)
+    pillar = normalise.without(pillar, errors) if errors else pillar
+    cfg, incomplete = merge.over(defaults, pillar)
+    if node and "interface" not in pillar:
+        cfg["interface"] = _interface(cfg, node)
+    later = consistency.of_keys(cfg) + certificates.misnamed(cfg)
+    if node and cfg["controllers"]:
+        later += consistency.of_node(cfg, node, "interface" in pillar)
+    _derive(cfg, pillar)
+    minion = node["id"] if node else next(iter(cfg["controllers"]), None)
+    rows, row_errors = components.rows(cfg, minion, defaults) if minion in cfg["controllers"] else ({}, [])
+    cluster = None if node or not minion else _of_cluster(cfg)
+    later += row_errors
+    if cluster and all(map(consistency.MINION.fullmatch, cfg["controllers"])):  # certificates are named after them
+        later += certificates.faults(cluster["pki"])
+    if sentences := normalise.sentences(errors, incomplete, later):
+        raise ConfigError(sentences)
+    if node:
+        return {**_of_node(cfg, node, rows), "notes": [*merge.idle_nulls(defaults, pillar), *notes.notes(cfg, pillar)]}
+    return cast(Config, cluster)
+
+
+def _interface(cfg: Declared, node: dict[str, Any]) -> str:
+    """Return the interface that has the node's address. The default one counts if it has it, or none has."""
+    address = cfg["controllers"].get(node["id"])
+    names = sorted(name for name, addresses in node["interfaces"].items() if address in addresses)
+    return cfg["interface"] if not names or cfg["interface"] in names else str(names[0])
+
+
+def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
+    """Fill in the keys that follow from others."""
     if cfg["etcd"]["managed"]:
         addresses = cfg["controllers"].values()
         cfg["etcd"]["servers"] = cfg["etcd"]["servers"] or [net.url(address, cfg["etcd"]["client_port"]) for address in addresses]
@@ -64,15 +93,6 @@ def resolve(
     cfg["endpoint"]["host"] = cfg["endpoint"]["host"] or cfg["endpoint"]["address"]
     cfg["backups"]["remotes"] = {name: {} for name in cfg["backups"]["remotes"]}  # the configuration is no secret
     cfg["unsaid"] = releases.unsaid(pillar)
-    rows, errors = components.rows(cfg, node["id"] if node else next(iter(cfg["controllers"])), defaults)
-    _refuse(errors)
-    return _of_node(cfg, node, rows) if node else _of_cluster(cfg)
-
-
-def _refuse(errors: list[str]) -> None:
-    """Raise ConfigError if there is a fault."""
-    if errors:
-        raise ConfigError(errors)
 
 
 def _of_node(cfg: Declared, node: dict[str, Any], rows: Components) -> NodeConfig:
@@ -100,7 +120,6 @@ def _of_cluster(cfg: Declared) -> Config:
         "deliveries": certificates.deliveries(cfg),
         "certificates": certificates.rows(cfg),
     }
-    _refuse(certificates.faults(pki))
     shared: Shared = cfg
     phases = [["etcd"]] * cfg["etcd"]["managed"] + PHASES
     return {**shared, "node": None, "components": {}, "phases": phases, "admin": _admin(cfg), "pki": pki}

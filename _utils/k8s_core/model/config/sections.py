@@ -1,5 +1,5 @@
 """
-The sections of ``defaults.yaml`` as types; that file documents each key. The values are plain dictionaries, because they travel
+The sections of ``defaults.yaml`` as types; ``table`` describes each key. The values are plain dictionaries, because they travel
 through Jinja and JSON. A test keeps the keys equal.
 """
 
@@ -116,7 +116,7 @@ class Backups(TypedDict):
 class Kubeconfig(TypedDict, total=False):
     server: str
     user: str
-    authority: list[str]  # the pillar may have a single name
+    authority: list[str]
     certificate: str
     key: str
     cluster: str
@@ -131,7 +131,7 @@ class EncryptionRule(TypedDict):
 class File(TypedDict, total=False):
     """A file of a generation. Exactly one of the keys from ``pki`` to ``pillar`` says where its content comes from."""
 
-    pki: list[str]  # the pillar may have a single name
+    pki: list[str]
     yaml: Any
     text: str
     config: bool  # in a row, ``yaml`` replaces it

@@ -8,6 +8,7 @@ import ipaddress
 from collections.abc import Iterator, Mapping
 
 from k8s_core.errors import log_ignored
+from k8s_core.model.config import flags
 from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API, MANAGER, PILLAR, SCHEDULER
 
@@ -58,7 +59,7 @@ def _controllers(row: Row) -> Iterator[str]:
             f"{here}:controllers: has no '*' ({value}), so no other controller would run, and a Deployment would get no pods. "
             "Add '*'. To switch a controller off, write -NAME."
         )
-    if row["settings"].get("allocate-node-cidrs") == "true":
+    if flags.is_on(row["settings"].get("allocate-node-cidrs")):
         yield from _node_masks(row, here)
 
 

@@ -10,7 +10,7 @@ from typing import Any
 import yaml
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model.config.kinds import PROVIDERS
+from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.sections import EncryptionRule
 
 PLAIN = ["identity", ""]

@@ -11,7 +11,7 @@ from cryptography.hazmat.primitives.serialization import Encoding
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import messages
-from k8s_core.model.config import consistency, merge
+from k8s_core.model.config import consistency, merge, normalise
 from k8s_core.model.config.rows import Row
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.pki import pem
@@ -61,8 +61,10 @@ def process(name: str) -> dict[str, Any]:
 
 
 def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict[str, Any] | None) -> tuple[Declared, list[str]]:
-    config, errors = merge.over(defaults, declared)
-    return config, errors or (consistency.of_node(config, node) if node else [])
+    declared, unread = normalise.read(declared)
+    config, incomplete = merge.over(defaults, normalise.without(declared, unread))
+    errors = normalise.sentences(unread, incomplete, consistency.of_keys(config))
+    return config, errors or (consistency.of_node(config, node, is_declared=True) if node else [])
 
 
 def is_etcd_leader() -> bool:

@@ -16,6 +16,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import suppress
 from k8s_core.model import causes, net
 from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.config.flags import is_on
 from k8s_core.model.config.rows import ApiRow, Row, Settings
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Gate
@@ -178,7 +179,7 @@ def _check_apiserver(row: Row, flags: Settings, thorough: bool) -> str:
     other = None if "stands_for" in row else identity.differs(row)
     if other:
         raise ValueError(other)
-    if thorough and flags.get("encryption-provider-config-automatic-reload") == "true":
+    if thorough and is_on(flags.get("encryption-provider-config-automatic-reload")):
         file = os.path.basename(flags["encryption-provider-config"])
         wanted = "sha256:" + disk.sha256(row["home"], file)
         if wanted not in _metric_hashes(_formula_gets(row, "/metrics")):

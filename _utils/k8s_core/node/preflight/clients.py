@@ -11,6 +11,7 @@ from collections.abc import Collection
 from k8s_core.errors import suppress
 from k8s_core.model import messages, net
 from k8s_core.model.config import schema
+from k8s_core.model.config.flags import is_on
 from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.pki import pem
 from k8s_core.node.component import adoption, endpoint
@@ -52,7 +53,7 @@ def held(flags: dict[str, Settings]) -> dict[str, list[str]]:
             "audiences": _split(api.get("api-audiences", [])) or issuers,
             "service-cidr": _split(api.get("service-cluster-ip-range", [])),
         }
-    if manager and manager.get("allocate-node-cidrs") == "true":
+    if manager and is_on(manager.get("allocate-node-cidrs")):
         promises["pod-cidr"] = _split(manager.get("cluster-cidr", []))
     return promises
 

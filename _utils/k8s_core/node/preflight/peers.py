@@ -5,6 +5,7 @@ import socket
 
 from k8s_core.errors import suppress
 from k8s_core.model import messages
+from k8s_core.model.config.flags import is_on
 from k8s_core.model.config.rows import Row
 from k8s_core.model.pki import pem
 from k8s_core.node.component import endpoint
@@ -20,7 +21,7 @@ def refusals(row: Row, directory: str) -> list[str]:
     that address by route, so on an interface with several it need not be the declared one.
     """
     flags = disk.staged_flags(row, directory)
-    if "source-address" in row["ignore"] or flags.get("peer-skip-client-san-verification") == "true":
+    if "source-address" in row["ignore"] or is_on(flags.get("peer-skip-client-san-verification")):
         return []
     certificate = files.text(flags.get("peer-client-cert-file") or flags.get("peer-cert-file", ""))
     sans = pem.valid_for(certificate)

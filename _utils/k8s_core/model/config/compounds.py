@@ -1,0 +1,178 @@
+"""The kinds of values that have a structure of their own: the endpoint, options of units, encryption rules, and documents."""
+
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from k8s_core.model import messages
+from k8s_core.model.config import kinds, values
+from k8s_core.model.config.kinds import Document, Entry, Invalid, Json, Kind, Many, Place, Section, outline
+from k8s_core.model.config.schema import ARCHITECTURES, PROVIDERS
+
+# Those of the core group, which gets no more: https://kubernetes.io/docs/reference/kubernetes-api/. All others have a dot.
+CORE_RESOURCES = (
+    *("configmaps", "endpoints", "events", "limitranges", "namespaces", "nodes", "persistentvolumeclaims", "persistentvolumes"),
+    *("pods", "podtemplates", "replicationcontrollers", "resourcequotas", "secrets", "serviceaccounts", "services"),
+)
+SCALARS = ["string", "number", "boolean"]
+
+
+@dataclass(frozen=True)
+class Endpoint(Section):
+    """Its host may have the port, as kubeadm's ``controlPlaneEndpoint`` has."""
+
+    def parse(self, value: Any, place: Place) -> Any:
+        host = value.get("host") if isinstance(value, Mapping) else None
+        match = re.fullmatch(r"(?:https://)?(\[[^]]+]|[^:/]+):([0-9]{1,5})/?", host.strip()) if isinstance(host, str) else None
+        if match:
+            own = values.port.read(value.get("port", match[2]), Place())
+            if own != values.port.read(match[2], Place()):
+                raise Invalid(f"host has the port {match[2]}, and port is {outline(own)}. Keep one")
+            value = {**value, "host": match[1], "port": match[2]}
+        return super().parse(value, place)
+
+
+@dataclass(frozen=True)
+class UnitOption(Kind):
+    """A value in systemd's syntax, or a list with one for each line. ``Environment`` may be a dictionary."""
+
+    @property
+    def words(self) -> str:
+        return "a string, number, boolean or list of those"
+
+    def parse(self, value: Any, place: Place) -> Any:
+        is_environment = place.path[-1] == "Environment"
+        if isinstance(value, list):
+            return [self._line(kinds.plain(part), is_environment, place) for part in value]
+        return self._line(value, is_environment, place)
+
+    def _line(self, value: Any, is_environment: bool, place: Place) -> Any:
+        if not isinstance(value, Mapping):
+            line = self._scalar(value)
+            if (len(str(line).rstrip()) - len(str(line).rstrip().rstrip("\\"))) % 2:
+                raise Invalid("ends with a backslash, so systemd would join the next option to it. Remove or double it")
+            return line
+        if kinds.unquoted(value) or len(value) > 1 and not is_environment:
+            raise self.mismatch(value)
+        variables = {name: kinds.plain(part) for name, part in kinds.pairs(value.items(), place).items()}
+        if not all(re.fullmatch(r"[\w/.-]+", name) for name in variables):
+            raise Invalid("has a key that is not the name of a variable. Write NAME: VALUE, and quote a value that has a comma")
+        return {name: self._variable(part) for name, part in variables.items()}
+
+    def _variable(self, value: Any) -> Any:
+        if isinstance(value, list):
+            return [self._scalar(kinds.plain(part)) for part in value]
+        return None if value is None else self._scalar(value)
+
+    def _scalar(self, value: Any) -> Any:
+        if not isinstance(value, (str, int, float)):
+            raise Invalid(kinds.unquoted(value) or f"expected {self.words}")  # a variable may be a secret
+        if isinstance(value, str) and re.search(r"[\n\r\0]", value := value.rstrip("\r\n")):
+            raise Invalid("an option cannot have a line break; a list is written once per entry")
+        return value
+
+    def json(self) -> Json:
+        return {"type": [*SCALARS, "array", "object"]}
+
+
+@dataclass(frozen=True)
+class Provider(Kind):
+    """One provider of encryption at rest. Its keys are names of certificate material."""
+
+    @property
+    def words(self) -> str:
+        return "a provider such as `secretbox: {keys: [NAME]}`, where NAME is that of a file of certificate material"
+
+    def parse(self, value: Any, place: Place) -> Any:
+        if value == "identity":
+            return {"identity": {}}
+        if not isinstance(value, Mapping) or len(value) != 1:
+            raise self.mismatch(value)
+        ((name, options),) = value.items()
+        if name not in PROVIDERS:
+            raise Invalid(f"no such provider as {outline(name)}{messages.nearest(name, PROVIDERS)}")
+        if not isinstance(options, (Mapping, type(None))) or ("keys" in (options or {})) != PROVIDERS[name]:
+            raise self.mismatch(value)
+        options = kinds.ANY.read(options, place)
+        if PROVIDERS[name]:
+            trial = Place()
+            options = {**options, "keys": Many(values.file_name, required=True).read(options["keys"], trial)}
+            if trial.errors:  # they may be the keys themselves
+                raise self.mismatch(value)
+        return {name: options}
+
+    def json(self) -> Json:
+        options = {name: {"type": "object", "required": ["keys"]} if has_keys else {} for name, has_keys in PROVIDERS.items()}
+        return {"type": ["object", "string"], "pattern": "^identity$", "properties": options, "additionalProperties": False}
+
+
+@dataclass(frozen=True)
+class Rule(Entry):
+    """An entry of a list, which merges with nothing."""
+
+    def parse(self, value: Any, place: Place) -> Any:
+        if not isinstance(value, Mapping) or any(value.get(key) is None for key in self.required):
+            raise self.mismatch(value)
+        return Section(self.keys).parse(value, place)
+
+
+def _resource(value: Any) -> str:
+    if "." not in (name := values.word(value)) and name not in CORE_RESOURCES:
+        hint = messages.hint(name, CORE_RESOURCES)
+        raise Invalid(f"no such resource as {outline(name)}{hint}. Write one of an API group as deployments.apps")
+    return str(name)
+
+
+def _checksum(value: Any) -> Any:
+    if isinstance(value, Mapping) and value and all(name in ARCHITECTURES.values() for name in value):
+        return {name: None if digest is None else values.word(digest) for name, digest in value.items()}
+    return values.word(value)
+
+
+def _not_text(value: Any) -> None:
+    if isinstance(value, str):
+        raise Invalid("is a text, so the file would be one quoted string. Remove the | before it, or use `text` for `yaml`")
+
+
+def _content(value: Any) -> None:
+    if not isinstance(value, (str, Mapping)):
+        raise Invalid(f"expected a text, or a dictionary that becomes YAML, found {outline(value)}")
+
+
+def _remote(value: Any) -> None:
+    """No value is shown."""
+    if not isinstance(value, Mapping) or not isinstance(value.get("type"), str):
+        raise Invalid("expected the options of an rclone remote, with `type: s3` or `type: sftp`, for instance")
+    for name, option in value.items():
+        if option is not None and (not re.fullmatch(r"\w+", str(name)) or isinstance(option, (Mapping, list, tuple))):
+            raise Invalid(f"{name}: expected an option of rclone with one value, such as access_key_id")
+        if re.search(r"%\([^)]+\)s", str(option)):
+            raise Invalid(f"{name}: contains %(…)s, which rclone would replace by another option. Use a value without it")
+
+
+def _object(value: Any) -> None:
+    if not isinstance(value, Mapping):
+        raise Invalid(f"expected an object with apiVersion, kind and metadata:name, found {outline(value)}")
+
+
+resource = kinds.Scalar("a resource such as secrets or deployments.apps", _resource, values.STRING)
+encryption = Many(
+    Rule(
+        {
+            "resources": Many(resource).about("What is encrypted: `secrets`, `deployments.apps`, `*.apps` or `*.*`."),
+            "providers": Many(Provider(), separator="", required=True).about("The first one writes, and all read."),
+        },
+        required=("resources", "providers"),
+    ),
+    separator="",
+)
+checksum = kinds.Scalar(
+    f"a checksum, or a dictionary with that of each architecture ({', '.join(ARCHITECTURES.values())})",
+    _checksum,
+    {"type": ["string", "object"], "propertyNames": {"enum": [*ARCHITECTURES.values()]}},
+)
+yaml = Document("YAML", _not_text, {"type": ["object", "array"]})
+content = Document("a text, or a dictionary that becomes YAML", _content, {"type": ["string", "object"]})
+remote = Document("the options of an rclone remote", _remote, {"type": "object", "required": ["type"]})
+kubernetes_object = Document("a Kubernetes object", _object, {"type": "object"})

@@ -1,0 +1,58 @@
+"""The one step that turns the pillar as it was typed into the form that every check and every writer reads."""
+
+import copy
+import re
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from k8s_core.model.config import limits
+from k8s_core.model.config.kinds import Error, Path, Place
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.table import TABLE
+
+KEY = re.compile(rf"{PILLAR}((?::[^\s:,)]*[^\s:,.)])+)")
+
+
+def read(pillar: Any) -> tuple[Any, list[Error]]:
+    """Return the key ``kubernetes_controller`` in its one form, and its errors. Raises ConfigError if it is beyond the limits."""
+    limits.check(pillar, PILLAR)
+    place = Place()
+    return TABLE.read(pillar, place), place.errors
+
+
+def form(pillar: Any) -> Any:
+    """Like ``read``, for those who leave the errors to ``resolve``. What is invalid or missing stays as it is."""
+    return pillar and read(pillar)[0]
+
+
+def without(pillar: Any, errors: Iterable[Error]) -> dict[str, Any]:
+    """Return a copy without the values that have errors, so that the rest can be checked in the same run."""
+    valid = copy.deepcopy(pillar)
+    for error in errors:
+        if not error.path:
+            return {}
+        parent, *path = (valid, *error.path)
+        while len(path) > 1 and isinstance(parent.get(path[0]), dict):
+            parent = parent[path.pop(0)]
+        parent.pop(path[0], None)
+    return dict(valid)
+
+
+def sentences(errors: Sequence[Error], incomplete: Sequence[Error] = (), later: Iterable[str] = ()) -> list[str]:
+    """Return the errors of reading, merging and ``later`` checks with their keys, but none that follows from a value left out."""
+    unread = _parents(error.path for error in errors)
+    suspects = {error.meant or error.path for error in (*errors, *incomplete)}
+    parents = _parents(suspects)
+
+    def follows(sentence: str) -> bool:
+        paths = [tuple(match[1].split(":")[1:]) for match in KEY.finditer(sentence)]
+        is_below = any(path[:length] in suspects for path in paths for length in range(len(path) + 1))
+        return is_below or bool(KEY.match(sentence)) and paths[0] in parents
+
+    shown = [*errors, *(error for error in incomplete if error.meant not in unread)]
+    own = [f"{':'.join((PILLAR, *error.path))}: {error.sentence}" for error in shown]
+    return [*dict.fromkeys([*own, *(sentence for sentence in later if not follows(sentence))])]
+
+
+def _parents(paths: Iterable[Path]) -> set[Path]:
+    return {path[:length] for path in paths for length in range(1, len(path))}

@@ -1,0 +1,311 @@
+"""The kinds of single values, for the pillar and for the arguments of commands."""
+
+import ipaddress
+import math
+import posixpath
+import re
+import urllib.parse
+from collections.abc import Callable, Mapping
+from dataclasses import replace
+from typing import Any
+
+from k8s_core.model import messages, net
+from k8s_core.model.config.kinds import EXPECTED, IS_NOT, OUTSIDE, Invalid, Json, Scalar, outline
+
+BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
+SUFFIXES: Mapping[str, Mapping[str, int]] = {  # that a number of this unit may have
+    "seconds": {"s": 1, "m": 60, "h": 3600},
+    "hours": {"h": 1, "d": 24},
+    "days": {"d": 1},
+    "MiB": {"Mi": 1, "MiB": 1, "Gi": 1024, "GiB": 1024},
+}
+MOST_DAYS = 36500  # a date has no room for a year of five digits
+PATH_MAX = 4095
+LEAST_SERVICES = 8  # addresses that the API server wants to have for services
+FILE_NAME = r"[A-Za-z0-9][\w.-]*"
+STRING: Json = {"type": "string"}
+ABSOLUTE: Json = {"type": "string", "pattern": "^/"}
+
+
+def _text(value: Any) -> str:
+    if not isinstance(value, str):
+        raise ValueError
+    return value
+
+
+def _word(value: Any) -> str:
+    return _text(value).strip()
+
+
+def matching(words: str, pattern: str, says: str = IS_NOT, clean: Callable[[Any], str] = _word) -> Scalar:
+    def parse(value: Any) -> str:
+        if not re.fullmatch(pattern, word := clean(value)):
+            raise ValueError
+        return word
+
+    return Scalar(words, parse, {"type": "string", "pattern": f"^({pattern})$"}, says)
+
+
+def optional(kind: Scalar) -> Scalar:
+    return replace(kind, optional=True)
+
+
+def choice(*names: str, noun: str = "") -> Scalar:
+    """One of ``names``, in any case. With a ``noun`` for them, the error has the nearest name and not all."""
+
+    def parse(value: Any) -> str:
+        name = {name.lower(): name for name in names}.get(_word(value).lower())
+        if not name and noun:
+            raise Invalid(f"no such {noun} as {outline(value)}{messages.nearest(value, names)}")
+        return _text(name)
+
+    words = f"the name of an {noun}" if noun else f"one of {', '.join(names)}" if len(names) > 2 else " or ".join(names)
+    return Scalar(words, parse, {"type": "string", "enum": [*names]}, OUTSIDE)
+
+
+def _boolean(value: Any) -> bool:
+    if not isinstance(value, (str, int)) or str(value).strip().lower() not in BOOLEANS:
+        raise ValueError
+    return BOOLEANS[str(value).strip().lower()]
+
+
+def number(unit: str = "", least: float = 0, most: float = math.inf, fraction: bool = False, words: str = "") -> Scalar:
+    """A ``least`` between 0 and 1 stands for more than 0."""
+    suffixes = SUFFIXES.get(unit, {})
+    pattern = rf"\s*([0-9]{{1,18}}(?:\.[0-9]{{1,18}})?) ?({'|'.join(suffixes)})?\s*"
+    bounds = f"{least} to {most}" if most < math.inf else "more than 0" if 0 < least < 1 else f"{least} or more"
+
+    def parse(value: Any) -> float:
+        if isinstance(value, str) and (match := re.fullmatch(pattern, value)):
+            value = (float if "." in match[1] else int)(match[1]) * suffixes.get(match[2], 1)
+        if isinstance(value, float) and not fraction and value.is_integer():
+            value = int(value)
+        if isinstance(value, bool) or not isinstance(value, (int, float) if fraction else int):
+            raise ValueError
+        if not (least <= value <= most and value < 1 << 63):
+            raise Invalid(f"{value:g} is not {words}" if words else f"{value:.12g}, expected {bounds} {unit}".strip())
+        return value
+
+    forms: Json = {"type": ["number" if fraction else "integer", "string"], "pattern": f"^{pattern}$", "minimum": least}
+    expected = f"a {'' if fraction else 'whole '}number" + f" of {unit}" * bool(unit)
+    return Scalar(expected, parse, forms | ({"maximum": most} if most < math.inf else {}))
+
+
+def _release(value: Any) -> str:
+    word = (str(value) if isinstance(value, (int, float)) else _word(value)).lstrip("vV")
+    if re.fullmatch(r"[0-9]{1,4}(\.[0-9]{1,4})?(\.[xX*])?", word):
+        raise Invalid(
+            f"{outline(value)} is not a release, expected three numbers, such as 1.37.2 for Kubernetes or 3.7.3 for etcd"
+        )
+    if not re.fullmatch(RELEASE, word):
+        raise ValueError
+    return word
+
+
+def plain_path(path: str) -> str:
+    return posixpath.normpath(f"/{path.lstrip('/')}")
+
+
+def _path(value: Any) -> str:
+    if not (word := _word(value)).startswith("/") or re.search(r"[\0\n\r]", word) or len(word) > PATH_MAX:
+        raise ValueError
+    return plain_path(word).rstrip()
+
+
+def _directory(value: Any) -> str:
+    if invalid := re.sub(r"[\w/.@+:-]", "", path := _path(value)):
+        raise Invalid(f"{outline(value)} contains {invalid[0]!r}, which systemd would misread")
+    return path
+
+
+def _admin_file(value: Any) -> str:
+    if (word := _word(value)).endswith("/") or "\0" in word:
+        raise ValueError
+    return word if not word or word.startswith("{directory}/") else _path(word)
+
+
+def _address(value: Any) -> str:
+    """``ip address`` prints an address with the prefix of its network, and a URL has IPv6 in brackets."""
+    interface = ipaddress.ip_interface(word := _word(value).removeprefix("[").removesuffix("]"))
+    if "/" in word and interface.network.num_addresses > 2 and interface.ip == interface.network.network_address:
+        raise Invalid(f"{word} is a range, expected one IP address")
+    return str(ipaddress.ip_address(word.partition("/")[0]))
+
+
+def ranges(least: int = 1) -> Scalar:
+    """Ranges, joined by commas. An IPv6 range keeps its spelling: it is in flags, and another one would restart them."""
+
+    def parse_range(word: str) -> str:
+        example = "expected something like 10.32.0.0/16"
+        try:
+            network = ipaddress.ip_network(word)
+        except ValueError as exc:
+            reason = exc if "host bits" in str(exc) else f"{outline(word)} is not a range"
+            raise Invalid(f"{reason}, {example}") from None
+        if "/" not in word:
+            raise Invalid(f"{word} is one address, {example}")
+        if network.num_addresses < least:
+            raise Invalid(f"{word} has {network.num_addresses} addresses, the API server needs at least {least}, {example}")
+        return word if network.version == 6 else str(network)
+
+    def parse(value: Any) -> str:
+        words = [word for part in (value if isinstance(value, list) else [value]) for word in re.findall(r"[^\s,]+", _text(part))]
+        if not words:
+            raise ValueError
+        if len(words) > 2:
+            raise Invalid(f"has {len(words)} ranges, and Kubernetes takes at most two: one of IPv4 and one of IPv6")
+        return ",".join(map(parse_range, words))
+
+    forms = {"type": ["string", "array"], "pattern": r"^\s*([0-9A-Fa-f.:]+/[0-9.]+[\s,]*){1,2}$", "items": STRING}
+    return Scalar("a range such as 10.32.0.0/16, or two", parse, forms)
+
+
+def _host(value: Any) -> str:
+    word = _word(value).removeprefix("[").removesuffix("]")
+    if net.is_ip(word):
+        return _address(word)
+    if re.fullmatch(r"[0-9.]+", word):
+        raise Invalid(f"{outline(value)} is not an IP address")
+    if re.match(r"https?://", word):
+        raise Invalid("is a URL without a port, or with more than host and port. Write HOST:PORT")
+    if not re.fullmatch(FILE_NAME, word):
+        raise ValueError
+    return word.rstrip(".")
+
+
+def url_fault(url: str) -> str | None:
+    """Return why a URL cannot be used to ask or listen, or None. Its placeholders are filled in."""
+    example = "expected something like https://10.8.0.101:2379"
+    try:
+        where = urllib.parse.urlsplit(url)
+        port = where.port
+    except ValueError as exc:
+        reason = f" ({exc})" if "@" not in url and len(str(exc)) < 80 else ""
+        return f"{outline(url)} is not a URL{reason}, {example}"
+    if port == 0 or where.scheme in ("http", "https") and not where.hostname:
+        return f"{outline(url)} is not a usable URL ({'port 0' if port == 0 else 'no host'}), {example}"
+    return None
+
+
+def https_url(example: str) -> Scalar:
+    def parse(value: Any) -> str:
+        word = _word(value)
+        url = f"https://{word}" if re.fullmatch(r"[^\s/@]+:[0-9]+", word) else word
+        if not url.startswith("https://") or re.search(r"[\s\0]", url):
+            raise ValueError
+        if fault := url_fault(url):
+            raise Invalid(fault)
+        return url
+
+    return Scalar(f"an https URL, such as {example}", parse, {"type": "string", "pattern": "^https://|^[^/]+:[0-9]+$"}, IS_NOT)
+
+
+def _mirror(value: Any) -> str:
+    """Everybody may read the URL, as it stands in names of states, logs and events."""
+    where = urllib.parse.urlsplit(word := _word(value).rstrip("/"))
+    if "@" in where.netloc:
+        raise Invalid(
+            "contains a login, which would appear in logs and events. Leave it out, and write it to .netrc in the home of the "
+            f"minion's user on each node, mode 0600: `machine {where.hostname} login USER password PASSWORD`"
+        )
+    if where.scheme not in ("http", "https", "salt") or not where.netloc or re.search(r"\s$|\0", word):
+        raise ValueError
+    return word
+
+
+def _destination(value: Any) -> str:
+    if (word := _word(value)).startswith("/"):
+        return _path(word)
+    if not re.fullmatch(r"\w[\w-]*:(?!//)[^\n\0]*", word):
+        raise ValueError
+    return word
+
+
+DAYS = "(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)[a-z]*"
+NUMBERS = r"[0-9*][0-9*,./]*"
+CALENDAR = re.compile(  # systemd.time(7): a shorthand, or days of the week, date and time; then a time zone
+    r"(?:minutely|hourly|daily|weekly|monthly|yearly|an+ually|quarterly|(?:semi|bi)-?an+ually|@[0-9]+"
+    rf"|(?=.)(?:{DAYS}(?:(?:,|-|\.\.){DAYS})*,? *)?(?:{NUMBERS}(?:[-~]{NUMBERS}){{1,2}} *)?(?:{NUMBERS}(?::{NUMBERS}){{1,2}})?)"
+    r"(?: *(?<= )(?:[A-Za-z_]+/[\w/+-]+|(?-i:[A-Z][A-Za-z0-9+-]*)))?",
+    re.I,
+)
+
+
+def _calendar(value: Any) -> str:
+    if type(value) is int:
+        raise Invalid(f'expected a string, found {value}, which is how YAML reads a time of day. Quote it, as in "22:30"')
+    word = re.sub(r"^@+(?=[a-z]+$)", "", _word(value))  # cron's @daily
+    if len(word) > 500:
+        raise ValueError
+    if re.fullmatch(r"([0-9*,/-]+\s+){3}[\w*,/?-]+\s+[\w*,/?-]+", word):
+        minute, hour, *days = (field.replace("*/", "0/").replace("-", "..") for field in word.split())
+        own = f'. This one is "*-*-* {hour}:{minute}"' if days == ["*"] * 3 else ""
+        raise Invalid(f'is a line of cron, expected systemd\'s OnCalendar, such as "02:00" or "Mon *-*-* 00/6:00"{own}')
+    time = re.search(r"(?:^| )([0-9]+):([0-9]+)(?:$|[: ])", word)
+    if not CALENDAR.fullmatch(word) or time and (int(time[1]) > 23 or int(time[2]) > 59):
+        raise ValueError
+    return word
+
+
+def _true(value: Any) -> bool:
+    if not _boolean(value):
+        raise ValueError
+    return True
+
+
+def _name(value: Any) -> str:
+    """A whole number has one spelling as a name."""
+    return str(value) if type(value) is int else _word(value)
+
+
+def _subject_name(value: Any) -> str:
+    return re.sub(r"^(?:(?:DNS|IP)(?: Address)?:\s*)+", "", _word(value), flags=re.I)
+
+
+RELEASE = r"[0-9]{1,4}\.[0-9]{1,4}\.[0-9]{1,4}([-+][0-9A-Za-z.]+)?"
+BOOLEAN: Json = {"type": ["boolean", "string"], "pattern": "^([Tt]rue|[Ff]alse|TRUE|FALSE|[Yy]es|[Nn]o|[Oo]n|[Oo]ff)$"}
+
+text = Scalar("a string", _text, STRING)
+word = Scalar("a string", _word, STRING)
+minion = Scalar("the ID of a minion", _name, {"type": ["string", "integer"]})
+switch = Scalar("true or false", _boolean, BOOLEAN)
+true = Scalar("true", _true, BOOLEAN)
+port = number(least=1, most=65535, words="a port")
+days = number("days", 1, MOST_DAYS)
+release = Scalar("a release such as 1.37.2", _release, {"type": "string", "pattern": f"^[vV]?{RELEASE}$"}, IS_NOT)
+mode = matching('an octal mode in quotes, such as "0640"', "[0-7]{3,4}", EXPECTED)
+path = Scalar("an absolute path", _path, ABSOLUTE, IS_NOT)
+directory = Scalar("an absolute path", _directory, ABSOLUTE, IS_NOT)
+admin_file = Scalar("an absolute path", _admin_file, {"type": "string", "pattern": r"^(/|\{directory\}/|$)"}, IS_NOT)
+address = Scalar("an IP address", _address, {"type": "string", "pattern": r"^\[?[0-9A-Fa-f.:]+\]?(/[0-9]+)?$"}, IS_NOT)
+host = Scalar("a name or an address", _host, STRING, IS_NOT)
+subject_name = Scalar("a name or an address", _subject_name, STRING)
+mirror = Scalar(
+    "the URL of a mirror, such as https://dl.k8s.io, or salt://PATH on the master",
+    _mirror,
+    {"type": "string", "pattern": "^(https?|salt)://"},
+    IS_NOT,
+)
+destination = Scalar(
+    "an absolute path, or REMOTE:PATH with a name from kubernetes_controller:backups:remotes",
+    _destination,
+    STRING,
+    "expected {words}",  # a URL may have a password in it
+)
+calendar = Scalar('a time as systemd\'s OnCalendar has it, such as "02:00", daily or "*-*-* 00/6:00"', _calendar, STRING, IS_NOT)
+file_name = matching("the name of a file", FILE_NAME, EXPECTED)
+generation_file = matching("a file name that a generation can have", rf"(?!start$|unit$){FILE_NAME}", "not {words}", _text)
+material = matching("the name of certificate material", r"[\w{][\w.{}-]*", EXPECTED)
+account = matching("the name of an account", r"[A-Za-z_][\w.-]{0,30}")
+cluster_name = matching("a name", r"\w[\w.@:/-]*")
+domain = matching(
+    "a DNS domain, such as cluster.local", r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?", clean=lambda value: _word(value).strip(".")
+)
+pillar_key = matching("a key of the pillar", r"\w[\w.-]*")
+etcd_key = matching("a key such as /kubernetes_controller/turn", r"/?[\w.-]+(/[\w.-]+)*")
+probe_path = matching("a path such as /readyz", r"/\S*")
+lease = matching("a lease: NAME, NAMESPACE/NAME, or empty for none", r"(\{lease\}|([a-z0-9.-]+/)?[a-z0-9.-]+)?")
+remote_name = matching("the name of a remote: letters, digits, _ and -", r"\w[\w-]*", clean=_text)
+recipient = matching(
+    "a public key of age (age1…), ssh-ed25519 or ssh-rsa", r"age1[0-9a-z]{20,}|ssh-(ed25519|rsa) [A-Za-z0-9+/=]{20,}( .*)?"
+)

@@ -1,0 +1,202 @@
+"""Pillars as people type them: each has one meaning, or gets an error with its key."""
+
+import functools
+import json
+import tempfile
+from pathlib import Path
+
+import jsonschema
+import pytest
+import salt.utils.yaml
+import yaml
+from hypothesis import HealthCheck, configuration, given, settings
+from hypothesis import strategies as st
+
+from k8s_core.errors import ConfigError
+from k8s_core.model.config import kinds, normalise, resolve
+from k8s_core.model.config.table import TABLE
+from k8s_core.model.request import with_overrides
+
+CACHE = tempfile.TemporaryDirectory()
+configuration.set_hypothesis_home_dir(CACHE.name)  # not in the checkout
+
+ROOT = Path(__file__).parents[2]
+ROWS = yaml.safe_load(Path(__file__).with_name("inputs.yaml").read_text())
+FAULTS = yaml.safe_load(Path(__file__).with_name("config_faults.yaml").read_text())
+DEFAULTS = yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text())
+SCHEMA = jsonschema.Draft7Validator(json.loads((ROOT / "pillar.schema.json").read_text()))
+BASE = {"controllers": {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3)}, "etcd": {"managed": True}}
+NODE = {"id": "controller-1", "arch": "amd64", "interfaces": {"lo": ["127.0.0.1"], "tap0": ["10.8.0.101"]}}
+SEEDED = settings(max_examples=400, derandomize=True, database=None, deadline=None, suppress_health_check=list(HealthCheck))
+
+
+def load(typed, node=NODE):
+    return resolve.resolve(DEFAULTS, with_overrides(BASE, salt.utils.yaml.safe_load(typed)), node)
+
+
+def errors_of(typed, node=NODE):
+    with pytest.raises(ConfigError) as raised:
+        load(typed, node)
+    return raised.value.errors
+
+
+def rows(key):
+    return pytest.mark.parametrize("row", [row for row in ROWS if key in row], ids=lambda row: row["typed"][:70])
+
+
+@rows("same")
+def test_one_meaning_is_accepted(row):
+    assert load(row["typed"]) | {"notes": []} == load(row["same"]) | {"notes": []}
+    assert load(row["typed"], node=None) == load(row["same"], node=None)
+
+
+@rows("error")
+def test_two_meanings_are_refused(row):
+    errors = errors_of(row["typed"])
+    assert len(errors) == row.get("count", 1), errors
+    assert errors[0].startswith("kubernetes_controller:")
+    assert [words for words in row["error"] if words not in errors[0]] == [], errors
+
+
+@rows("note")
+def test_value_without_effect_gets_a_note(row):
+    (note,) = load(row["typed"])["notes"]
+    assert [words for words in row["note"] if words not in note] == [], note
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "{}",
+        "apiserver: {settings: {profiling: null}, unit: {Service: {ProtectHome: null}}}",
+        "apiserver: {files: {authentication.yaml: {yaml: {anonymous: {enabled: false, conditions: null}}}}}",
+        "apiserver: {files: {x: {text: 'echo ${{user}} ${HOME} {Name}'}}}",
+    ],
+)
+def test_intended_value_gets_no_note(typed):
+    assert load(typed)["notes"] == []
+
+
+def test_variables_as_a_dictionary_are_one_line_each():
+    cfg = load("unit: {Service: {Environment: {GOGC: 50, GOMAXPROCS: 4, NO_PROXY: [a, b], NAME: 'a \"b\"'}}}")
+    lines = ["GOGC=50", "GOMAXPROCS=4", '"NAME=a \\"b\\""', "NO_PROXY=a,b"]
+    assert cfg["components"]["kube-scheduler"]["unit"]["Service"]["Environment"] == lines
+
+
+def test_all_errors_come_at_once_and_none_that_follows_from_another():
+    errors = errors_of("""
+        relase: 1.37.2
+        controllers: {controller-2: ten, controller-3: 10.8.0.101}
+        etcd: {managed: maybe}
+        apiserver: {port: 0, files: {x: {text: 5}}, settings: {token-auth-file: "{live}/x", bind-address: "{adress}"}}
+        rollout: {replace: [controller-2]}
+    """)
+    keys = ["relase", "controllers:controller-2", "etcd:managed", "apiserver:port", "apiserver:files:x:text"]
+    keys += ["controllers:controller-3", "apiserver:settings:bind-address"]
+    assert sorted(error.split(": ")[0].partition(":")[2] for error in errors) == sorted(keys)
+
+
+def test_interface_is_found_unless_the_pillar_names_one():
+    node = {**NODE, "interfaces": {"tap0": ["10.9.0.1"], "eth1": ["10.8.0.101"]}}
+    assert load("{}", node)["interface"] == "eth1"
+    assert "is not an address of interface tap0" in errors_of("interface: tap0", node)[0]
+    assert "no interface of controller-1 has 10.8.0.101" in errors_of("{}", {**NODE, "interfaces": {"eth0": []}})[0]
+
+
+def test_example_works_without_a_note():
+    example = salt.utils.yaml.safe_load((ROOT / "pillar.example").read_text())
+    assert resolve.resolve(DEFAULTS, example["kubernetes_controller"], NODE)["notes"] == []
+    SCHEMA.validate(example)
+
+
+# -- the JSON Schema --------------------------------------------------------------------------------------------------
+
+
+def test_schema_accepts_the_defaults_and_the_pillars_that_work():
+    jsonschema.Draft7Validator.check_schema(SCHEMA.schema)
+    pillars = [{key: value for key, value in DEFAULTS.items() if key != "version"}]
+    pillars += [fault["pillar"] for fault in FAULTS if fault.get("ok")]
+    pillars += [normalise.form(salt.utils.yaml.safe_load(row["typed"])) for row in ROWS if "same" in row]
+    pillars += [{"release": "v1.37.2", "apiserver": {"port": "6443", "settings": ["--v=2"]}, "scheduler": None}]
+    assert [error.message for pillar in pillars for error in SCHEMA.iter_errors({"kubernetes_controller": pillar})] == []
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "apiserver: {setings: {}}",
+        "apiserver: {port: 70000}",
+        "apiserver: {files: {x: {txt: a}}}",
+        "apiserver: {settings: {Profiling: false}}",
+        "release: 1.37",
+        "rollout: {mode: sometimes}",
+        "rollout: {ignore: [skwe]}",
+        "etcd: {managed: maybe, data_dir: data}",
+        "controllers: {controller-1: ten}",
+        "encryption: [{resources: [secrets], providers: [{secretbx: {}}]}]",
+    ],
+)
+def test_schema_marks_a_mistake(typed):
+    pillar = {"kubernetes_controller": yaml.safe_load(typed)}
+    assert not SCHEMA.is_valid(pillar)
+    assert not SCHEMA.is_valid({"kubernetes_controller_clusters": {"eu": pillar}})
+
+
+# -- properties -------------------------------------------------------------------------------------------------------
+
+
+def places(kind, default, path=()):
+    """Yield the path of each key that the table or the defaults have, and of a new entry in each open table."""
+    yield path
+    default = default if isinstance(default, dict) else {}
+    names = [*kind.keys] if isinstance(kind, kinds.Section) else [*default, *["new"] * isinstance(kind, kinds.Table)]
+    for name in names:
+        yield from places(kind.child(name), default.get(name), (*path, name))
+
+
+def leaves(value):
+    yield value
+    for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
+        yield from leaves(item)
+
+
+PLACES = [path for path in places(TABLE, DEFAULTS) if path]
+SAMPLES = [leaf for row in ROWS for leaf in leaves(salt.utils.yaml.safe_load(row["typed"]))]
+SCALARS = st.none() | st.booleans() | st.integers() | st.floats() | st.text() | st.binary() | st.dates()
+KEYS = SCALARS | st.sampled_from(sorted({path[-1] for path in PLACES}))
+VALUES = st.recursive(
+    SCALARS | st.sampled_from(SAMPLES) | st.sets(st.integers(), max_size=2),
+    lambda parts: st.lists(parts, max_size=3) | st.dictionaries(KEYS, parts, max_size=3),
+    max_leaves=5,
+)
+
+
+def placed(entries):
+    pillar = BASE
+    for path, value in entries:
+        pillar = with_overrides(pillar, functools.reduce(lambda inner, key: {key: inner}, reversed(path), value))
+    return pillar
+
+
+PILLARS = st.lists(st.tuples(st.sampled_from(PLACES), VALUES), min_size=1, max_size=3).map(placed)
+
+
+@SEEDED
+@given(PILLARS)
+def test_normalising_twice_changes_nothing(pillar):
+    before = repr(pillar)
+    once, errors = normalise.read(pillar)
+    assert repr(normalise.read(once)) == repr((once, errors))  # by their text, as nan is not equal to itself
+    assert repr(pillar) == before
+
+
+@SEEDED
+@given(PILLARS | VALUES.filter(bool), st.sampled_from([NODE, None]))
+def test_any_value_gives_a_configuration_or_an_error_with_its_key(pillar, node):
+    errors, cfg = [], None
+    try:
+        cfg = resolve.resolve(DEFAULTS, pillar, node)
+    except ConfigError as exc:
+        errors = exc.errors
+    assert [error for error in errors if not error.startswith(("kubernetes_controller", "Pillar has no key"))] == []
+    assert errors or json.loads(json.dumps(cfg, sort_keys=True, allow_nan=False, ensure_ascii=False).encode()) == cfg
