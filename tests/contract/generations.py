@@ -1,0 +1,73 @@
+"""
+Build the generations of pillars with the code of one checkout. Two versions of the core cannot share a process.
+
+Usage: generations.py ROOT, with a pickle of (defaults, {name: pillar}) on standard input. Writes JSON.
+"""
+
+import base64
+import datetime
+import functools
+import hashlib
+import importlib
+import json
+import pickle
+import sys
+from pathlib import Path
+
+from cryptography import x509
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ed25519
+
+PEM = serialization.Encoding.PEM
+
+
+@functools.cache
+def material(reference):
+    """Return a real key or certificate that depends on its name alone: Ed25519 signs without chance."""
+    stem, _, suffix = reference.replace("-key.pem", ".key").rpartition(".")
+    seed = hashlib.sha256((stem or reference).encode()).digest()
+    key = ed25519.Ed25519PrivateKey.from_private_bytes(seed)
+    if suffix == "key":
+        return key.private_bytes(PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode()
+    if suffix == "pub":
+        return key.public_key().public_bytes(PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
+    if suffix not in ("crt", "pem"):
+        return base64.b64encode(seed).decode()
+    name = x509.Name.from_rfc4514_string(f"CN={seed.hex()}")
+    builder = x509.CertificateBuilder(
+        name, name, key.public_key(), 1, datetime.datetime(2020, 1, 1), datetime.datetime(2120, 1, 1)
+    )
+    return builder.sign(key, None).public_bytes(PEM).decode()
+
+
+def main(root):
+    sys.path.insert(0, str(root / "_utils"))
+    layered = (root / "_utils/k8s_core/model").is_dir()
+    resolve = importlib.import_module(f"k8s_core.{'model.' * layered}config.resolve").resolve
+    build = importlib.import_module(f"k8s_core.{'node.' * layered}generation.build")
+    build._checksum, build._pillar = lambda row: "0" * 64, material
+    build.__opts__ = build.coming.__opts__ = {}
+
+    def generations(pillar):
+        controllers = resolve(defaults, pillar)["controllers"]
+        minion = next(iter(controllers))
+        node = {"id": minion, "arch": "amd64", "interfaces": {pillar.get("interface", "tap0"): [controllers[minion]]}}
+        rows = json.loads(json.dumps(resolve(defaults, pillar, node)["components"], sort_keys=True))  # as through an SLS
+        return {
+            f"{row['home']}/{name}": f"{file.mode} {file.user}:{file.group}\n{file.text}"
+            for row in rows.values()
+            for name, file in build.contents(row).items()
+        }
+
+    defaults, pillars = pickle.load(sys.stdin.buffer)
+    results = {}
+    for name, pillar in pillars.items():
+        try:
+            results[name] = {"files": generations(pillar)}
+        except Exception as exc:
+            results[name] = {"error": f"{type(exc).__name__}: {exc}"}
+    json.dump(results, sys.stdout)
+
+
+if __name__ == "__main__":
+    main(Path(sys.argv[1]))

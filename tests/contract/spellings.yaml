@@ -1,0 +1,98 @@
+# Odd spellings that 0.2.0 took, each over a pillar of three controllers. They keep their generations byte for byte.
+flags:
+  - apiserver: {settings: {profiling: "True"}}
+  - apiserver: {settings: {profiling: "FALSE"}}
+  - apiserver: {settings: {profiling: "1"}}
+  - apiserver: {settings: {profiling: yes}}
+  - apiserver: {settings: {allow-privileged: "t"}}
+  - apiserver: {settings: {feature-gates: "A=true, B=false"}}
+  - apiserver: {settings: {feature-gates: "B=True,A=False,"}}
+  - apiserver: {settings: {feature-gates: {B: "True", A: off}}}
+  - apiserver: {settings: {feature-gates: [B=true, A=false]}}
+  - apiserver: {settings: {feature-gates: {}}}
+  - apiserver: {settings: {runtime-config: "api/all=true, api/alpha=false"}}
+  - apiserver: {settings: {enable-admission-plugins: "NodeRestriction,AlwaysPullImages"}}
+  - apiserver: {settings: {enable-admission-plugins: ["NodeRestriction,AlwaysPullImages", NodeRestriction]}}
+  - apiserver: {settings: {disable-admission-plugins: []}}
+  - apiserver: {settings: {v: "02"}}
+  - apiserver: {settings: {v: 02}}
+  - apiserver: {settings: {audit-log-maxage: "30"}}
+  - apiserver: {settings: {goaway-chance: 0.00001}}
+  - apiserver: {settings: {goaway-chance: "0.0010"}}
+  - apiserver: {settings: {event-ttl: 120m0s}}
+  - apiserver: {settings: {etcd-prefix: /registry/}}
+  - apiserver: {settings: {audit-log-path: "-"}}
+  - apiserver: {settings: {external-hostname: K8s.Example.COM}}
+  - apiserver: {settings: {external-hostname: ""}}
+  - apiserver: {settings: {bind-address: "::"}}
+  - apiserver: {settings: {service-account-issuer: "https://Issuer.example/"}}
+  - apiserver: {settings: {service-account-issuer: ["https://b.example", "https://a.example"]}}
+  - apiserver: {settings: {cors-allowed-origins: '//a{1,3}\.example$'}}
+  - apiserver: {settings: {service-node-port-range: 30000-32767}}
+  - controller_manager: {settings: {controllers: "*,bootstrapsigner,-ttl"}}
+  - controller_manager: {settings: {allocate-node-cidrs: "True", node-cidr-mask-size: "24"}}
+  - controller_manager: {settings: {allocate-node-cidrs: "false"}}
+  - controller_manager: {settings: {cluster-cidr: 10.244.0.0/16}}
+  - controller_manager: {settings: {kube-api-qps: 50.0}}
+  - etcd: {settings: {quota-backend-bytes: "8589934592"}}
+  - etcd: {settings: {quota-backend-bytes: 8_589_934_592}}
+  - etcd: {settings: {auto-compaction-retention: "1"}}
+addresses:
+  - cluster: {pod_cidr: "10.200.0.0/16,FD02::/56"}
+  - cluster: {pod_cidr: "10.200.0.0/16,fd02:0:0::/56", service_cidr: "10.32.0.0/16,FD03:0000::/112"}
+  - cluster: {pod_cidr: 10.200.0.0/255.255.0.0}
+  - cluster: {dns_ip: 10.96.0.10}
+  - cluster: {domain: Cluster.Local}
+  - endpoint: {host: K8s-API.Example.com}
+  - endpoint: {host: "FD00::A1"}
+  - controllers: {controller-0: 10.8.0.100, controller-10: 10.8.0.110}
+  - etcd: {managed: false, servers: ["https://B.example.com:2379/", "https://a.example.com:2379"]}
+  - etcd: {managed: false, servers: ["https://[FD00::A1]:2379"]}
+paths:
+  - apiserver: {directories: {/srv/audit/: "0750"}}
+  - apiserver: {directories: {/srv//audit: "750"}}
+  - apiserver: {directories: {/srv/b: "0750", /srv/a: "0700"}}
+  - apiserver: {directories: {"{log_dir}/more/": "0750"}}
+  - apiserver: {settings: {audit-log-path: /var/log/kubernetes//kube-apiserver/./audit.log}}
+units:
+  - unit: {Service: {Environment: {GOGC: 50}}}
+  - unit: {Service: {Environment: "GOGC=50 GOMAXPROCS=4"}}
+  - unit: {Service: {Environment: [GOMAXPROCS=4, GOGC=50, '"A=b c"']}}
+  - unit: {Service: {Environment: "HOST=%H"}}
+  - unit: {Service: {Environment: "NO_PROXY=a, b"}}
+  - unit: {Service: {Environment: []}}
+  - unit: {Service: {Nice: "-5", CPUQuota: 200%, MemoryMax: 8G}}
+  - unit: {Service: {ProtectHome: "yes", PrivateTmp: "True", PrivateDevices: off}}
+  - unit: {Service: {UMask: 0027}}
+  - unit: {Service: {UMask: "0027"}}
+  - unit: {Service: {ExecStartPre: ["", "-/bin/sh -c 'echo $$HOME \"a\\tb\"'"]}}
+  - unit: {Service: {ReadWritePaths: /srv/audit/}}
+  - unit: {Unit: {After: "b.service  a.service", Description: "The operator's own; 100%% # so"}}
+  - apiserver: {unit: {Service: {TimeoutStopSec: "90"}}}
+  - apiserver: {unit: {Service: {RestartSec: 0.5}}}
+files:
+  - apiserver: {files: {a.txt: {text: "no line break"}}}
+  - apiserver: {files: {a.txt: {text: "a\r\nb \n\n"}}}
+  - apiserver: {files: {a.txt: {text: "grüße {id} {other} $HOME", mode: "640"}}}
+  - apiserver: {files: {a.json: {text: '{"a": {"b": 1}}', mode: "0440"}}}
+  - apiserver: {files: {a.yaml: {yaml: {a: "true", b: "1", c: 1.0, d: "", e: [], f: {}, g: "grüße", h: "a\nb\n", i: "on"}}}}
+  - apiserver: {files: {a.yaml: {yaml: {a: 0.00001, b: 2026-01-01, c: "0640", d: "1.10", e: "v1", f: " a, b "}}}}
+  - apiserver: {files: {a.yaml: {yaml: {a: null, b: [{c: null}, null]}}}}
+  - apiserver: {files: {a.yaml: {yaml: {9000: a, 10000: b}}}}
+  - apiserver: {files: {a.yaml: {yaml: [b, a]}}}
+  - apiserver: {files: {tokens.csv: {pillar: "secrets:tokens"}}}
+  - scheduler: {config: {percentageOfNodesToScore: 50, clientConnection: {qps: 50.0}}}
+  - encryption: [{resources: [secrets, configmaps], providers: [{aescbc: {keys: [mine]}}, {identity: null}]}]
+nulls that remove nothing:
+  - apiserver: {settings: {goaway-chanse: null}}
+  - apiserver: {settings: {enable-bootstrap-token-auth: null}}
+  - apiserver: {settings: {feature-gates: {A: true, B: null}}}
+  - apiserver: {files: {nothing.yaml: null}}
+  - apiserver: {directories: {/srv/nothing: null}}
+  - apiserver: {directories: {"{log_dir}/kube-apiserver/": null}}
+  - apiserver: {settings: {--profiling: null}}
+  - apiserver: {settings: {audit_log_maxage: null}}
+  - unit: {Service: {Nothing: null}}
+  - controllers: {controller-4: null}
+  - objects: {nothing: null}
+  - scheduler: {config: {nothing: null}}

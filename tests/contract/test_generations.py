@@ -1,0 +1,125 @@
+"""
+A pillar that worked with 0.2.0 restarts nothing: the release and this checkout build the same start scripts, units and files.
+
+Only the binaries' checksums and the pillar's keys and certificates are stand-ins.
+"""
+
+import importlib.util
+import json
+import pickle
+import re
+import subprocess
+import sys
+import textwrap
+from pathlib import Path
+
+import jinja2
+import pytest
+import salt.utils.yaml
+import yaml
+
+HERE, ROOT = Path(__file__).parent, Path(__file__).parents[2]
+KEY, DEFAULTS = "kubernetes_controller", "kubernetes_controller/defaults.yaml"
+SPELLINGS = {
+    f"{kind}: {json.dumps(pillar)}": pillar
+    for kind, pillars in salt.utils.yaml.safe_load((HERE / "spellings.yaml").read_text()).items()
+    for pillar in pillars
+}
+
+
+def with_intended_changes(defaults):
+    """Return the release's defaults with the changes of units that CHANGELOG.md announces. Any other change fails the tests."""
+    del defaults["unit"]["Service"]["ProcSubset"]
+    unit = defaults["etcd"]["unit"]
+    unit["Unit"]["JobRunningTimeoutSec"] = 90
+    unit["Service"]["TimeoutStartSec"] = "infinity"
+    unit["Service"]["SystemCallFilter"] = ["@system-service", "~@privileged @resources", "chown fchownat"]
+    return defaults
+
+
+def documented(root):
+    """Yield (name, pillar) for the YAML blocks of a checkout's documents that are a pillar, or a part of one."""
+    sections = set(yaml.safe_load((root / DEFAULTS).read_text()))
+    for path in [root / "README.md", *sorted(root.glob("docs/*.md"))]:
+        for number, block in enumerate(re.findall(r"^ *```yaml[^\n]*\n(.*?)^ *```", path.read_text(), re.S | re.M), 1):
+            try:
+                text = jinja2.Template(textwrap.dedent(block)).render()
+                document = salt.utils.yaml.safe_load(text.replace("age1…", "age1" + "q" * 58))
+            except (jinja2.TemplateError, yaml.YAMLError):  # needs Salt's functions, or is several documents
+                continue
+            if isinstance(document, dict) and (KEY in document or set(document) <= sections):
+                yield f"{path.name}, block {number}", document.get(KEY, document)
+
+
+def in_tables(root):
+    """Yield (name, pillar) for the valid pillars in a checkout's tables of tests."""
+    for name, cluster in yaml.safe_load((root / "tests/render/clusters.yaml").read_text()).items():
+        yield name, cluster["pillar"]
+    for row in yaml.safe_load((root / "tests/unit/config_faults.yaml").read_text()):
+        if row.get("ok"):
+            yield str(row["pillar"]), row["pillar"]
+
+
+@pytest.fixture(scope="module")
+def release(tmp_path_factory):
+    spec = importlib.util.spec_from_file_location("interface", HERE / "interface.py")
+    spec.loader.exec_module(interface := importlib.util.module_from_spec(spec))
+    interface.export(interface.releases()["0.2.0"]["commit"], directory := tmp_path_factory.mktemp("release"))
+    return directory
+
+
+@pytest.fixture(scope="module")
+def build(release, defaults, declared, helpers):
+    """Return a function: {name: (result of the release, result of this checkout)} for layers over the declared pillar."""
+    old_defaults = with_intended_changes(yaml.safe_load((release / DEFAULTS).read_text()))
+
+    def run(root, defaults, pillars):
+        command = [sys.executable, HERE / "generations.py", root]
+        return json.loads(subprocess.check_output(command, input=pickle.dumps((defaults, pillars))))
+
+    def build_(layers):
+        pillars = {name: helpers.over(declared, layer) for name, layer in layers.items() if isinstance(layer, dict)}
+        old, new = run(release, old_defaults, pillars), run(ROOT, defaults, pillars)
+        return {name: (old[name], new[name]) for name in pillars}
+
+    return build_
+
+
+@pytest.fixture(scope="module")
+def spellings(build):
+    return build(SPELLINGS)
+
+
+def assert_same(name, old, new):
+    assert "files" in old, f"{name}: the release refuses it: {old['error']}"
+    assert "files" in new, f"{name}: is refused now: {new['error']}"
+    assert list(new["files"]) == list(old["files"]), name
+    for path, text in old["files"].items():
+        assert new["files"][path] == text, f"{name}: {path}"
+
+
+@pytest.mark.parametrize("name", SPELLINGS)
+def test_odd_spelling_keeps_its_generations(spellings, name):
+    assert_same(name, *spellings[name])
+
+
+@pytest.mark.parametrize(("source", "at_least"), [(documented, 20), (in_tables, 30)])
+@pytest.mark.parametrize("version", ["release", "checkout"])
+def test_pillars_that_the_release_took_keep_their_generations(build, release, version, source, at_least):
+    results = build(dict(source(release if version == "release" else ROOT)))
+    accepted = {name: pair for name, pair in results.items() if "files" in pair[0]}
+    assert len(accepted) >= at_least
+    for name, pair in accepted.items():
+        assert_same(name, *pair)
+
+
+def test_example_of_the_release_keeps_its_generations(build, release):
+    example = salt.utils.yaml.safe_load((release / "pillar.example").read_text())[KEY]
+    example["etcd"]["managed"] = True  # it repeats the defaults, which name no controllers and no etcd
+    assert_same("pillar.example", *build({"example": example})["example"])
+
+
+def test_a_changed_flag_shows_in_one_start_script(build):
+    results = build({"default": {}, "changed": {"scheduler": {"settings": {"v": 7}}}})
+    default, changed = (new["files"] for _, new in results.values())
+    assert [path for path in default if default[path] != changed[path]] == ["/var/lib/kube-scheduler/start"]
