@@ -1,18 +1,42 @@
 """
-Pillars that Salt cannot render. Its answer names neither file nor line: those are in its log, below a traceback.
+Salt's pillar compiler, with errors that name file, line and cause, and with the formula's limits checked before Salt parses.
+
+Salt's own answer names neither file nor line: those are in its log, below a traceback.
 """
 
+import codecs
 import contextlib
+import fnmatch
+import functools
+import io
 import logging
+import mmap
+import os
+import re
 from collections.abc import Callable, Iterator, Mapping
 from typing import Any
 
 import salt.pillar
+import yaml
 
 from k8s_core.errors import ConfigError
+from k8s_core.model.config import limits
+from k8s_core.model.config.clusters import CLUSTERS
+from k8s_core.model.config.schema import PILLAR
+
+log = logging.getLogger(__name__)
 
 COMPILER, JINJA = "salt.pillar", "salt.utils.templates"  # loggers
 ERRORS = "_errors"  # of a pillar: what Salt says of it
+LIMITED = (PILLAR, CLUSTERS)
+DECLARATION = rf"""({PILLAR}(?:{CLUSTERS.removeprefix(PILLAR)})?)["']?[ \t]*:"""  # a literal start is searched fast
+BOM = "\ufeff"
+REASONS = {  # YAML's words that are unclear, or quote a value
+    r"found conflicting ID (.*)": r"the key \1 is there twice",
+    r"exceeded maximum nesting depth": f"is nested more than {limits.MAX_DEPTH} levels deep",  # libyaml looks ahead
+    r"found unacceptable key.*": "a list or dictionary is used as a key. Quote text that begins with { or [",
+    r"could not determine a constructor.*": "an unknown YAML tag. Quote text that begins with !",
+}
 
 
 class Unrendered(ConfigError):
@@ -32,16 +56,18 @@ def compile_pillar(
     finally:
         compiler.destroy()
     if pillar.get(ERRORS):
-        raise Unrendered(faults(pillar, compiler.render_errors))
+        raise Unrendered(faults(pillar, compiler.guard.errors))
     return pillar
 
 
 class _Compiler(salt.pillar.Pillar):  # type: ignore[misc]  # Salt has no types
-    """Salt's compiler, which keeps the exceptions of its renderers. Its own result names neither file nor line."""
+    """Salt's compiler, which shows each file to a ``_Guard`` first."""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
-        self.render_errors: list[str] = []
+        self.guard = _Guard()
         super().__init__(*args, **kwargs)
+        get_file = self.client.get_file  # finds SLS, and what Jinja imports
+        self.client.get_file = lambda *args, **kwargs: self.guard.admit(get_file(*args, **kwargs))
 
     @property
     def rend(self) -> "_Renderers":
@@ -49,14 +75,20 @@ class _Compiler(salt.pillar.Pillar):  # type: ignore[misc]  # Salt has no types
 
     @rend.setter
     def rend(self, loader: Any) -> None:  # with ext_pillar_first, Salt loads them twice
-        self._renderers = _Renderers(loader, self.render_errors)
+        self._renderers = _Renderers(loader, self.guard)
+
+    def render_pstate(self, sls: str, saltenv: str, mods: Any, *args: Any, **kwargs: Any) -> Any:
+        try:
+            return super().render_pstate(sls, saltenv, mods, *args, **kwargs)
+        except ConfigError as exc:  # go on, to report the other files too
+            return None, mods, exc.errors
 
 
 class _Renderers:
-    """Salt's renderers, which add a sentence to ``errors`` when one fails."""
+    """Salt's renderers, each run by the guard."""
 
-    def __init__(self, loader: Any, errors: list[str]) -> None:
-        self.loader, self.errors = loader, errors
+    def __init__(self, loader: Any, guard: "_Guard") -> None:
+        self.loader, self.guard = loader, guard
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self.loader, name)
@@ -65,24 +97,131 @@ class _Renderers:
         return name in self.loader
 
     def __getitem__(self, name: str) -> Callable[..., Any]:
-        renderer = self.loader[name]
-
-        def render(*args: Any, **kwargs: Any) -> Any:
-            try:
-                return renderer(*args, **kwargs)
-            except Exception as exc:
-                self.errors.append(_describe(kwargs.get("tmplpath") or "The pillar", exc))
-                raise
-
-        return render
+        return functools.partial(self.guard.render, name, self.loader[name])
 
 
-def _describe(path: str, exc: BaseException) -> str:
+class _Guard:
+    """
+    Refuses what Salt cannot read, or would expand without end, and keeps a sentence for each such file in ``errors``.
+
+    It changes no file's content: minions get their pillar from Salt's own compiler, and must get the same.
+    """
+
+    def __init__(self) -> None:
+        self.errors: list[str] = []
+        self.nested: list[str] = []  # patterns of the SLS that `include` puts below the formula's key
+        self.template = ""  # the text that Jinja is rendering, if it declares something of the formula
+        self.imports: dict[str, bool] = {}  # of the present renderer: whether each begins with a byte order mark
+        self.checked = ""
+
+    def admit(self, path: str) -> str:
+        """Return the path of a file that Salt is about to read, or raise ConfigError."""
+        if not path:
+            return path
+        try:
+            _check_size(path, whole=bool(self.template))
+            text = _read(path)
+            if text.startswith(f"{BOM}#!") and not self.template and re.search(DECLARATION, text):
+                raise ConfigError(
+                    [f"{path}, line 1: a byte order mark hides the #! line from Salt. Save it as UTF-8 without BOM."]
+                )
+            if re.search(r"import_(yaml|json)", self.template):
+                limits.check_yaml(text, path)
+        except ConfigError as exc:
+            self.errors += exc.errors
+            raise
+        self.imports[path] = text.startswith(BOM)
+        return path
+
+    def render(
+        self, name: str, renderer: Callable[..., Any], source: Any, saltenv: str = "base", sls: str = "", **kwargs: Any
+    ) -> Any:
+        path, text = kwargs.get("tmplpath") or "The pillar", _text(source)
+        is_nested = any(fnmatch.fnmatch(sls, pattern) for pattern in self.nested)
+        is_ours = is_nested or bool(re.search(DECLARATION, text))
+        outer, count = (self.template, self.imports), len(self.errors)
+        self.template, self.imports = text if is_ours and name == "jinja" else "", {}
+        try:
+            # Jinja is slow on a large file. Without tags it changes nothing, so the check need not wait for it.
+            is_yaml = name in ("yaml", "yamlex") or (name == "jinja" and not re.search(r"\{[{%#]", text))
+            if is_ours and is_yaml and text != self.checked:
+                limits.check_yaml(text, path, None if is_nested else LIMITED)
+                self.checked = text
+            result = renderer(source, saltenv, sls, **kwargs)
+            if isinstance(result, Mapping):
+                for key in LIMITED:
+                    limits.check(result.get(key), f"{path}: {key}")
+                self.nested += _included_below(result.get("include"), is_nested)
+            elif self.template and any(self.imports.values()) and re.search(rf"(?i){BOM}|\\ufeff", _text(result)[1:]):
+                for file in filter(self.imports.get, self.imports):
+                    log.warning("%s: its byte order mark becomes part of the imported text. Save it as UTF-8 without BOM.", file)
+            return result
+        except Exception as exc:
+            if len(self.errors) == count:  # else an import was refused
+                self.errors += exc.errors if isinstance(exc, ConfigError) else [_describe(path, text, [*self.imports], exc)]
+            raise
+        finally:
+            self.template, self.imports = outer
+
+
+def _text(source: object) -> str:
+    return source.getvalue() if isinstance(source, io.StringIO) else source if isinstance(source, str) else ""
+
+
+def _included_below(includes: object, is_nested: bool) -> Iterator[str]:
+    """Yield a pattern for each SLS of an ``include`` that lands below the formula's key."""
+    for entry in includes if isinstance(includes, list) else ():
+        for sls, options in entry.items() if isinstance(entry, Mapping) else [(entry, None)]:
+            if is_nested or (isinstance(options, Mapping) and str(options.get("key")).partition(":")[0] == PILLAR):
+                yield re.sub(r"^\.", "*", str(sls)).replace("/", ".")
+
+
+def _check_size(path: str, whole: bool) -> None:
+    """Raise ConfigError if the formula's part of a file, or the ``whole`` of it, is too long to be worth reading."""
+    if os.path.getsize(path) <= limits.MAX_CHARACTERS:
+        return
+    if whole:
+        raise ConfigError([f"{path}: the file {limits.TOO_LONG}"])
+    with open(path, "rb") as file, mmap.mmap(file.fileno(), 0, access=mmap.ACCESS_READ) as data:
+        for match in re.finditer(DECLARATION.encode(), data):
+            end = match.end() + limits.MAX_CHARACTERS
+            is_top_level = data[max(match.start() - 1, 0) : match.start()] in (b"", b"\n")
+            if is_top_level and end < len(data) and not re.compile(rb"\n[\w\"']").search(data, match.end(), end):
+                raise ConfigError([f"{path}: {match[1].decode()} {limits.TOO_LONG}"])
+
+
+def _read(path: str) -> str:
+    """Return the text of a file. Raises ConfigError unless it is UTF-8, the only encoding that Salt reads."""
+    try:
+        with open(path, "rb") as file:
+            data = file.read()
+        if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) or b"\0" in data[:2]:
+            raise ConfigError([f"{path}: is UTF-16 or UTF-32, which Salt cannot read. Save it as UTF-8."])
+        return data.decode()
+    except OSError as exc:
+        raise ConfigError([f"{path}: {exc.strerror}."]) from None
+    except UnicodeDecodeError as exc:
+        line = data.count(b"\n", 0, exc.start) + 1
+        raise ConfigError(
+            [f"{path}, line {line}: is not UTF-8, but perhaps Latin-1 or Windows-1252. Save it as UTF-8."]
+        ) from None
+
+
+def _describe(path: str, text: str, imports: list[str], exc: BaseException) -> str:
     """Return file, line and reason. The rest of the exception quotes the file, which may have secrets."""
-    cause = getattr(exc, "error", exc)  # of YAML or Jinja
-    mark = getattr(cause, "problem_mark", None)
-    line = getattr(exc, "line_num", None) or (mark.line + 1 if mark else None)
-    reason = getattr(cause, "problem", None) or (str(cause).splitlines() or [type(cause).__name__])[0]
+    cause: BaseException | None = exc
+    while cause and not isinstance(cause, yaml.MarkedYAMLError):
+        cause = cause.__context__
+    if isinstance(cause, yaml.MarkedYAMLError) and cause.problem_mark:
+        if imports and "load_yaml" not in text:  # so it was import_yaml
+            path, text = imports[-1], _read(imports[-1])
+        line, reason = cause.problem_mark.line + 1, str(cause.problem)
+        if re.match(r" *\t", "".join(text.split("\n")[line - 1 : line])):
+            reason = "a tab, where YAML allows only spaces"
+        for pattern, words in REASONS.items():
+            reason = re.sub(pattern, words, reason, flags=re.S)
+    else:
+        line, reason = getattr(exc, "line_num", 0), (str(getattr(exc, "error", exc)).splitlines() or [type(exc).__name__])[0]
     return f"{path}{f', line {line}' if line else ''}: {reason}. Salt cannot read the pillar until this is corrected."
 
 

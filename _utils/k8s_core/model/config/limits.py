@@ -1,11 +1,20 @@
 """How large a pillar may be. The limits are far above real use, and keep YAML aliases from expanding without end."""
 
-from collections.abc import Mapping
+import dataclasses
+from collections.abc import Collection, Mapping
+from typing import Any
 
-from k8s_core.errors import ConfigError
+import yaml
+
+from k8s_core.errors import ConfigError, suppress
 
 MAX_DEPTH, MAX_VALUES, MAX_CHARACTERS = 100, 250_000, 32 << 20
 CONTAINERS = (Mapping, list, tuple, set)
+TOO_DEEP = f"is nested more than {MAX_DEPTH} levels deep, or a YAML alias refers to itself."
+TOO_MANY = f"has more than {MAX_VALUES:,} values, with its YAML aliases expanded."
+TOO_LONG = f"has more than {MAX_CHARACTERS >> 20} MiB of text, with its YAML aliases expanded."
+NODES = {yaml.ScalarEvent, yaml.AliasEvent, yaml.MappingStartEvent, yaml.SequenceStartEvent}
+PARSER: Any = getattr(yaml, "CSafeLoader", yaml.SafeLoader)
 
 
 def check(value: object, key: str) -> None:
@@ -18,10 +27,72 @@ def check(value: object, key: str) -> None:
                 characters += len(item)
             elif isinstance(item, CONTAINERS):
                 if (count := count + len(item)) > MAX_VALUES:
-                    raise ConfigError([f"{key}: has more than {MAX_VALUES:,} values, with its YAML aliases expanded."])
+                    raise ConfigError([f"{key}: {TOO_MANY}"])
                 children += [*item, *item.values()] if isinstance(item, Mapping) else item
         if characters > MAX_CHARACTERS:
-            raise ConfigError([f"{key}: has more than {MAX_CHARACTERS >> 20} MiB of text, with its YAML aliases expanded."])
+            raise ConfigError([f"{key}: {TOO_LONG}"])
         if not (level := children):
             return
-    raise ConfigError([f"{key}: is nested more than {MAX_DEPTH} levels deep, or a YAML alias refers to itself."])
+    raise ConfigError([f"{key}: {TOO_DEEP}"])
+
+
+@dataclasses.dataclass(slots=True)
+class _Collection:
+    """A list or dictionary that the parser is in, with the totals from before it began."""
+
+    anchor: str | None
+    is_mapping: bool
+    values: int
+    characters: int
+    depth: int = 1
+    children: int = 0
+
+
+def check_yaml(text: str, path: str, keys: Collection[str] | None = None) -> None:
+    """
+    Raise ConfigError if YAML is beyond a limit, before anything expands it. Syntax errors are left to whoever loads it.
+
+    keys
+        The top-level keys that the limits are for (default: the whole document).
+    """
+    with suppress(yaml.YAMLError, UnicodeError):
+        _scan(text, path, keys)
+
+
+def _scan(text: str, path: str, keys: Collection[str] | None) -> None:
+    """Add up the parser's events, and stop at the first one beyond a limit. An alias adds the size of its anchor."""
+    parser, stack = PARSER(text), [_Collection(None, False, 0, 0)]
+    anchors: dict[str | None, tuple[int, int, int]] = {}  # values, characters, depth
+    values = characters = 0
+    subject, top = ("the file", 1) if keys is None else ("", 2)
+    event: Any
+    while event := parser.get_event():
+        kind, parent, depth = type(event), stack[-1], 0
+        if kind is yaml.MappingEndEvent or kind is yaml.SequenceEndEvent:
+            stack.pop()
+            stack[-1].depth = max(stack[-1].depth, parent.depth + 1)
+            if parent.anchor:
+                anchors[parent.anchor] = (values - parent.values, characters - parent.characters, parent.depth)
+            continue
+        if kind not in NODES:
+            continue
+        parent.children += 1
+        if not parent.is_mapping or not parent.children % 2:
+            values += len(stack) > top
+        elif keys is not None and len(stack) == top:
+            subject = event.value if kind is yaml.ScalarEvent and event.value in keys else ""
+            values = characters = 0
+        if kind is yaml.ScalarEvent:
+            characters += len(event.value)
+            if event.anchor:
+                anchors[event.anchor] = (0, len(event.value), 0)
+        elif kind is yaml.AliasEvent:
+            more_values, more_characters, depth = anchors.get(event.anchor, (0, 0, 0))
+            values, characters = values + more_values, characters + more_characters
+            parent.depth = max(parent.depth, depth + 1)
+        else:
+            stack.append(_Collection(event.anchor, kind is yaml.MappingStartEvent, values, characters))
+            anchors[event.anchor] = (0, 0, MAX_DEPTH + 1)  # until it ends, an alias to it is within it
+        if subject and (values > MAX_VALUES or characters > MAX_CHARACTERS or len(stack) + depth - top > MAX_DEPTH):
+            fault = TOO_MANY if values > MAX_VALUES else TOO_LONG if characters > MAX_CHARACTERS else TOO_DEEP
+            raise ConfigError([f"{path}, line {event.start_mark.line + 1}: {subject} {fault}"])

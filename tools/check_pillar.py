@@ -1,0 +1,206 @@
+"""Check pillar files of kubernetes_controller without a master, a minion or root. Exits with 1 if they have errors."""
+
+import argparse
+import difflib
+import json
+import logging
+import os
+import re
+import tempfile
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any
+
+import salt.config
+import salt.utils.yaml
+
+from k8s_core.errors import ConfigError
+from k8s_core.model.config import clusters, notes, resolve
+from k8s_core.model.config.clusters import CLUSTERS
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.system import rendering
+from k8s_core.system.pillar import KEYS, understood
+
+DEFAULTS = Path(__file__).resolve().parents[1] / "kubernetes_controller/defaults.yaml"
+TOP = "top.sls"
+SLS_PATH = re.compile(r"[\w-]+(/[\w-]+)*")  # without its suffix
+
+
+@dataclass
+class Findings:
+    errors: list[str] = field(default_factory=list)
+    notes: list[str] = field(default_factory=list)
+
+
+class _Warnings(logging.Handler):
+    """Keeps the formula's warnings as notes. Salt's own may quote the pillar."""
+
+    def __init__(self, findings: Findings) -> None:
+        super().__init__(logging.WARNING)
+        self.findings = findings
+
+    def emit(self, record: logging.LogRecord) -> None:
+        if record.name == rendering.log.name:
+            self.findings.notes.append(record.getMessage())
+
+
+def main(arguments: Sequence[str] | None = None) -> int:
+    options, findings = _parser().parse_args(arguments), Findings()
+    logging.root.handlers = [_Warnings(findings)]
+    try:
+        pillar = render(options.files, options.root, options.id, dict(options.grain))
+    except ConfigError as exc:
+        findings.errors += exc.errors
+    else:
+        check(pillar, options.files, findings)
+    counts = []
+    for kind, sentences in (("note", dict.fromkeys(findings.notes)), ("error", dict.fromkeys(findings.errors))):
+        for sentence in sentences:
+            print(f"{kind}: {sentence.removeprefix(os.getcwd() + os.sep)}")
+        counts.append(f"{len(sentences) or 'no'} {kind}{'s' * (len(sentences) != 1)}")
+    print(f"{', '.join(map(str, options.files))}: {counts[1]}, {counts[0]}.")
+    return 1 if findings.errors else 0
+
+
+def _parser() -> argparse.ArgumentParser:
+    parser = argparse.ArgumentParser(prog="check-pillar", description=__doc__)
+    parser.add_argument("files", nargs="+", type=Path, metavar="FILE", help=f"pillar files, merged in order; or one {TOP}")
+    parser.add_argument(
+        "--root",
+        action="append",
+        default=[],
+        type=_directory,
+        metavar="DIR",
+        help=f"a pillar root, for includes and imports (default: the nearest directory with {TOP}, or else the first file's)",
+    )
+    parser.add_argument("--id", default="salt_master", help="the minion id to render for (default: %(default)s)")
+    parser.add_argument("--grain", action="append", default=[], type=_grain, metavar="NAME=VALUE", help="a grain; VALUE is YAML")
+    return parser
+
+
+def _directory(text: str) -> Path:
+    if not os.path.isdir(text):
+        raise argparse.ArgumentTypeError(f"{text} is not a directory")
+    return Path(os.path.abspath(text))
+
+
+def _grain(text: str) -> tuple[str, Any]:
+    name, separator, value = text.partition("=")
+    if not name or not separator:
+        raise argparse.ArgumentTypeError("expected NAME=VALUE")
+    try:
+        return name, salt.utils.yaml.safe_load(value)
+    except salt.utils.yaml.YAMLError:
+        raise argparse.ArgumentTypeError(f"the value of {name} is not YAML") from None
+
+
+def render(files: Sequence[Path], roots: Sequence[Path], minion_id: str, grains: Mapping[str, Any]) -> dict[str, Any]:
+    """Return the pillar of a minion to which a top file gives these files. Raises ConfigError."""
+    if missing := [file for file in files if not os.path.isfile(file)]:
+        raise ConfigError([f"{file}: {'is not a file' if os.path.exists(file) else 'no such file'}." for file in missing])
+    paths = [Path(os.path.abspath(file)) for file in files]
+    roots = roots or [next((parent for parent in paths[0].parents if os.path.isfile(parent / TOP)), paths[0].parent)]
+    with tempfile.TemporaryDirectory(prefix="check-pillar-") as scratch:
+        own_root, links = Path(scratch, "pillar"), dict[Path, Path]()
+        own_root.mkdir()
+        if [path.name for path in paths] == [TOP]:
+            links[own_root / TOP] = paths[0]
+        else:
+            names = [_sls_name(path, roots, own_root, links) for path in paths]
+            (own_root / TOP).write_text("#!json\n" + json.dumps({"base": {"*": names}}))
+        for link, path in links.items():
+            link.parent.mkdir(parents=True, exist_ok=True)
+            link.symlink_to(path)
+        opts = salt.config.apply_master_config({
+            "root_dir": scratch,
+            "id": minion_id,
+            "pillar_roots": {"base": [str(own_root), *map(str, roots)]},
+            "file_roots": {"base": []},
+            "renderer_blacklist": ["gpg", "nacl"],  # their keys are on the master
+        })  # fmt: skip
+        try:
+            return rendering.compile_pillar(opts, {"id": minion_id, **grains}, minion_id, "base")
+        except rendering.Unrendered as exc:
+            errors = exc.errors
+        except Exception as exc:  # Salt does not check the shape of top files and includes
+            errors = [f"{paths[0]}: Salt fails on a top file or an `include` here ({type(exc).__name__}). Check their form."]
+    for link, path in links.items():
+        name = ".".join(link.relative_to(own_root).with_suffix("").parts)
+        errors = [error.replace(str(link), str(path)).replace(f"'{name}'", f"'{path}'") for error in errors]
+    hint = f"below {', '.join(map(str, roots))}. Is that the pillar root (--root)?"
+    raise ConfigError([error.replace("on the salt master", hint) for error in errors])
+
+
+def _sls_name(path: Path, roots: Sequence[Path], own_root: Path, links: dict[Path, Path]) -> str:
+    """Return the name by which Salt finds a file. If it has none, add a link to ``links``, in the same place below our root."""
+    root = next((root for root in roots if path.is_relative_to(root)), None)
+    relative = path.relative_to(root) if root else Path(path.name)
+    stem = str(relative.with_suffix(""))
+    first = next((other / relative for other in roots if os.path.isfile(other / relative)), None)
+    if first != path or path.suffix != ".sls" or stem == "top" or not SLS_PATH.fullmatch(stem):
+        directory = relative.parent if SLS_PATH.fullmatch(str(relative.parent)) else Path()
+        stem = str(directory / f"check-pillar-{len(links)}")
+        links[own_root / f"{stem}.sls"] = path
+    elif path.name == "init.sls" and not os.path.exists(f"{path.parent}.sls"):
+        stem = stem.removesuffix("/init")
+    return stem.replace("/", ".")
+
+
+def check(pillar: Mapping[str, Any], files: Sequence[Path], findings: Findings) -> None:
+    """Add the errors and notes of each cluster in a rendered pillar to ``findings``."""
+    defaults = salt.utils.yaml.safe_load(DEFAULTS.read_text(encoding="utf-8"))
+    findings.errors += (misspellings := [*_misspellings(pillar, files)])
+    findings.notes += [
+        f"{_place(key, files)}: {key} is a top-level key, which the formula does not read. If it is for the formula, indent it "
+        f"below {PILLAR}."
+        for key in pillar
+        if key in defaults
+    ]
+    if not pillar.get(CLUSTERS) and not (isinstance(pillar.get(PILLAR), dict) and pillar[PILLAR]):
+        fault = f"{PILLAR} is empty or not a dictionary" if PILLAR in pillar else f"there is no top-level key {PILLAR}"
+        if not misspellings:
+            findings.errors.append(f"{_place(PILLAR, files)}: {fault}. It needs `controllers` at least: see pillar.example.")
+        return
+    try:
+        with understood():
+            names: list[str | None] = [*clusters.names(pillar)] or [None]
+    except ConfigError as exc:
+        findings.errors += exc.errors
+        return
+    for name in names:
+        prefix = f"cluster {name}: " if name else ""
+        try:
+            with understood():
+                findings.notes += [prefix + note for note in _notes(defaults, clusters.declared(pillar, name))]
+        except ConfigError as exc:
+            findings.errors += [prefix + error for error in exc.errors]
+
+
+def _notes(defaults: dict[str, Any], declared: Any) -> Iterator[str]:
+    """Yield the notes of each controller, taking its machine to be as the pillar says. Raises ConfigError."""
+    cfg = resolve.resolve(defaults, declared)
+    pins = [pin for pin in cfg["binaries"]["checksums"].values() if isinstance(pin, dict)]
+    arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
+    for minion, address in cfg["controllers"].items():
+        node = {"id": minion, "arch": arch, "interfaces": {cfg["interface"]: [address]}}
+        yield from notes.notes(resolve.resolve(defaults, declared, node), declared)
+
+
+def _misspellings(pillar: Mapping[str, Any], files: Sequence[Path]) -> Iterator[str]:
+    """Yield an error for each top-level key that is nearly one of the formula's."""
+    for key in (str(key) for key in pillar if key not in KEYS):
+        # Others with the formula's prefix hold its certificates, or the operator's secrets.
+        candidates = [CLUSTERS] if key.startswith(f"{PILLAR}_") else [PILLAR, CLUSTERS]
+        for nearest in difflib.get_close_matches(key.lower(), candidates, 1, 0.92):
+            yield f"{_place(key, files)}: the formula reads no top-level key {key} (nearest: {nearest})."
+
+
+def _place(key: str, files: Sequence[Path]) -> str:
+    """Return file and line of a top-level key, or all files if none of them spells it out."""
+    for file in files:
+        text = file.read_text(encoding="utf-8-sig", errors="replace")
+        if match := re.search(rf"""^["']?{re.escape(key)}["']? *:""", text, re.M):
+            line = text.count("\n", 0, match.start()) + 1
+            return f"{file}, line {line}"
+    return ", ".join(map(str, files))
