@@ -94,6 +94,8 @@ def test_wrong_usage_exits_with_2(arguments):
         ("- s3cret\n", "does not render to a dictionary"),
         (GOOD + "  etcd: s3cret\n", "p.sls, line 4: the key 'etcd' is there twice"),
         (GOOD + "\ta: s3cret\n", "p.sls, line 4: a tab"),
+        (GOOD.replace(":\n", ":\xa0\n"), "p.sls, line 1: a no-break space"),
+        (f"```yaml\n{GOOD}```\n", "p.sls, line 1: a code fence"),
         (GOOD + "a: !s3cret\n", "p.sls, line 4: an unknown YAML tag"),
         (GOOD + "a: {[s3cret]: 1}\n", "p.sls, line 4: a list or dictionary is used as a key"),
         (GOOD + "a: {{ grains.os }} s3cret\n", "p.sls, line 4: Jinja variable"),

@@ -30,7 +30,14 @@ COMPILER, JINJA = "salt.pillar", "salt.utils.templates"  # loggers
 ERRORS = "_errors"  # of a pillar: what Salt says of it
 LIMITED = (PILLAR, CLUSTERS)
 DECLARATION = rf"""({PILLAR}(?:{CLUSTERS.removeprefix(PILLAR)})?)["']?[ \t]*:"""  # a literal start is searched fast
+TAG = re.compile(r"\{[{%#].{0,1000}?[}%#]\}", re.S)  # of Jinja
+LARGE = 1 << 19
 BOM = "\ufeff"
+TYPOS = {  # of a line, for which YAML names no cause
+    r" *\t": "a tab, where YAML allows only spaces",
+    r"[\w ./-]*:?\xa0": "a no-break space (U+00A0), where YAML needs a plain one",
+    r"```": "a code fence of Markdown",
+}
 REASONS = {  # YAML's words that are unclear, or quote a value
     r"found conflicting ID (.*)": r"the key \1 is there twice",
     r"exceeded maximum nesting depth": f"is nested more than {limits.MAX_DEPTH} levels deep",  # libyaml looks ahead
@@ -142,11 +149,12 @@ class _Guard:
         outer, count = (self.template, self.imports), len(self.errors)
         self.template, self.imports = text if is_ours and name == "jinja" else "", {}
         try:
-            # Jinja is slow on a large file. Without tags it changes nothing, so the check need not wait for it.
-            is_yaml = name in ("yaml", "yamlex") or (name == "jinja" and not re.search(r"\{[{%#]", text))
-            if is_ours and is_yaml and text != self.checked:
-                limits.check_yaml(text, path, None if is_nested else LIMITED)
-                self.checked = text
+            # Jinja is slow on a large file, so that is checked before it too, without its tags.
+            if is_ours and (name in ("yaml", "yamlex") or (name == "jinja" and len(text) > LARGE)):
+                document = TAG.sub("", text) if name == "jinja" else text
+                if document != self.checked:
+                    limits.check_yaml(document, path, None if is_nested else LIMITED)
+                self.checked = document
             result = renderer(source, saltenv, sls, **kwargs)
             if isinstance(result, Mapping):
                 for key in LIMITED:
@@ -216,8 +224,11 @@ def _describe(path: str, text: str, imports: list[str], exc: BaseException) -> s
         if imports and "load_yaml" not in text:  # so it was import_yaml
             path, text = imports[-1], _read(imports[-1])
         line, reason = cause.problem_mark.line + 1, str(cause.problem)
-        if re.match(r" *\t", "".join(text.split("\n")[line - 1 : line])):
-            reason = "a tab, where YAML allows only spaces"
+        # YAML notices a no-break space only in the next line.
+        for number, content in [*enumerate(text.split("\n", line)[:line], 1)][-2:]:
+            for pattern, words in TYPOS.items():
+                if re.match(pattern, content):
+                    line, reason = number, words
         for pattern, words in REASONS.items():
             reason = re.sub(pattern, words, reason, flags=re.S)
     else:
