@@ -22,6 +22,9 @@ CASES = {
     "100,000 levels of dictionaries": (lambda: f" {'{a: ' * 100_000}{'}' * 100_000}\n", "100 levels"),
     "100,000 levels of dashes": (lambda: f"\n  {'- ' * 100_000}a\n", "100 levels"),
     "a million keys": (lambda: "\n" + "".join(f"  k{n}: 1\n" for n in range(1_000_000)), "250,000 values"),
-    "a million items with Jinja": (lambda: "\n  {% set a = 1 %}\n" + "  - {{ a }}\n" * 10 + "  - item\n" * 10**6, "250,000 values"),
+    "a million items with Jinja": (
+        lambda: "\n  {% set a = 1 %}\n" + "  - {{ a }}\n" * 10 + "  - item\n" * 10**6,
+        "250,000 values",
+    ),
     "64 MiB of text": (lambda: "\n  text: |\n" + f"    {'x' * 59}\n" * 2**20, "32 MiB"),
 }
