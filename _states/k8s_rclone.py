@@ -8,7 +8,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import backup
+from k8s_core.model.formats import rclone
 from k8s_core.system import files, pillar
 from k8s_core.system.loader import __opts__
 
@@ -27,7 +27,7 @@ def configured(name: str) -> dict[str, Any]:
             - name: /var/lib/kubernetes/backup-rclone.conf
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": f"{name} is as declared."}
-    text = backup.rclone_config(pillar.remotes())
+    text = rclone.config(pillar.remotes())
     if os.path.isfile(name) and files.text(name) == text and not os.stat(name).st_mode & 0o177:
         return ret
     ret["changes"] = {name: "as declared"}

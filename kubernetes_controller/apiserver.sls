@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The API server of this node, running the generation that the pillar declares. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif "kube-apiserver" in cfg.components %}
@@ -11,7 +11,7 @@ include:
 kube-apiserver runs as declared:
   k8s_component.running:
     - name: kube-apiserver
-    - component: {{ cfg.components["kube-apiserver"] | json }}
+    - component: {{ quoted(cfg.components["kube-apiserver"]) }}
     - require:
       - sls: kubernetes_controller.prepare
 {% endif %}

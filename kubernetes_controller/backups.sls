@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The scheduled backups of this node: a script and a timer of systemd, which need neither master nor minion. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -15,20 +15,20 @@ include:
 {% endif %}
 {% for path, text in cfg.scheduled.items() %}
 
-{{ path }} is as declared:
+{{ quoted(path ~ " is as declared") }}:
   file.managed:
-    - name: {{ path }}
+    - name: {{ quoted(path) }}
     - mode: "0600"
     - makedirs: True
     - show_changes: False
-    - contents: {{ text | json }}
+    - contents: {{ quoted(text) }}
     - watch_in:
       - service: Backups are taken on schedule
 {% endfor %}
 
-{{ cfg.conf_dir }}/backup.sh is the formula's:
+{{ quoted(cfg.conf_dir ~ "/backup.sh is the formula's") }}:
   file.managed:
-    - name: {{ cfg.conf_dir }}/backup.sh
+    - name: {{ quoted(cfg.conf_dir ~ "/backup.sh") }}
     - source: salt://kubernetes_controller/files/backup.sh
     - mode: "0600"
     - makedirs: True
@@ -38,15 +38,15 @@ include:
 {% if cfg.backups.destination %}
 The destination of backups is configured:
   k8s_rclone.configured:
-    - name: {{ cfg.conf_dir }}/backup-rclone.conf
+    - name: {{ quoted(cfg.conf_dir ~ "/backup-rclone.conf") }}
     - require:
-      - file: {{ cfg.conf_dir }}/backup.sh is the formula's
+      - file: {{ quoted(cfg.conf_dir ~ "/backup.sh is the formula's") }}
     - require_in:
       - service: Backups are taken on schedule
 {% else %}
 No credentials of a destination are here:
   file.absent:
-    - name: {{ cfg.conf_dir }}/backup-rclone.conf
+    - name: {{ quoted(cfg.conf_dir ~ "/backup-rclone.conf") }}
 {% endif %}
 
 Backups are taken on schedule:

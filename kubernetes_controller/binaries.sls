@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The declared releases, beside the others under their release_dir. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -9,23 +9,23 @@
 The mirror of {{ key }} answers:
   k8s_binary.reachable:
     - name: {{ key }}
-    - rows: {{ rows | json }}
+    - rows: {{ quoted(rows) }}
 {% endfor %}
 
 {% for row in cfg.downloads %}
-{{ row.name }} is installed as published at {{ row.source }}:
+{{ quoted(row.name ~ " is installed as published at " ~ row.source) }}:
   k8s_binary.installed:
-    - name: {{ row.directory }}/{{ row.name }}
-    - row: {{ row | json }}
+    - name: {{ quoted(row.directory ~ "/" ~ row.name) }}
+    - row: {{ quoted(row) }}
     - require:
       - k8s_binary: The mirror of {{ row.mirror_key }} answers
 {% endfor %}
 
 {% for row in cfg.releases %}
-Old releases are removed from {{ row.directory }}:
+{{ quoted("Old releases are removed from " ~ row.directory) }}:
   k8s_binary.pruned:
-    - name: {{ row.directory }}
-    - row: {{ row | json }}
+    - name: {{ quoted(row.directory) }}
+    - row: {{ quoted(row) }}
     - require:
 {# A pattern, as the brackets of an IPv6 address would be one, too. #}
 {% for download in cfg.downloads %}

@@ -1,8 +1,7 @@
 #!jinja|yaml
 {# Without a salt-master: the CAs, keys and certificates of the cluster, each controller's share of them for file_tree, and the
     operator's kubeconfig. A master has orchestrate/pki.sls for that. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
-{% from "kubernetes_controller/macros.jinja" import kubeconfig %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -10,12 +9,23 @@
 
 The certificates of a cluster without a master are as declared:
   k8s_pki.managed:
-    - name: {{ cfg.pki.directory }}
-    - pki: {{ cfg.pki | json }}
-    - exists: {{ ("kube-apiserver of this formula is live here (" ~ live ~ ")" if salt["file.is_link"](live) else "") | json }}
+    - name: {{ quoted(cfg.pki.directory) }}
+    - pki: {{ quoted(cfg.pki) }}
+    - exists: {{ quoted("kube-apiserver of this formula is live here (" ~ live ~ ")" if salt["file.is_link"](live) else "") }}
     - masterless: True
 {% if cfg.admin.kubeconfig %}
-{{ kubeconfig("The operator has a kubeconfig on this machine", cfg) }}
+
+The operator has a kubeconfig on this machine:
+  k8s_kubeconfig.managed:
+    - name: {{ quoted(cfg.admin.kubeconfig) }}
+    - server: {{ quoted(cfg.admin.server) }}
+    - cluster: {{ quoted(cfg.cluster.name) }}
+    - user: {{ quoted(cfg.admin.user) }}
+    - authority: {{ quoted(cfg.admin.authority) }}
+    - certificate: {{ quoted(cfg.admin.certificate) }}
+    - key: {{ quoted(cfg.admin.key) }}
+    - keep: {{ quoted(cfg.pki.directory) }}
+    - mended_before: {{ quoted(cfg.admin.made) }}
     - require:
       - k8s_pki: The certificates of a cluster without a master are as declared
 {% endif %}

@@ -1,7 +1,7 @@
 #!jinja|yaml
 {# Takes the formula off a machine that is no controller any more: what runs is stopped and removed, its member leaves etcd. Data
     and keys are moved aside. Logs, snapshots and accounts stay. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% from "kubernetes_controller/macros.jinja" import no_backups, no_endpoint %}
 {% if not cfg %}
 {{ unready }}
@@ -11,7 +11,7 @@
 
 The cluster can do without the member of this node:
   k8s_etcd.dispensable:
-    - component: {{ cfg.components["etcd"] | json }}
+    - component: {{ quoted(cfg.components["etcd"]) }}
 {% set last.requisite = "k8s_etcd: The cluster can do without the member of this node" %}
 {% endif %}
 {% for name in cfg.components | reverse %}
@@ -19,7 +19,7 @@ The cluster can do without the member of this node:
 
 The member of this node has left etcd:
   k8s_etcd.left:
-    - component: {{ cfg.components["etcd"] | json }}
+    - component: {{ quoted(cfg.components["etcd"]) }}
     - require:
       - {{ last.requisite }}
 {% set last.requisite = "k8s_etcd: The member of this node has left etcd" %}
@@ -28,7 +28,7 @@ The member of this node has left etcd:
 {{ name }} is off this node:
   k8s_component.removed:
     - name: {{ name }}
-    - component: {{ cfg.components[name] | json }}
+    - component: {{ quoted(cfg.components[name]) }}
 {% if last.requisite %}
     - require:
       - {{ last.requisite }}
@@ -38,7 +38,7 @@ The member of this node has left etcd:
 
 No release is left on this node:
   k8s_binary.removed:
-    - rows: {{ cfg.downloads | json }}
+    - rows: {{ quoted(cfg.downloads) }}
     - require:
       - {{ last.requisite }}
 {% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-backup.timer") %}

@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The controller manager of this node, running the generation that the pillar declares. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif "kube-controller-manager" in cfg.components %}
@@ -11,7 +11,7 @@ include:
 kube-controller-manager runs as declared:
   k8s_component.running:
     - name: kube-controller-manager
-    - component: {{ cfg.components["kube-controller-manager"] | json }}
+    - component: {{ quoted(cfg.components["kube-controller-manager"]) }}
 {# With failhard, Salt would return from a failure elsewhere while this one still restarts. #}
     - parallel: {{ not opts.failhard }}
     - require:

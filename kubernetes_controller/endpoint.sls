@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The address of the cluster, which one of the controllers has, and a load balancer on each. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif cfg.rollout.mode != "automatic" %}
@@ -23,15 +23,15 @@ include:
 
 HAProxy and keepalived run as declared:
   k8s_endpoint.running:
-    - api: {{ cfg.components["kube-apiserver"] | json }}
-    - words: {{ words | json }}
+    - api: {{ quoted(cfg.components["kube-apiserver"]) }}
+    - words: {{ quoted(words) }}
     - require:
       - k8s_component: kube-apiserver runs as declared
 
 The address of the cluster answers:
   k8s_health.ready:
-    - components: {{ {"kube-apiserver": cfg.components["kube-apiserver"]} | json }}
-    - endpoint: {{ cfg.endpoint | json }}
+    - components: {{ quoted({"kube-apiserver": cfg.components["kube-apiserver"]}) }}
+    - endpoint: {{ quoted(cfg.endpoint) }}
     - mended_before: True
     - require:
       - k8s_endpoint: HAProxy and keepalived run as declared

@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The etcd member of this node, where etcd:managed is true, running the generation that the pillar declares. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif "etcd" in cfg.components %}
@@ -11,13 +11,13 @@ include:
 etcd runs as declared:
   k8s_component.running:
     - name: etcd
-    - component: {{ cfg.components["etcd"] | json }}
+    - component: {{ quoted(cfg.components["etcd"]) }}
     - require:
       - sls: kubernetes_controller.prepare
 
 etcd accepts writes:
   k8s_etcd.writable:
-    - component: {{ cfg.components["etcd"] | json }}
+    - component: {{ quoted(cfg.components["etcd"]) }}
     - require:
       - k8s_component: etcd runs as declared
 {% endif %}

@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# Links in bin_dir for people, to the declared releases once they run; a refused release leaves them as they are. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -14,8 +14,8 @@ include:
 {% for row in cfg.downloads %}
 {{ row.links | join(", ") }} point to the declared release:
   k8s_binary.linked:
-    - name: {{ row.directory }}/{{ row.name }}
-    - row: {{ row | json }}
+    - name: {{ quoted(row.directory ~ "/" ~ row.name) }}
+    - row: {{ quoted(row) }}
     - require:
 {% if "kube-apiserver" in cfg.components %}
       - k8s_component: kube-apiserver runs as declared

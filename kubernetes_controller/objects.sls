@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The objects that the cluster needs from its installer; any controller applies what it finds different. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif "kube-apiserver" in cfg.components %}
@@ -12,11 +12,13 @@ include:
 
 {% set where = document.metadata.namespace ~ "/" if document.metadata.namespace is defined else "" %}
 
-{{ (document.kind ~ " " ~ where ~ document.metadata.name ~ " is in the cluster") | json }}:
+{# With the question mark, an ID may be of any length. #}
+? {{ quoted(document.kind ~ " " ~ where ~ document.metadata.name ~ " is in the cluster") }}
+:
   k8s_object.applied:
-    - name: {{ name }}
-    - api: {{ cfg.components["kube-apiserver"].api | json }}
-    - document: {{ document | json }}
+    - name: {{ quoted(name) }}
+    - api: {{ quoted(cfg.components["kube-apiserver"].api) }}
+    - document: {{ quoted(document) }}
     - require:
       - k8s_component: kube-apiserver runs as declared
 {% endfor %}
@@ -24,7 +26,7 @@ include:
 
 Machines that join by kube-public/cluster-info get the present CA:
   k8s_object.cluster_info:
-    - api: {{ cfg.components["kube-apiserver"].api | json }}
+    - api: {{ quoted(cfg.components["kube-apiserver"].api) }}
     - require:
       - k8s_component: kube-apiserver runs as declared
 {% endif %}

@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# Whether all that is declared for this node fits together; asked before any component is touched. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -10,17 +10,17 @@ include:
 
 This node passes the preflight:
   k8s_preflight.passed:
-    - components: {{ cfg.components | json }}
-    - notes: {{ cfg.notes | json }}
+    - components: {{ quoted(cfg.components) }}
+    - notes: {{ quoted(cfg.notes) }}
 {% if cfg.endpoint.managed %}
 {% set present = salt["k8s_config.endpoint"]() %}
     - shared:
-        address: {{ cfg.endpoint.address | json }}
+        address: {{ quoted(cfg.endpoint.address) }}
         port: {{ cfg.endpoint.port }}
-        interface: {{ cfg.interface | json }}
-        controllers: {{ present.peers | json }}
-        live_port: {{ present.port | json }}
-        ignore: {{ cfg.rollout.ignore | json }}
+        interface: {{ quoted(cfg.interface) }}
+        controllers: {{ quoted(present.peers) }}
+        live_port: {{ quoted(present.port) }}
+        ignore: {{ quoted(cfg.rollout.ignore) }}
 {% endif %}
     - require:
       - sls: kubernetes_controller.binaries

@@ -1,7 +1,7 @@
 #!jinja|yaml
 {# What the components need of this machine: accounts, the directory of their logs, and the distribution's packages for encrypted
     backups and for an address that the controllers share. An account that is there is left as it is. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -9,9 +9,9 @@
 include:
   - kubernetes_controller.preflight
 
-{{ cfg.log_dir }} holds the logs of the components:
+{{ quoted(cfg.log_dir ~ " holds the logs of the components") }}:
   file.directory:
-    - name: {{ cfg.log_dir }}
+    - name: {{ quoted(cfg.log_dir) }}
     - mode: "0755"
     - makedirs: True
     - require:
@@ -49,7 +49,7 @@ include:
 
 {{ name }} has a group:
   group.present:
-    - name: {{ row.group }}
+    - name: {{ quoted(row.group) }}
     - system: True
     - require:
       - k8s_preflight: This node passes the preflight
@@ -60,8 +60,8 @@ include:
 
 {{ name }} has an account:
   user.present:
-    - name: {{ row.user }}
-    - gid: {{ row.group }}
+    - name: {{ quoted(row.user) }}
+    - gid: {{ quoted(row.group) }}
     - system: True
     - shell: /usr/sbin/nologin
     - home: /nonexistent

@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# Whether what is declared for this node works, shown beside what runs; asked before any component is touched. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% else %}
@@ -10,7 +10,7 @@ include:
 
 This node's generations passed their rehearsal:
   k8s_rehearsal.passed:
-    - components: {{ cfg.components | json }}
+    - components: {{ quoted(cfg.components) }}
     - require:
       - sls: kubernetes_controller.prepare
 {% endif %}

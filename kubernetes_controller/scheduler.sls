@@ -1,6 +1,6 @@
 #!jinja|yaml
 {# The scheduler of this node, running the generation that the pillar declares. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
 {% elif "kube-scheduler" in cfg.components %}
@@ -11,7 +11,7 @@ include:
 kube-scheduler runs as declared:
   k8s_component.running:
     - name: kube-scheduler
-    - component: {{ cfg.components["kube-scheduler"] | json }}
+    - component: {{ quoted(cfg.components["kube-scheduler"]) }}
 {# With failhard, Salt would return from a failure elsewhere while this one still restarts. #}
     - parallel: {{ not opts.failhard }}
     - require:

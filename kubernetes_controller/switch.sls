@@ -1,7 +1,7 @@
 #!jinja|yaml
 {# Components that are to run another generation stand still with it, until k8s_component.start: used where all controllers have to
     change together. Only the workflow that starts them again says so. #}
-{% from "kubernetes_controller/map.jinja" import cfg, unready with context %}
+{% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% from "kubernetes_controller/macros.jinja" import refused with context %}
 {% if not cfg %}
 {{ unready }}
@@ -16,7 +16,7 @@ Somebody starts again what stops here:
 {{ name }} is stopped with its next generation:
   k8s_component.switched:
     - name: {{ name }}
-    - component: {{ cfg.components[name] | json }}
+    - component: {{ quoted(cfg.components[name]) }}
 {# No requisite, because one that fails must not keep the others on their old generation. #}
     - order: {{ loop.index }}
 {% endfor %}

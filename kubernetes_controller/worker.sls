@@ -31,10 +31,10 @@ The API servers answer where the new files lead:
 {% for name in files %}
 {% set place = "/etc/systemd/system" if name.endswith(".service") else "/etc/kubernetes" %}
 
-{{ place }}/{{ name }} is the one from the master:
+{{ (place ~ "/" ~ name ~ " is the one from the master") | yaml_dquote }}:
   file.managed:
-    - name: {{ place }}/{{ name }}
-    - contents_pillar: kubernetes_worker:{{ name }}
+    - name: {{ (place ~ "/" ~ name) | yaml_dquote }}
+    - contents_pillar: {{ ("kubernetes_worker:" ~ name) | yaml_dquote }}
     - mode: "0600"
     - makedirs: True
     - show_changes: False
@@ -52,9 +52,9 @@ The kubelet makes {{ made }} again:
 {# The kubelet first. #}
 {% for name in files | sort(reverse=true) if name.endswith(".service") %}
 
-{{ name }} runs with these files:
+{{ (name ~ " runs with these files") | yaml_dquote }}:
   service.running:
-    - name: {{ name }}
+    - name: {{ name | yaml_dquote }}
     - enable: True
     - watch:
       - file: /etc/*

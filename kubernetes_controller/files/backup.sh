@@ -4,7 +4,7 @@
 set -eu
 umask 077
 
-say() { echo "$*" >&2; }
+say() { printf '%s\n' "$*" >&2; }
 fail() { say "$*"; exit 1; }
 flag() { sed -n "s/^ *'\{0,1\}--$1=\([^ ']*\).*/\1/p" "$API/live/start"; }
 # What was fetched never runs as root: it has the rights of nobody, with the group that reads the key, or those of the key's user.
@@ -32,6 +32,7 @@ upload() {
 }
 
 NAME='(kubernetes|etcd)-[0-9]{8}T[0-9]{6}Z'
+node=$(printf %s "$NODE" | sed 's/["\\]/\\&/g')  # as in a JSON string
 began=$(date +%s)
 sleep "$DELAY_S"
 export ETCDCTL_CACERT="$(flag etcd-cafile)" ETCDCTL_CERT="$(flag etcd-certfile)" ETCDCTL_KEY="$(flag etcd-keyfile)"
@@ -95,7 +96,7 @@ if [ -s "$RECIPIENTS" ]; then
   if tar -xOf "$MASTER_PART" master.json 2>/dev/null | grep -qF "$(sha256sum <"$RECIPIENTS" | cut -c1-64)"; then
     name=kubernetes-$stamp file=kubernetes-$stamp.tar plain=backup.tar
     made=$(date -u -d "@$now" '+%Y-%m-%d %H:%M:%S UTC')
-    echo "{\"made\": \"$made\", \"node\": \"$NODE\", \"revision\": $revision, \"totalKey\": $keys}" >facts.json
+    printf '%s\n' "{\"made\": \"$made\", \"node\": \"$node\", \"revision\": $revision, \"totalKey\": $keys}" >facts.json
     cp "$MASTER_PART" backup.tar
     tar --append --file=backup.tar --remove-files facts.json etcd.db.gz
   else
@@ -128,7 +129,7 @@ fi
 [ -z "${command_status:-}" ] || fail "the command of kubernetes_controller:backups:command failed with status $command_status"
 
 # Only what came to its end counts.
-told="{\"at\": $(date +%s), \"node\": \"$NODE\", \"file\": \"$DIRECTORY/$file\", \"keys\": $keys}"
+told="{\"at\": $(date +%s), \"node\": \"$node\", \"file\": \"$DIRECTORY/$file\", \"keys\": $keys}"
 for ETCDCTL_ENDPOINTS in $servers; do
   export ETCDCTL_ENDPOINTS
   etcdctl put "$KEY" "$told" >/dev/null 2>&1 && break

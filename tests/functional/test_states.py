@@ -14,6 +14,7 @@ import time
 from pathlib import Path
 
 import pytest
+import yaml
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.node.component.endpoint import Answer
@@ -638,7 +639,7 @@ def api(node):
             if method == "PATCH":
                 assert content_type == "application/apply-patch+yaml"
                 assert query == "fieldManager=kubernetes-controller-formula&force=true"
-                self.objects[path] = {**json.loads(body), "status": {"set": "by the server"}}
+                self.objects[path] = {**yaml.safe_load(body), "status": {"set": "by the server"}}
             found = self.objects.get(path)
             return {"status": 200, "body": json.dumps(found)} if found else {"status": 404, "body": "not found"}
 

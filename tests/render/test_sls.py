@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 import yaml
+from hypothesis import HealthCheck, example, given, settings
+from hypothesis import strategies as st
 
 from k8s_core.model.request import RUNNER_ONLY, Options, Workflow
 
@@ -337,3 +339,48 @@ def test_a_minion_with_an_older_python_is_refused_before_it_is_synced(rendering,
         monkeypatch.setitem(one.opts["grains"], name, value)
     ((_, body),) = one.render("kubernetes_controller")[1].items()
     assert "Salt 3006.30 runs with Python 3.9 on controller-1, and this formula needs 3.10 or newer. Upgrade Salt" in str(body)
+
+
+AWKWARD = [
+    "team: a",
+    "😀\x7f\x85\u2028\u2029\ufeff\uffff",
+    "{{ a }} {% b %} {# c",
+    '1e-05,\n"a": NaN',
+    "a \\" * 2000,
+    "\x85" * 200,
+]
+VALUES = st.recursive(
+    st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False) | st.text() | st.sampled_from(AWKWARD),
+    lambda values: st.lists(values) | st.dictionaries(st.text() | st.sampled_from(AWKWARD), values),
+)
+
+
+@settings(derandomize=True, database=None, deadline=None, max_examples=40, suppress_health_check=list(HealthCheck))
+@given(name=st.text(), value=VALUES)
+@example(name="team: a", value={"ratio": 0.00001, "others": [1e22, -1e-7, 1.5e-9, float("-inf")]})
+@example(name="".join(AWKWARD), value={text: [text] for text in AWKWARD})
+def test_any_value_reaches_its_state(rendering, resolve, name, value):
+    document = {"kind": "Text", "metadata": {"name": name}, "spec": value}
+    minion = rendering()
+    minion.fake("k8s_config.load", return_value={**resolve(), "objects": {name: document}})
+    arguments = minion.render("kubernetes_controller.objects")[1][f"Text {name} is in the cluster"]["k8s_object.applied"]
+    assert {"name": name} in arguments
+    assert {"document": document} in arguments
+
+
+def test_names_and_directories_of_the_pillar_stay_text(rendering):
+    document = {"apiVersion": "example.com/v1", "kind": "Text", "metadata": {"name": "a"}, "spec": {"ratio": 0.00001}}
+    layer = {"objects": {"team: a": document}, "log_dir": "/var/log/a:", "apiserver": {"user": "no", "group": "null"}}
+    chunks, errors = rendering(layer).low("kubernetes_controller")
+    assert errors == []
+    by_name = {(chunk["state"], chunk["name"]): chunk for chunk in chunks}
+    assert by_name["k8s_object", "team: a"]["document"] == document
+    assert {("file", "/var/log/a:"), ("user", "no"), ("group", "null")} <= {*by_name}
+
+
+@pytest.mark.parametrize("text", AWKWARD, ids=range(len(AWKWARD)))
+def test_any_error_of_the_pillar_is_shown(rendering, text):
+    minion = rendering()
+    minion.fake("k8s_config.load", return_value={"errors": [text]})
+    (state,) = minion.render("kubernetes_controller.objects")[1].values()
+    assert {"comment": text} in state["test.configurable_test_state"]

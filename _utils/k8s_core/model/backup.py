@@ -128,17 +128,6 @@ def compress(block: bytes) -> bytes:
     return compressor.compress(block) + compressor.flush()
 
 
-def rclone_config(remotes: Mapping[str, Mapping[str, Any] | None]) -> str:
-    """Return ``backups:remotes`` as rclone's configuration file. It has credentials."""
-    lines = []
-    for name, options in remotes.items():
-        lines.append(f"[{name}]")
-        for option, value in (options or {}).items():
-            text = json.dumps(value) if isinstance(value, bool) else str(value).strip().replace("\r", "").replace("\n", "\\n")
-            lines += [f"{option} = {text}"] * (value is not None)
-    return "".join(f"{line}\n" for line in lines)
-
-
 def size(count: float) -> str:
     return f"{count / MIB:.1f} MiB" if count < 100 * MIB else f"{count / MIB:.0f} MiB"
 

@@ -2,6 +2,7 @@
 
 import difflib
 import json
+import shlex
 from collections.abc import Collection, Iterable
 from typing import Any
 
@@ -48,4 +49,4 @@ def override(name: str | dict[str, Any]) -> str:
 
 def once(rollout: dict[str, Any]) -> str:
     """Return the argument that gives one run other values below ``rollout``."""
-    return f"pillar='{json.dumps({'kubernetes_controller': {'rollout': rollout}})}'"
+    return f"pillar={shlex.quote(json.dumps({'kubernetes_controller': {'rollout': rollout}}))}"

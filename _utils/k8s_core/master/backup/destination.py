@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.step import Run
 from k8s_core.model import backup
+from k8s_core.model.formats import rclone
 from k8s_core.system import backups, files, run
 
 KEY = "kubernetes_controller:backups:destination"
@@ -25,7 +26,7 @@ class Destination:
         self._timeout_s = URGENT_S if urgent else TIMEOUT_S
         self.path = run.config["backups"]["destination"]
         declared = run.declaration.declared(run.request.cluster, run.request.pillar)  # the configuration has no credentials
-        self._config = backup.rclone_config(declared.get("backups", {}).get("remotes") or {})
+        self._config = rclone.config(declared.get("backups", {}).get("remotes") or {})
 
     def copies(self) -> list[backup.Copy]:
         sizes = self._sizes()

@@ -5,8 +5,6 @@ import re
 import tempfile
 import time
 
-import yaml
-
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, destination, keys, transfer
 from k8s_core.master.backup.destination import Destination
@@ -14,6 +12,7 @@ from k8s_core.master.step import Run
 from k8s_core.model import backup
 from k8s_core.model.backup import Contents, Copy
 from k8s_core.model.config.schema import API
+from k8s_core.model.formats import go_yaml
 from k8s_core.system import clock, files
 from k8s_core.system.pki import fingerprints
 
@@ -49,7 +48,7 @@ def prove(run: Run, source: str) -> str:
     run.cleanup.callback(catalog.remove, path)
     try:
         transfer.deliver(run, [node], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
-        files.write(path, yaml.safe_dump(document))
+        files.write(path, go_yaml.dump(document))
         transfer.deliver(run, [node], {**order, "what": "encryption"}, path)
         result = transfer.ask(run.transport, [node], "drill", order)[node]
     finally:

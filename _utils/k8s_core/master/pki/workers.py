@@ -11,13 +11,12 @@ import shlex
 from collections.abc import Collection
 from typing import Any
 
-import yaml
-
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, rotation
 from k8s_core.model import net
 from k8s_core.model.config import placeholders
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
+from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki import issue
@@ -178,4 +177,4 @@ def _target(address: str) -> str:
 
 
 def _text(content: Any) -> str:
-    return content if isinstance(content, str) else yaml.safe_dump(content, sort_keys=False, default_flow_style=None)
+    return content if isinstance(content, str) else go_yaml.dump(content, sort_keys=False, compact=True)

@@ -5,14 +5,13 @@ Much of a record was said by nodes, and nodes are not trusted: whatever is put i
 itself, and the page forbids scripts to the browser. All but ``write`` are plain functions.
 """
 
-import html
 import os
 from collections.abc import Iterable
 from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.report import changes, summary
-from k8s_core.master.report.terminal import printable
+from k8s_core.model.formats.html import Html, element
 from k8s_core.model.record import Progress, Record, TableRow
 from k8s_core.system.files import account
 from k8s_core.system.files import write as to_disk
@@ -20,7 +19,7 @@ from k8s_core.system.files import write as to_disk
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
 NOBODY_KNOWS = float("inf")  # the days of a certificate that cannot be read
 SOON_DAYS, LATER_DAYS = 14, 60  # a certificate is marked as urgent, or as one to think of
-LONGEST, MOST = 4000, 200  # characters of one text, and lines of one diff; the record has all of it
+MOST = 200  # lines of one diff; the record has all of it
 KINDS = {  # of a stretch of the time line, with its name in the legend
     "ready": "prepared, rehearsed",
     "turn": "waits for its turn",
@@ -61,26 +60,6 @@ td.days i{display:inline-block;width:.7rem;height:.7rem;margin-right:.4rem}
 @media(max-width:36rem){th{display:none}tr{display:block;padding:.2rem 0;border-bottom:1px solid var(--line)}
 td{display:inline-block;border:0;padding:0 .7rem 0 0}}
 """
-
-
-class Html(str):
-    """Text that is HTML already."""
-
-
-def element(name: str, *content: object, **attributes: object) -> Html:
-    """
-    Return an element of HTML. All that is not ``Html`` is escaped, attributes too.
-
-    name
-        Its name, for instance ``p``.
-    content
-        What is in it; None is nothing.
-    attributes
-        Its attributes; ``kind`` is its class.
-    """
-    named = "".join(f' {"class" if key == "kind" else key}="{_escaped(value)}"' for key, value in attributes.items())
-    inner = "".join(one if isinstance(one, Html) else _escaped(one) for one in content if one is not None)
-    return Html(f"<{name}{named}>{inner}</{name}>")
 
 
 def write(source: str, data: Record, path: str | None) -> str:
@@ -285,12 +264,6 @@ def _certificate(days: float, until: str, nodes: str, parts: dict[str, list[str]
         element("td", until, kind="until" if known else ""),
         element("td", element("span", nodes, kind="faint"), element("p", names)),
     )
-
-
-def _escaped(text: object) -> str:
-    """Return text for HTML without elements, attributes or characters that change the direction of text."""
-    said = str(text)
-    return html.escape(printable(said if len(said) <= LONGEST else f"{said[:LONGEST]} …"))
 
 
 def _number(value: object) -> float:

@@ -5,6 +5,7 @@ import posixpath
 from k8s_core.model import net
 from k8s_core.model.config.flags import as_text
 from k8s_core.model.config.sections import Shared
+from k8s_core.model.formats import systemd
 
 UNIT = "/etc/systemd/system/kubernetes-backup"
 KEYS, RCLONE = "backup-keys.tar", "backup-rclone.conf"  # in conf_dir: the master's part, and the remotes
@@ -35,16 +36,18 @@ def files(cfg: Shared, minion: str) -> dict[str, str]:
         "RCLONE_CONFIG": f"{cfg['conf_dir']}/{RCLONE}",
         "COMMAND": backups["command"],
     }
-    service = [f"Environment={_quoted(f'{name}={as_text(value)}')}" for name, value in environment.items()]
-    service += ["CPUWeight=20", "IOWeight=20", "OOMScoreAdjust=900", f"ExecStart=/bin/sh {cfg['conf_dir']}/backup.sh"]
-    head = "# Written by the formula kubernetes_controller.\n[Unit]\nDescription=Backup of etcd\n\n"
-    calendar = (
-        f"[Timer]\nOnCalendar={backups['schedule']}\nPersistent=true\nAccuracySec=1s\n\n[Install]\nWantedBy=timers.target\n"
-    )
+    service = [
+        ("Type", "oneshot"),
+        *(("Environment", systemd.literal(f"{name}={as_text(value)}")) for name, value in environment.items()),
+        *{"CPUWeight": 20, "IOWeight": 20, "OOMScoreAdjust": 900}.items(),
+        ("ExecStart", systemd.command(["/bin/sh", f"{cfg['conf_dir']}/backup.sh"])),
+    ]
+    timer = [("OnCalendar", backups["schedule"]), ("Persistent", "true"), ("AccuracySec", "1s")]
+    comment, head = "Written by the formula kubernetes_controller.", {"Unit": [("Description", "Backup of etcd")]}
     return {
         recipients_file: recipients(backups["recipients"]),
-        f"{UNIT}.service": f"{head}[Service]\nType=oneshot\n" + "\n".join(service) + "\n",
-        f"{UNIT}.timer": head + calendar,
+        f"{UNIT}.service": systemd.unit(comment, {**head, "Service": service}),
+        f"{UNIT}.timer": systemd.unit(comment, {**head, "Timer": timer, "Install": [("WantedBy", "timers.target")]}),
     }
 
 
@@ -55,10 +58,3 @@ def recipients(keys: list[str]) -> str:
 def key(turn: str) -> str:
     """Return the key in etcd that tells of the last backup, beside that of the turn."""
     return f"{posixpath.dirname(turn)}/backup"
-
-
-def _quoted(text: str) -> str:
-    """Return a word for a unit file: nothing in it means something to systemd."""
-    for plain, meant in (("\\", "\\\\"), ('"', '\\"'), ("\n", "\\n"), ("%", "%%")):
-        text = text.replace(plain, meant)
-    return f'"{text}"'

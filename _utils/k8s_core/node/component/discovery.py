@@ -9,6 +9,7 @@ from cryptography import x509
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import ApiRow
+from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
 from k8s_core.node.component import endpoint
 from k8s_core.system import files
@@ -50,7 +51,7 @@ def with_authorities(kubeconfig: str, bundle: str, former: str = "") -> str | No
         return None
     for cluster in outdated:
         cluster[FIELD] = base64.b64encode(bundle.encode()).decode()
-    return yaml.safe_dump(document) if outdated else None
+    return go_yaml.dump(document) if outdated else None
 
 
 def _subjects(bundle: str) -> set[x509.Name]:

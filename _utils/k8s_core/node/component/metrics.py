@@ -9,6 +9,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.config.schema import API
+from k8s_core.model.formats import prometheus
 from k8s_core.node.backup import scheduled
 from k8s_core.node.component import health, shared, space
 from k8s_core.node.generation import difference, disk, store
@@ -47,14 +48,10 @@ def text() -> str:
 
 def formatted(metrics: Iterable[Metric]) -> str:
     """Return metrics in the text format, those of a name together."""
-    metrics, lines = list(metrics), []
-    for name, description in HELP.items():
-        samples = [metric for metric in metrics if metric.name == name]
-        lines += [f"# HELP {PREFIX}_{name} {description}", f"# TYPE {PREFIX}_{name} gauge"] if samples else []
-        for metric in samples:
-            labels = ",".join(f'{label}="{_escaped(value)}"' for label, value in metric.labels.items())
-            lines.append(f"{PREFIX}_{name}{{{labels}}} {metric.value:.16g}" if labels else f"{PREFIX}_{name} {metric.value:.16g}")
-    return "\n".join([*lines, ""])
+    samples: dict[str, list[tuple[Mapping[str, str], float]]] = {name: [] for name in HELP}
+    for metric in metrics:
+        samples[metric.name].append((metric.labels, metric.value))
+    return "".join(prometheus.gauge(f"{PREFIX}_{name}", description, samples[name]) for name, description in HELP.items())
 
 
 def _collected() -> Iterable[Metric]:
@@ -104,7 +101,3 @@ def _changes(row: Row) -> dict[str, Any]:
     with suppress(CommandExecutionError, OSError):
         return difference.differences(row)
     return {"declared": "cannot be built yet"}
-
-
-def _escaped(value: str) -> str:
-    return value.replace("\\", "\\\\").replace('"', '\\"').replace("\n", "\\n")

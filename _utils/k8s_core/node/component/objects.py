@@ -7,6 +7,7 @@ from typing import Any
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import ApiRow
+from k8s_core.model.formats import go_yaml
 from k8s_core.node.component import endpoint
 from k8s_core.system import https
 
@@ -30,7 +31,9 @@ def differences(api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
 def apply(api: ApiRow, document: dict[str, Any]) -> None:
     """Apply ``document`` by server-side apply (https://kubernetes.io/docs/reference/using-api/server-side-apply/)."""
     path = f"{_path(api, document)}?fieldManager={schema.FORMULA}&force=true"
-    answer = endpoint.api(api, path, method="PATCH", body=json.dumps(document), content_type="application/apply-patch+yaml")
+    # Not JSON: the API server reads this as YAML, which refuses the surrogate pairs that JSON writes for an emoji.
+    body = go_yaml.dump(json.loads(json.dumps(document)))
+    answer = endpoint.api(api, path, method="PATCH", body=body, content_type="application/apply-patch+yaml")
     _checked(answer, document)
 
 

@@ -18,6 +18,7 @@ from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
 from k8s_core.model.etcd.types import Answers, FirstStart, Me, State, Survey
+from k8s_core.model.formats import systemd
 from k8s_core.model.status import MemberStatus
 from k8s_core.node.etcd import datadir, etcdctl, founding, membership, quota, survey
 from k8s_core.node.generation import disk
@@ -205,8 +206,8 @@ def allow_first_start(row: Row, directory: str, tell: Callable[[str], Any] = str
             tell(str(plan.before[0]))
             make(row, plan.before[0], cluster, directory)
     flags = {**row["first_start"], "initial-cluster": plan.initial_cluster, "initial-cluster-state": plan.state}
-    lines = [f"ETCD_{flag.upper().replace('-', '_')}={value}\n" for flag, value in sorted(flags.items())]
-    files.write(FIRST_START, "".join(lines))
+    variables = {f"ETCD_{flag.upper().replace('-', '_')}": str(value) for flag, value in sorted(flags.items())}
+    files.write(FIRST_START, systemd.environment_file(variables))
     return "found" if plan.state == "new" else "join"
 
 

@@ -11,7 +11,6 @@ import re
 import shutil
 import tempfile
 
-import yaml
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, suppress
@@ -19,6 +18,7 @@ from k8s_core.model import messages
 from k8s_core.model.config import sections
 from k8s_core.model.config.rows import Row
 from k8s_core.model.encryption import configuration
+from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.contents import public_part
 from k8s_core.node.generation import coming, disk, script
@@ -172,7 +172,7 @@ def _made_of(file: sections.File) -> list[str]:
 
 def _yaml(document: object) -> str:
     """Return a document as YAML, sorted; arguments of states arrive with dictionaries of Salt's own kind."""
-    return yaml.safe_dump(json.loads(json.dumps(document)), sort_keys=True)
+    return go_yaml.dump(json.loads(json.dumps(document)))
 
 
 def _kubeconfig(row: Row, name: str, asked: sections.Kubeconfig, mode: str) -> Files:

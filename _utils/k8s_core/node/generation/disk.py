@@ -14,6 +14,7 @@ from typing import Literal, NamedTuple, TypedDict
 from k8s_core.errors import suppress
 from k8s_core.model.config import releases
 from k8s_core.model.config.rows import Settings
+from k8s_core.model.formats import shell
 from k8s_core.node.generation import script
 from k8s_core.system import files
 
@@ -87,7 +88,7 @@ def with_flags(start: str, changed: Settings) -> str:
     head, _, command = start.partition("\nexec ")
     flags = {flag: value for flag, value in {**flags_in(start), **changed}.items() if value is not None}
     words = [shlex.split(command.splitlines()[0].removesuffix("\\"))[0], *script.arguments(flags)]
-    return f"{head}\nexec " + " \\\n  ".join(map(shlex.quote, words)) + "\n"
+    return f"{head}\n{shell.exec_command(words)}"
 
 
 def release(home: str, link: str = "live") -> str | None:

@@ -1,11 +1,11 @@
 """The text of a generation's ``start`` script and systemd unit."""
 
-import shlex
 from typing import Any
 
 from k8s_core.model.config import schema
 from k8s_core.model.config.flags import as_text
 from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.formats import shell, systemd
 
 SECRET_SOURCES = ("encryption", "kubeconfig", "pillar")
 
@@ -20,19 +20,17 @@ def start_script(row: Row, checksum: str) -> str:
     Return the text of a generation's ``start``: the exact binary and one flag per line. The binary's ``checksum`` is in it, so
     that the digest covers it.
     """
-    command = " \\\n  ".join(map(shlex.quote, [row["binary"], *arguments(row["settings"])]))
     secret = " ".join(sorted(name for name, file in row["files"].items() if set(file) & set(SECRET_SOURCES)))
     head = f"#!/bin/sh\n# {row['name']} {row['release']} sha256:{checksum}\n# never shown: {secret}\n"
-    return f"{head}exec {command}\n"
+    return head + shell.exec_command([row["binary"], *arguments(row["settings"])])
 
 
 def unit_text(unit: dict[str, dict[str, Any]]) -> str:
     """Return the text of a component's systemd unit. An option whose value is a list is written once per entry."""
-    lines = ["# Written by the formula kubernetes_controller; a copy of live/unit."]
     # Not the order of the dictionary: rendering an SLS sorts it, and the digest must not change.
-    for section in [section for section in (*schema.SECTIONS, "Slice", "Mount") if section in unit]:
-        lines += ["", f"[{section}]"]
-        for option, value in sorted(unit[section].items()):
-            for part in schema.listed(value):
-                lines.append(f"{option}={as_text(part)}")
-    return "\n".join(lines) + "\n"
+    sections = {
+        section: [(option, as_text(part)) for option, value in sorted(unit[section].items()) for part in schema.listed(value)]
+        for section in (*schema.SECTIONS, "Slice", "Mount")
+        if section in unit
+    }
+    return systemd.unit("Written by the formula kubernetes_controller; a copy of live/unit.\n", sections)

@@ -17,6 +17,7 @@ import yaml
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.formats import go_yaml
 from k8s_core.model.paths import holds
 from k8s_core.node.component import endpoint
 from k8s_core.node.generation import disk
@@ -150,4 +151,4 @@ def _rewrite(api: Row, path: str, document: dict[str, Any]) -> None:
     if holds(api["home"], path):
         with open(path, "r+", encoding="utf-8") as handle:
             handle.truncate()
-            handle.write(yaml.safe_dump(document))
+            handle.write(go_yaml.dump(document))

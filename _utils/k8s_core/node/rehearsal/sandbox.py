@@ -22,6 +22,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Row
+from k8s_core.model.formats import systemd
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.etcd import snapshot as etcd_snapshot
 from k8s_core.node.generation import disk, owners, script
@@ -226,20 +227,20 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
     """
     unit = copy.deepcopy(dict(row["unit"]))
     service = dict(unit["Service"])
-    binds, replaced = [f"{row['home']}:{row['stands_for']}"], list(row["directories"])
+    binds, replaced = [systemd.bind(row["home"], row["stands_for"])], list(row["directories"])
     if data:
         kept = disk.flags(row["home"])["data-dir"]
-        service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), f"{data}:{kept}"]
+        service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), systemd.bind(data, kept)]
         replaced = [path for path in replaced if path != kept]
     if environment:
-        ours = [f"ETCD_{flag.upper().replace('-', '_')}={value}" for flag, value in environment.items()]
+        ours = [systemd.literal(f"ETCD_{flag.upper().replace('-', '_')}={value}") for flag, value in environment.items()]
         service["Environment"] = [*schema.listed(service.get("Environment", [])), *ours]  # the last of a name counts
         service["EnvironmentFile"] = schema.listed(service.get("EnvironmentFile", []))[:-1]  # without that of a first start
     service |= {
         "BindReadOnlyPaths": [*schema.listed(service.get("BindReadOnlyPaths", [])), *binds],
         "TemporaryFileSystem": [
             *schema.listed(service.get("TemporaryFileSystem", [])),
-            *(f"{path}:mode=1777" for path in replaced),
+            *(systemd.temporary_file_system(path, "mode=1777") for path in replaced),
         ],
         # To systemd a path that is writable is not one that is replaced, too: what is live would be written to.
         "ReadWritePaths": [
@@ -281,7 +282,7 @@ def start_plain_etcd(row: Row, data: str) -> str:
     }
     service = {
         "Type": "notify",
-        "ExecStart": " ".join([etcd, *(f"--{flag}={value}" for flag, value in flags.items())]),
+        "ExecStart": systemd.command([etcd, *(f"--{flag}={value}" for flag, value in flags.items())]),
         "User": row["user"],
         "Group": row["group"],
         "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",

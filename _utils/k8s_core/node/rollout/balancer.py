@@ -20,6 +20,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.rows import Row
+from k8s_core.model.formats import keepalived
 from k8s_core.node.component import process, restart_lock, shared
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.generation import difference, disk, store
@@ -43,7 +44,12 @@ def contents(api: Row, words: dict[str, Any]) -> Files:
 
     Raises FormulaError if a template is missing or cannot be rendered.
     """
-    saltenv, values = pillar.saltenv(), {**words, "directory": f"{shared.home(api)}/live"}
+    saltenv, values = pillar.saltenv(), {**words, "directory": f"{shared.home(api)}/live", "keepalived_word": keepalived.word}
+    if match := keepalived.UNREADABLE.search(words["interface"]):
+        raise FormulaError(
+            f"kubernetes_controller:interface: keepalived cannot read a name with {match[0]!r}. Rename the interface. "
+            "Nothing was changed."
+        )
     texts = {shared.FACTS: json.dumps({key: words[key] for key in ("address", "port", "peers")}) + "\n"}
     for name in [name for program in CHECKS for name in (f"{program}.conf", _unit_file(program))]:
         template = __salt__["cp.get_file_str"](f"{TEMPLATES}/{name}", saltenv=saltenv)

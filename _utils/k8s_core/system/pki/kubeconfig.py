@@ -12,6 +12,7 @@ import yaml
 
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored
 from k8s_core.model import net
+from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
 from k8s_core.system.pki import issue, kept
@@ -51,7 +52,7 @@ def render(server: str, cluster: str, user: str, authority: str, certificate: st
         "contexts": [{"name": cluster, "context": {"cluster": cluster, "user": user}}],
         "current-context": cluster,
     }
-    return yaml.safe_dump(document, sort_keys=True, default_flow_style=False)
+    return go_yaml.dump(document)
 
 
 def from_references(

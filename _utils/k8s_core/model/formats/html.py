@@ -1,0 +1,23 @@
+"""HTML, in which all text is escaped unless it is an element itself."""
+
+import html
+
+LONGEST = 4000  # characters of one text
+
+
+class Html(str):
+    """Text that is HTML already."""
+
+
+def element(name: str, *content: object, **attributes: object) -> Html:
+    """Return an element. Content that is None is left out, and the attribute ``kind`` is written as ``class``."""
+    named = "".join(f' {"class" if key == "kind" else key}="{_escaped(value)}"' for key, value in attributes.items())
+    inner = "".join(part if isinstance(part, Html) else _escaped(part) for part in content if part is not None)
+    return Html(f"<{name}{named}>{inner}</{name}>")
+
+
+def _escaped(value: object) -> str:
+    """Return text without elements, attributes or invisible characters, which could change the direction of text."""
+    text = str(value)
+    text = text if len(text) <= LONGEST else f"{text[:LONGEST]} …"
+    return html.escape("".join(char if char in "\n\t" or char.isprintable() else "?" for char in text))

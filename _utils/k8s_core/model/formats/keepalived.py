@@ -1,0 +1,11 @@
+"""keepalived's configuration, which has quotes but no escapes. HAProxy's needs no writer: it gets only addresses and ports."""
+
+import re
+
+UNREADABLE = re.compile(r'["\x00-\x1f]')
+
+
+def word(text: str) -> str:
+    """Return one word, in quotes only if it needs them, with an underscore for each character that matches ``UNREADABLE``."""
+    text = UNREADABLE.sub("_", text)
+    return f'"{text}"' if re.search(r"[ #!]", text) else text

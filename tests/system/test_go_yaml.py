@@ -1,0 +1,67 @@
+"""Strings stay strings for Kubernetes' YAML library, which kubectl has. These tests need no lab."""
+
+import itertools
+import json
+import subprocess
+
+import pytest
+import yaml
+from hypothesis import example, given, settings
+from hypothesis import strategies as st
+
+from k8s_core.master.pki import workers
+from k8s_core.model.formats import go_yaml
+from k8s_core.system.pki import kubeconfig
+
+LOOKALIKES = [
+    *("08123", "1e5", "y", "N", "0o7", "1_000", "0X1F", "0B1", "-.5", "1e999", "2026-1-2", "12:30", "<<", "=", "~", "1.2.3"),
+    *(f"{sign}0X{number:X}" for sign in ("", "+", "-") for number in (2**63 - 1, 2**63, 2**63 + 1, 2**64 - 1, 2**64)),
+    *(".1_0e1_0", ".1__0", "0b-1", "0b+1", "0" + "9" * 400, "0x1p4", ".0x1", "+inf", "Infinity", "NaN"),
+]
+
+
+@pytest.fixture(scope="module")
+def read(real_binaries):
+    """Return a function: the ``data`` of a document as Go reads it."""
+
+    def data_of(text):
+        command = [
+            real_binaries["kubectl"],
+            "patch",
+            "--local",
+            "--kubeconfig=/dev/null",
+            "--type=merge",
+            "-p{}",
+            "-ojson",
+            "-f-",
+        ]
+        text = f"apiVersion: example.com/v1\nkind: Text\nmetadata: {{name: text}}\n{text}"
+        return json.loads(subprocess.run(command, input=text.encode(), stdout=subprocess.PIPE, check=True).stdout)["data"]
+
+    return data_of
+
+
+def test_exactly_the_strings_that_go_would_misread_are_written_differently(read):
+    texts = [*LOOKALIKES, *("".join(chars) for size in range(5) for chars in itertools.product("018_.+-eboX", repeat=size))]
+    before, after = yaml.safe_dump({"data": texts}), go_yaml.dump({"data": texts})
+    assert read(after) == texts
+    changed = [text for text, old, new in zip(texts, before.splitlines()[1:], after.splitlines()[1:], strict=True) if old != new]
+    assert changed == [text for text, value in zip(texts, read(before), strict=True) if value != text]
+
+
+@pytest.mark.parametrize("compact", [False, True])
+@settings(derandomize=True, database=None, deadline=None, max_examples=10)
+@given(st.lists(st.text() | st.text("\"'\\#:-?,[]{}&*!|>%@` \t\n\r\x85\u2028a"), min_size=30))
+@example([*LOOKALIKES, "😀" * 120, "a " * 2000, "\x7f\ufeff"])
+def test_any_text_survives_as_key_and_value(read, compact, texts):
+    data = {"pairs": {text: text for text in texts}, "list": texts, "ratio": 0.00001}
+    assert read(go_yaml.dump({"data": data}, compact=compact)) == data
+
+
+def test_names_survive_in_a_kubeconfig_and_in_the_files_of_a_worker(read, resolve):
+    files = workers.texts(resolve(node=None), "1e5", "10.8.0.201", "")
+    proxy = next(text for path, text in files.items() if path.endswith("/kube-proxy.yaml"))
+    config = kubeconfig.render("https://10.8.0.101:6443", "08123", "y", "/ca.crt", "/y.crt", "/y.key", embed=False)
+    proxy, config = (read("data:\n  " + text.replace("\n", "\n  ")) for text in (proxy, config))
+    assert proxy["hostnameOverride"] == "1e5"
+    assert config["contexts"] == [{"name": "08123", "context": {"cluster": "08123", "user": "y"}}]
