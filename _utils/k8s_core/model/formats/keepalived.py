@@ -2,10 +2,10 @@
 
 import re
 
-UNREADABLE = re.compile(r'["\x00-\x1f]')
+UNREADABLE = re.compile(r'["\x00-\x1f]|^[{}]$')  # a lone brace opens or closes a block, in quotes too
 
 
 def word(text: str) -> str:
     """Return one word, in quotes only if it needs them, with an underscore for each character that matches ``UNREADABLE``."""
     text = UNREADABLE.sub("_", text)
-    return f'"{text}"' if re.search(r"[ #!]", text) else text
+    return f'"{text}"' if re.search(r"[ #!{}]", text) else text
