@@ -16,7 +16,7 @@ import salt.config
 import salt.utils.yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model.config import clusters, notes, resolve
+from k8s_core.model.config import clusters, resolve
 from k8s_core.model.config.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.system import rendering
@@ -184,7 +184,7 @@ def _notes(defaults: dict[str, Any], declared: Any) -> Iterator[str]:
     arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
     for minion, address in cfg["controllers"].items():
         node = {"id": minion, "arch": arch, "interfaces": {cfg["interface"]: [address]}}
-        yield from notes.notes(resolve.resolve(defaults, declared, node), declared)
+        yield from resolve.resolve(defaults, declared, node)["notes"]
 
 
 def _misspellings(pillar: Mapping[str, Any], files: Sequence[Path]) -> Iterator[str]:

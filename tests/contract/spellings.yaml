@@ -40,7 +40,6 @@ flags:
 addresses:
   - cluster: {pod_cidr: "10.200.0.0/16,FD02::/56"}
   - cluster: {pod_cidr: "10.200.0.0/16,fd02:0:0::/56", service_cidr: "10.32.0.0/16,FD03:0000::/112"}
-  - cluster: {pod_cidr: 10.200.0.0/255.255.0.0}
   - cluster: {dns_ip: 10.96.0.10}
   - cluster: {domain: Cluster.Local}
   - endpoint: {host: K8s-API.Example.com}

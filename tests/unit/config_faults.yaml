@@ -205,7 +205,7 @@
 - {at: "cluster:service_cidr", pillar: {cluster: {service_cidr: 10.32.0.0/32}}, says: ["10.32.0.0/32 has 1 addresses", "at least 8"]}
 - {at: "rollout:gate:timeout_s", pillar: {rollout: {gate: {timeout_s: 0}}}, says: ["0, expected more than 0 seconds"]}
 - {at: "rollout:gate:interval_s", pillar: {rollout: {gate: {interval_s: 0}}}, says: ["0, expected more than 0 seconds"]}
-- {at: "rollout:gate:window_s", pillar: {rollout: {gate: {window_s: .nan}}}, says: ["nan, expected 0 or more seconds"]}
+- {at: "rollout:gate:window_s", pillar: {rollout: {gate: {window_s: .nan}}}, says: ["nan, which is no usable number"]}
 - {at: "rollout:turn:ttl_s", pillar: {rollout: {turn: {ttl_s: 0}}}, says: ["0, expected 1 or more seconds"]}
 - {at: "rollout:rehearsal:timeout_s", pillar: {rollout: {rehearsal: {timeout_s: 0}}}, says: ["0, expected more than 0 seconds"]}
 - {at: "rollout:keep_generations", pillar: {rollout: {keep_generations: 0}}, says: ["0, expected 1 or more."]}
@@ -249,7 +249,7 @@
 - {at: "scheduler:unit:Install", pillar: {scheduler: {unit: {Install: 5}}}, says: ["expected a dictionary, found 5"]}
 - {at: "unit:support", pillar: {unit: {support: x}}, says: ["no such key"]}
 - {at: "rollout:snapshots:directory", pillar: {rollout: {snapshots: {directory: backups}}}, says: ["'backups' is not an absolute path"]}
-- {at: "rollout:gate:window_s", pillar: {rollout: {gate: {window_s: .inf}}}, says: ["inf, expected 0 or more seconds"]}
+- {at: "rollout:gate:window_s", pillar: {rollout: {gate: {window_s: .inf}}}, says: ["inf, which is no usable number"]}
 - {at: "etcd:release_dir", pillar: {etcd: {release_dir: /opt/kubernetes}}, says: ["/opt/kubernetes is kubernetes_controller:release_dir already"]}
 - {at: "binaries:names", pillar: {binaries: {names: [kube-apiserver, kubectl, kubectl]}}, says: ["a name occurs twice"]}
 - {at: "endpoint:host", pillar: {endpoint: {host: "fd00::1"}}, ok: true}

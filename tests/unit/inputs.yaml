@@ -126,3 +126,5 @@
 - {typed: "objects: {mine: {apiVersion: v1, kind: ClusterRoleBinding, metadata: {name: 'system:kube-apiserver'}}}", error: ["objects:mine: has the same kind"]}
 - {typed: "backups: {remotes: {a: {type: s3, secret_access_key: 'a%(type)s'}}}", error: ["which rclone would replace"]}
 - {typed: 'unit: {Service: {Nice: "5\rUser=root"}}', error: ["cannot have a line break"]}
+- {typed: "scheduler: {settings: [{}]}", same: "{}"}
+- {typed: "scheduler: {settings: {v: .inf}}", error: ["no usable number"]}

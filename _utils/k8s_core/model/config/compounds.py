@@ -55,7 +55,7 @@ class UnitOption(Kind):
             return line
         if kinds.unquoted(value) or len(value) > 1 and not is_environment:
             raise self.mismatch(value)
-        variables = {name: kinds.plain(part) for name, part in kinds.pairs(value.items(), place).items()}
+        variables = {name: kinds.plain(part) for name, part in kinds.pairs(value.items()).items()}
         if not all(re.fullmatch(r"[\w/.-]+", name) for name in variables):
             raise Invalid("has a key that is not the name of a variable. Write NAME: VALUE, and quote a value that has a comma")
         return {name: self._variable(part) for name, part in variables.items()}

@@ -44,7 +44,7 @@ class Value(Kind):
         if advice := kinds.unquoted(value):
             raise Invalid(advice)
         if isinstance(value, Mapping):
-            entries = kinds.pairs(value.items(), place)
+            entries = kinds.pairs(value.items())
             if advice := next(filter(None, (kinds.missing_space(name, part) for name, part in entries.items())), ""):
                 raise Invalid(advice)
             return {self._part(name, flag): None if part is None else self._part(part, flag) for name, part in entries.items()}
@@ -86,13 +86,16 @@ class Flags(Table):
     def items(self, value: Any, place: Place) -> Iterator[tuple[Any, Any]]:
         if not isinstance(value, (Mapping, list, type(None))):
             raise self.mismatch(value)
-        listed = [pair for entry in value for pair in _pairs(entry, place)] if isinstance(value, list) else []
+        is_list = isinstance(value, list)
+        entries = (
+            [pair for entry in value for pair in _pairs(entry, place)] if is_list else kinds.pairs((value or {}).items()).items()
+        )
         given: dict[str, list[Any]] = {}
-        for name, part in listed or kinds.pairs(dict(value or {}).items(), place).items():
+        for name, part in entries:
             # A null keeps its name: `--profiling: null` has never removed the flag, and gets a note.
             given.setdefault(name if part is None else _name(name), []).append(part)
         for name, parts in given.items():
-            is_joined = listed and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS)
+            is_joined = is_list and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS)
             yield from [(name, parts)] if is_joined else ((name, part) for part in parts)
 
     def _entry(self, name: str, value: Any, place: Place) -> Any:
@@ -126,7 +129,7 @@ def _pairs(entry: Any, place: Place) -> Iterator[tuple[str, Any]]:
             raise Invalid(f"{entry['name']} has no value. Write one, or remove the entry")
         yield entry["name"], entry["value"]
     elif isinstance(entry, Mapping) and "value" not in entry and ("name" not in entry or place.path[0] == "etcd"):
-        yield from kinds.pairs(entry.items(), place).items()
+        yield from kinds.pairs(entry.items()).items()
     elif isinstance(entry, str) and (match := re.fullmatch(r"(-*[A-Za-z][\w.-]*)(?:(?:=| +)(.*))?", entry.strip(), re.S)):
         if match[2] is None and not entry.startswith("-"):
             raise Invalid(f"{kinds.outline(entry)} is no flag. Write --name=value, and quote an entry that has a comma")

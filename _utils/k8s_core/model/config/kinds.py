@@ -72,6 +72,8 @@ def plain(value: Any) -> Any:
         value = value.decode(errors="surrogateescape")
     if isinstance(value, str) and re.search("[\ud800-\udfff]", value):
         raise Invalid("is not text in UTF-8")
+    if isinstance(value, float) and not math.isfinite(value):
+        raise Invalid(f"YAML reads this as {value}, which is no usable number. Write another one, or quote it")
     if isinstance(value, (datetime.date, datetime.time)):
         return value.isoformat()
     if isinstance(value, int) and value.bit_length() > 64:
@@ -204,7 +206,7 @@ class Many(Kind):
         return {"anyOf": [{"type": "array", "items": item}, item, *joined, *[{"type": "null"}] * self.optional]}
 
 
-def pairs(items: Iterable[tuple[Any, Any]], place: Place) -> dict[str, Any]:
+def pairs(items: Iterable[tuple[Any, Any]]) -> dict[str, Any]:
     """Return a dictionary whose keys are texts. Raises Invalid if a key has two values, or YAML has lost its spelling."""
     result: dict[str, Any] = {}
     for key, value in items:
@@ -233,7 +235,7 @@ class Section(Kind):
     def parse(self, value: Any, place: Place) -> Any:
         if not isinstance(value, (Mapping, type(None))):
             raise self.mismatch(value)
-        return {key: self._entry(key, item, place) for key, item in pairs((value or {}).items(), place).items()}
+        return {key: self._entry(key, item, place) for key, item in pairs((value or {}).items()).items()}
 
     def _entry(self, key: str, value: Any, place: Place) -> Any:
         if key in self.keys:
@@ -305,7 +307,7 @@ class Table(Kind):
             yield from part.items()
 
     def parse(self, value: Any, place: Place) -> Any:
-        return {name: self._entry(name, item, place / name) for name, item in pairs(self.items(value, place), place).items()}
+        return {name: self._entry(name, item, place / name) for name, item in pairs(self.items(value, place)).items()}
 
     def _entry(self, name: str, value: Any, place: Place) -> Any:
         count = len(place.errors)
@@ -339,9 +341,7 @@ class Document(Kind):
     def parse(self, value: Any, place: Place) -> Any:
         self.check(value)
         if isinstance(value, Mapping):
-            return {key: ANY.read(item, place / key) for key, item in pairs(value.items(), place).items()}
-        if isinstance(value, float) and not math.isfinite(value):
-            raise Invalid(f"{value} is no number that Kubernetes can read. Quote it")
+            return {key: ANY.read(item, place / key) for key, item in pairs(value.items()).items()}
         return [ANY.read(item, place) for item in value] if isinstance(value, list) else value
 
     def json(self) -> Json:

@@ -226,7 +226,7 @@ NUMBERS = r"[0-9*][0-9*,./]*"
 CALENDAR = re.compile(  # systemd.time(7): a shorthand, or days of the week, date and time; then a time zone
     r"(?:minutely|hourly|daily|weekly|monthly|yearly|an+ually|quarterly|(?:semi|bi)-?an+ually|@[0-9]+"
     rf"|(?=.)(?:{DAYS}(?:(?:,|-|\.\.){DAYS})*,? *)?(?:{NUMBERS}(?:[-~]{NUMBERS}){{1,2}} *)?(?:{NUMBERS}(?::{NUMBERS}){{1,2}})?)"
-    r"(?: *(?<= )(?:[A-Za-z_]+/[\w/+-]+|(?-i:[A-Z][A-Za-z0-9+-]*)))?",
+    r"(?: *(?<= )(?:UTC|[A-Za-z_]+/[\w/+-]+|(?-i:[A-Z][A-Za-z0-9+-]*)))?",
     re.I,
 )
 
