@@ -614,3 +614,21 @@ def mirror():
 
         yield SimpleNamespace(files=files, asked=asked, row=row)
         server.shutdown()
+
+
+SAVED = {
+    "CRLF": lambda text: text.replace("\n", "\r\n").encode(),
+    "CR": lambda text: text.replace("\n", "\r").encode(),
+    "BOM": lambda text: text.encode("utf-8-sig"),
+    "UTF-16": lambda text: text.replace("\n", "\r\n").encode("utf-16"),
+    "UTF-16BE": lambda text: f"\ufeff{text}".encode("utf-16-be"),
+    "UTF-16 without BOM": lambda text: text.encode("utf-16-le"),
+    "UTF-32": lambda text: text.encode("utf-32"),
+    "Latin-1": lambda text: text.encode("latin-1"),
+}
+
+
+@pytest.fixture(params=SAVED)
+def saved(request):
+    """A function that returns the bytes of a text as some editor saves it."""
+    return SAVED[request.param]

@@ -2,6 +2,7 @@
 
 import base64
 import re
+import ssl
 from types import SimpleNamespace
 
 import pytest
@@ -10,8 +11,9 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from k8s_core.model.pki import pem
-from k8s_core.system.pki import issue, kubeconfig
+from k8s_core.master import eviction
+from k8s_core.model.pki import contents, pem
+from k8s_core.system.pki import expiry, issue, kubeconfig
 
 BOM = "\ufeff"
 FRONT_PROXY = {"pki": {"authorities": {"front-proxy": {"managed": False}}}}
@@ -55,6 +57,13 @@ def encrypted(key):
     private = serialization.load_pem_private_key(key.encode(), None)
     passphrase = serialization.BestAvailableEncryption(b"passphrase")
     return private.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.TraditionalOpenSSL, passphrase).decode()
+
+
+def patched(certificate, old, new):
+    """Return a certificate with other bytes in the place of the last ``old`` ones."""
+    before, _, after = ssl.PEM_cert_to_DER_cert(certificate).rpartition(old)
+    assert before
+    return ssl.DER_cert_to_PEM_cert(before + new + after)
 
 
 WITH_KEY = {
@@ -138,6 +147,81 @@ def test_clean_files_are_byte_identical(master, proxy, form):
     assert {name: master.share(f"front-proxy-{name}") for name in files} == {name: form(text) for name, text in files.items()}
 
 
+def test_files_are_read_however_they_were_saved(master, proxy, material, authorities, saved):
+    ca = authorities["kubernetes"]
+    files = {
+        "authorities/kubernetes-ca.crt": ca.crt,
+        "authorities/kubernetes-ca.key": ca.key,
+        "shared/service-account.key": material["service-account.key"],
+        "shared/service-account.pub": material["service-account.pub"],
+        "brought/front-proxy-ca.crt": proxy.ca.crt,
+        "brought/front-proxy-client.crt": proxy.client.crt,
+        "brought/front-proxy-client.key": proxy.client.key,
+    }
+    master.put({name: saved(f"{text}# für alle\n") for name, text in files.items()})
+    master.put({"shared/encryption-key1": saved(material["encryption-key1"].strip() + "\n")})
+    ret = master.apply(FRONT_PROXY)
+    assert ret.result, ret.comment
+    for name in set(files) - {"authorities/kubernetes-ca.key"}:
+        assert master.share(name.partition("/")[2]).replace("\r\n", "\n").partition("#")[0] == files[name]
+    assert master.share("encryption-key1").strip() == material["encryption-key1"].strip()
+    assert master.apply(FRONT_PROXY).changes == {}
+    assert "kubernetes-ca.crt" in expiry.ends(f"{master.root}/authorities")
+    assert eviction.by_hand(master.config(), "controller-1")[0].startswith("encryption-key1: ")
+
+
+def test_ca_rotates_however_it_was_saved(master, node, authorities, saved):
+    ca = authorities["kubernetes"]
+    master.put({"authorities/kubernetes-ca.crt": saved(ca.crt), "authorities/kubernetes-ca.key": saved(ca.key)})
+    master.apply()
+    for step, count in (("trust", 2), ("sign", 2), ("drop", 1)):
+        node.core["master.pki.rotation.advance"](master.config()["pki"], ["kubernetes"], step)
+        assert master.apply().result
+        assert len(pem.certificates(master.share("kubernetes-ca.crt"))) == count
+
+
+POLICY = "kind: Policy\nrules:\n  - users: [jürgen]\n"
+TOKENS = "token1,alice,1\ntoken2,bob,2\n"
+BLOCK = "-----BEGIN PRIVATE KEY-----\nAAAA\n-----END PRIVATE KEY-----\n"
+OWN = {"apiserver": {"files": {"own": {"pki": ["own"]}}}}
+
+
+def test_policy_arrives_or_its_encoding_is_named(master, saved):
+    data = saved(POLICY)
+    master.put({"brought/own": data})
+    ret = master.apply(OWN)
+    if data == POLICY.encode("latin-1"):
+        assert ret.comment.startswith(f"{master.root}/brought/own: line 3 is not UTF-8")
+    else:
+        assert yaml.safe_load(master.share("own")) == yaml.safe_load(POLICY)
+
+
+@pytest.mark.parametrize(
+    ("text", "clean"),
+    [
+        (BOM + TOKENS, TOKENS),
+        (TOKENS.replace("\n", "\r"), TOKENS),
+        (BOM + BLOCK + BOM + BLOCK, 2 * BLOCK),
+        (BLOCK.strip() + BLOCK, 2 * BLOCK),
+        (BLOCK.replace("\n", "\r"), BLOCK),
+    ],
+)
+def test_file_of_unknown_use_is_repaired(text, clean):
+    assert contents.select(text, ()) == clean
+
+
+@pytest.mark.parametrize(
+    "text", [BOM + POLICY, POLICY.replace("\n", "\r"), TOKENS.replace("\n", "\r\n"), "token\r", f"{BOM}Bag Attributes\n{BLOCK}"]
+)
+def test_file_of_unknown_use_that_go_reads_stays(text):
+    assert contents.select(text, ()) == text
+
+
+def test_malformed_extension_is_a_problem(proxy):
+    (problem,) = pem.problems(patched(proxy.ca.crt, b"\x1d\x13", b"\x1d\x11"), usage="serverAuth")
+    assert "malformed extension" in problem
+
+
 def test_chain_has_leaf_first_and_key_file_one_key(master, proxy):
     ca, client = proxy.ca, proxy.client
     master.put({"brought/controller-1/front-proxy-client.crt": ca.crt + ca.key + client.crt + client.key})
@@ -180,7 +264,18 @@ def test_own_material_is_judged_by_its_use(master, authorities, layer, stripped)
         ("front-proxy-client.crt", lambda proxy: "", "no PEM block"),
         ("front-proxy-client.key", lambda proxy: encrypted(proxy.client.key), "encrypted"),
         ("front-proxy-client.key", lambda proxy: proxy.client.crt, "found CERTIFICATE"),
+        ("front-proxy-ca.crt", lambda proxy: proxy.ca.crt.encode("utf-16")[:-1], "UTF-16"),
+        ("front-proxy-ca.crt", lambda proxy: ssl.PEM_cert_to_DER_cert(proxy.ca.crt), "DER"),
+        (
+            "front-proxy-ca.crt",
+            lambda proxy: patched(proxy.ca.crt, b"\xa0\x03\x02\x01\x02", b"\xa0\x03\x02\x01\x07"),
+            "not a PEM",
+        ),
+        ("front-proxy-client.crt", lambda proxy: patched(proxy.client.crt, b"client", b"clien\xff"), "not a PEM"),
+        ("front-proxy-ca.crt", lambda proxy: patched(proxy.ca.crt, b"\x1d\x13", b"\x1d\x11"), "malformed extension"),
         ("encryption-key1", lambda proxy: bytes(range(200, 232)), "base64"),
+        ("encryption-key1", lambda proxy: "a passphrase of 32 characters...", "base64"),
+        ("encryption-key1", lambda proxy: "0f" * 32, "32 bytes"),
     ],
 )
 def test_unusable_file_is_refused_first(master, proxy, material, helpers, name, content, cause):

@@ -68,12 +68,19 @@ def tar(members):
     return buffer.getvalue()
 
 
-def zipped(*contents):
+def zipped(*contents, names=("0.db", "1.db")):
     buffer = io.BytesIO()
     with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
-        for number, data in enumerate(contents):
-            archive.writestr(f"{number}.db", data)
+        for name, data in zip(names, contents, strict=False):
+            archive.writestr(name, data)
     return buffer.getvalue()
+
+
+def zip_with(offset, value):
+    """Return a zipped snapshot with another byte in its entry of the central directory."""
+    data = bytearray(zipped(SNAPSHOT))
+    data[data.rindex(b"PK\x01\x02") + offset] = value
+    return bytes(data)
 
 
 # As earlier releases wrote it.
@@ -128,6 +135,8 @@ KINDS = {
     "xz": lambda encrypt: lzma.compress(SNAPSHOT, preset=0),
     "bzip2": lambda encrypt: bz2.compress(SNAPSHOT),
     "zip": lambda encrypt: zipped(SNAPSHOT),
+    "zip of macOS": lambda encrypt: zipped(SNAPSHOT, b"attributes", names=("db", "__MACOSX/._db")),
+    "tar.xz": lambda encrypt: lzma.compress(tar({"etcd.db": SNAPSHOT}), preset=0),
     "tar.gz": lambda encrypt: gzip.compress(tar({"member/wal/0.wal": b"log", "./member/snap/db": DATABASE})),
     "age": lambda encrypt: encrypt(SNAPSHOT),
     "armored": lambda encrypt: encrypt(SNAPSHOT, "--armor"),
@@ -179,6 +188,12 @@ def test_set_truncated_between_members(read):
         (tar({"a.db": SNAPSHOT, "b.db": SNAPSHOT}), "2 snapshots"),
         (zipped(SNAPSHOT, SNAPSHOT), "2 files"),
         (b"\x28\xb5\x2f\xfd" + bytes(100), "zstd"),
+        (b"7z\xbc\xaf\x27\x1c" + bytes(100), "7-Zip"),
+        (gzip.compress(zipped(SNAPSHOT)), "packed with zip"),
+        (COMPRESSED[:60], "is incomplete"),
+        (zip_with(8, 1), "password"),
+        (zip_with(6, 255), "damaged"),  # needs version 25.5
+        (zip_with(46, 0), "damaged"),  # has no name
         (SNAPSHOT[:9000] + b"flipped" + SNAPSHOT[9007:], "damaged"),
         (tar({"etcd.db.gz": COMPRESSED, "facts.json": b"secret"}), "facts.json"),
     ],
@@ -200,6 +215,14 @@ def test_wrong_identity(read, identity, tmp_path):
     assert "no file" in refusal(read, data, identity=str(tmp_path / "missing"))
     assert "another key" in refusal(read, data, identity=new_identity(tmp_path / "other").path)
     assert "no private key" in refusal(read, data, identity=str(damaged))
+
+
+def test_identity_is_read_however_it_was_saved(read, identity, tmp_path, saved):
+    path = tmp_path / "saved"
+    path.write_bytes(saved(f"# signer: sha256-1\n# für alle\n  {Path(identity.path).read_text().strip()} \n"))
+    read(identity.encrypt(SNAPSHOT), identity=str(path))
+    assert read.staged() == SNAPSHOT
+    assert signing.trusted("", str(path), "") == {"sha256-1"}
 
 
 # -- signatures -------------------------------------------------------------------------------------------------------

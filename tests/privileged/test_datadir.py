@@ -232,7 +232,9 @@ def test_the_log_says_which_member_wrote_it(etcd, node):
     assert node.core["node.etcd.datadir.member"](row) is None
     directory = log(Path(row["settings"]["data-dir"]) / "member/wal")
     assert node.core["node.etcd.datadir.member"](row) == "cc4ac920d46ff089"
-    for text in (b"", b"\x04", b"\xff" * 64, bytes(64)):
+    # The metadata is a number; the id is a text; the metadata is cut off.
+    records = (b"\x08\x01\x18\x00", b"\x08\x01\x1a\x03\x0a\x01x", b"\x08\x01\x1a\x09\x08\x01")
+    for text in (b"", b"\x04", b"\xff" * 64, bytes(64), *(struct.pack("<Q", len(record)) + record for record in records)):
         (directory / "0000000000000001-0000000000000009.wal").write_bytes(text)
         assert node.core["node.etcd.datadir.member"](row) is None
 

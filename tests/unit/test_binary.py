@@ -70,20 +70,40 @@ def test_what_a_generation_runs_from_is_not_exchanged_for_another_file(binary, r
 
 @pytest.mark.parametrize(
     "published",
-    ["{sha512}", "{sha512}\n", "{sha256}  kubectl\n", "{sha256} *kubectl", "0000  other\n{sha512}  kubectl\n", "{SHA512}"],
+    [
+        *("{sha512}", "{sha512}\n", "{SHA512}", "sha256:{sha256}", "{sha256}  -", "SHA2-256(stdin)= {sha256}"),
+        *("{sha256}  kubectl\n", "{sha256} *kubectl", "{sha256}\tkubectl", "{sha256}  ./kubectl", "{sha256}  /tmp/out/kubectl"),
+        *("SHA256 (kubectl) = {sha256}", "SHA2-512(./kubectl)= {sha512}", "SHA512   {SHA512}   C:\\Downloads\\kubectl"),
+        "SHA256 hash of kubectl:\n{sha256}\nCertUtil: -hashfile command completed successfully.",
+        *(
+            "0000  other\n{sha512}  kubectl\n",
+            "{other}  arm64/kubectl\n{sha256}  kubectl",
+            "{other}  my-kubectl\n{sha256}  kubectl",
+        ),
+        *("SHA3-256 (kubectl) = {other}\nSHA256 (kubectl) = {sha256}", "# {other}  kubectl\n{sha256}  kubectl"),
+    ],
 )
 def test_published_sums_come_in_several_forms(binary, row, mirror, published):
     sums = {"sha512": digest(CONTENT), "sha256": digest(CONTENT, "sha256"), "SHA512": digest(CONTENT).upper()}
-    mirror.files["/kubectl.sha512"] = published.format(**sums).encode()
+    mirror.files["/kubectl.sha512"] = published.format(**sums, other="0" * 64).encode()
+    assert binary.install(row) == ["kubectl"]
+
+
+def test_published_sums_are_read_however_they_were_saved(binary, row, mirror, saved):
+    mirror.files["/kubectl.sha512"] = saved(f"{digest(CONTENT)}  kubectl\n# für alle\n")
     assert binary.install(row) == ["kubectl"]
 
 
 @pytest.mark.parametrize(
-    "pin", ["sha256:{sha256}", "sha512:{sha512}", "{sha256}", "{sha512}", "SHA256:{sha256}", " sha256:{sha256} "]
+    "pin",
+    [
+        *("sha256:{sha256}", "sha512:{sha512}", "{sha256}", "{sha512}", "SHA256:{sha256}", " sha256:{sha256} ", "{SHA512}"),
+        *("sha256={sha256}", "SHA-256: {sha256}", "{sha256}  kubectl\n", "SHA256 (kubectl) = {sha256}"),
+    ],
 )
 def test_a_pinned_sum_needs_no_published_one(binary, row, mirror, pin):
     del mirror.files["/kubectl.sha512"]
-    pin = pin.format(sha512=digest(CONTENT), sha256=digest(CONTENT, "sha256"))
+    pin = pin.format(sha512=digest(CONTENT), sha256=digest(CONTENT, "sha256"), SHA512=digest(CONTENT).upper())
     assert binary.install({**row, "checksum": pin}) == ["kubectl"]
     assert binary.missing({**row, "checksum": pin}) == {}
     assert mirror.asked == ["/kubectl"]
@@ -111,6 +131,9 @@ def test_a_pinned_sum_needs_no_published_one(binary, row, mirror, pin):
             ["has no checksum for kubectl", "Pin one in kubernetes_controller:binaries:checksums:kubectl"],
         ),
         ({"/kubectl.sha512": digest(CONTENT).encode() + b"  kubelet\n"}, {}, ["has no checksum for kubectl"]),
+        ({"/kubectl.sha512": b"s" * 64}, {}, ["has no checksum for kubectl"]),
+        ({"/kubectl.sha512": b"%064d  a/kubectl\n%064d  b/kubectl" % (1, 2)}, {}, ["has 2 different checksums for kubectl"]),
+        ({}, {"checksum": f"{1:064}\n{2:064}"}, ["is not a checksum"]),
         ({"/kubectl": None}, {}, ["kubernetes_controller:binaries:mirror: cannot fetch", "/kubectl: 404"]),
         ({"/kubectl.sha512": None}, {}, ["kubernetes_controller:binaries:mirror: cannot fetch", "/kubectl.sha512: 404"]),
         ({"/kubectl": ConnectionAbortedError}, {}, ["kubernetes_controller:binaries:mirror: ", "/kubectl broke off"]),

@@ -12,6 +12,7 @@ from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.errors import suppress
+from k8s_core.model import encoding
 
 SNAPSHOT, PILLAR, FACTS, PKI = "etcd.db.gz", "pillar.sls", "facts.json", "pki"  # in a backup
 KEYS, SIGNATURE = "master.tar.age", "master.json"  # in an encrypted one, in the place of PILLAR and PKI
@@ -42,7 +43,7 @@ class Contents:
 
     @property
     def texts(self) -> dict[str, str]:
-        return {path: file.data.decode(errors="replace") for path, file in self.pki.items()}
+        return {path: encoding.plain(file.data) for path, file in self.pki.items()}
 
 
 class Copy(TypedDict):

@@ -18,6 +18,7 @@ from collections.abc import Callable, Iterable
 from typing import Any
 
 from k8s_core.errors import log_ignored, suppress
+from k8s_core.model import encoding
 from k8s_core.model.paths import holds
 
 SCRATCH = ".new-"
@@ -103,11 +104,11 @@ def text(path: str) -> str:
     Return the content of a text file; "" if it cannot be read.
 
     path
-        Absolute path. Bytes that are not UTF-8 are replaced.
+        Absolute path. The file is decoded by ``encoding.plain``.
     """
     try:
-        with open(path, encoding="utf-8", errors="replace") as file:
-            return file.read()
+        with open(path, "rb") as file:
+            return encoding.plain(file.read())
     except OSError as exc:
         log_ignored(exc)
         return ""

@@ -15,7 +15,7 @@ import salt.utils.http
 import urllib3
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import messages
+from k8s_core.model import digests, messages
 from k8s_core.model.config.rows import Download
 from k8s_core.system import checksums, pillar
 from k8s_core.system.loader import __opts__, __salt__
@@ -26,7 +26,6 @@ MOST_MIB = 1024  # of one file: the largest that is published has some 100
 SUMS_MIB = 1
 WHOLE = 20  # a whole download may take this many times the limit for one answer
 PIECE = 1 << 16  # bytes that are read at once
-LENGTHS = {64: "sha256", 128: "sha512"}
 UNVERIFIED = "CERTIFICATE_VERIFY_FAILED"
 WAYS = {  # what requests says, and what helps
     UNVERIFIED: "Put the mirror's CA on each node, and its path into kubernetes_controller:binaries:ca",
@@ -37,12 +36,10 @@ WAYS = {  # what requests says, and what helps
 
 def pin(row: Download) -> tuple[str, str]:
     """Return algorithm and digest of a row's pinned checksum. Raises FormulaError if it is not one."""
-    text = row["checksum"].strip().lower()
-    digest = text.rpartition(":")[2]
-    algorithm = text.rpartition(":")[0] or LENGTHS.get(len(digest), "")
-    if LENGTHS.get(len(digest)) != algorithm or not set(digest) <= set("0123456789abcdef"):
+    entries = digests.parse(row["checksum"])
+    if len(entries) != 1:
         raise FormulaError(f"{row['checksum_key']}: {row['checksum']!r} is not a checksum, expected sha256:HEX or sha512:HEX.")
-    return algorithm, digest
+    return entries[0].algorithm, entries[0].digest
 
 
 def at_hand(row: Download) -> str | None:
@@ -84,24 +81,16 @@ def unreachable(row: Download) -> str | None:
     return None
 
 
-def text(row: Download, url: str) -> str:
-    """Return a small text of the mirror, such as a published checksum. Raises FormulaError."""
-    return b"".join(_parts(row, url, SUMS_MIB)).decode("utf-8", "replace")
-
-
 def published(row: Download) -> tuple[str, str]:
-    """
-    Return algorithm and digest that the mirror publishes for the file of a row: a bare digest, or lines ``DIGEST  NAME``.
-
-    Raises FormulaError if it publishes none.
-    """
-    sums = text(row, row["sums"])
-    wanted = os.path.basename(row["source"])
-    for line in sums.splitlines():
-        digest, _, name = line.strip().partition(" ")
-        if LENGTHS.get(len(digest)) and name.strip().lstrip("*") in ("", wanted):
-            return LENGTHS[len(digest)], digest.lower()
-    raise FormulaError(f"{row['sums']}: has no checksum for {wanted}. Pin one in {row['checksum_key']}.")
+    """Return algorithm and digest that the mirror publishes for the file of a row. Raises FormulaError unless there is one."""
+    entries = digests.of_file(digests.parse(b"".join(_parts(row, row["sums"], SUMS_MIB))), row["source"])
+    candidates = {entry.digest for entry in entries if entry.algorithm == entries[0].algorithm}
+    if len(candidates) != 1:
+        amount = f"{len(candidates)} different checksums" if candidates else "no checksum"
+        raise FormulaError(
+            f"{row['sums']}: has {amount} for {os.path.basename(row['source'])}. Pin one in {row['checksum_key']}."
+        )
+    return entries[0].algorithm, entries[0].digest
 
 
 def fetch(row: Download, path: str) -> None:

@@ -17,6 +17,8 @@ def fields(message: bytes) -> Iterator[tuple[int, Any]]:
         tag, at = _number(message, at)
         number, at = _number(message, at)
         if tag & 7 == 2:
+            if at + number > len(message):
+                raise ValueError("the protocol buffer is cut off")
             yield tag >> 3, message[at : at + number]
             at += number
         elif tag & 7:

@@ -9,9 +9,11 @@ from collections.abc import Iterator, Sequence
 from typing import IO
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import encoding
 from k8s_core.system import files
 
 MAGIC = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE")
+MAX_IDENTITY_BYTES = 1 << 24  # age reads no more
 MISSING = "age is not installed on this master. Install the package age, for instance with `apt-get install age`."
 
 
@@ -42,7 +44,10 @@ def decrypting(source: IO[bytes], identity: str, label: str) -> Iterator[IO[byte
         raise FormulaError(f"identity: {identity} is no file that the salt-master's user {files.account()} can read.")
     os.lseek(source.fileno(), 0, os.SEEK_SET)
     failure = f"{label} cannot be decrypted with {identity}"
-    with _running(["--decrypt", f"--identity={identity}"], failure, stdin=source, stdout=subprocess.PIPE) as process:
+    with (
+        _readable(identity) as (path, handles),
+        _running(["--decrypt", f"--identity={path}"], failure, source, subprocess.PIPE, handles) as process,
+    ):
         assert process.stdout
         with process.stdout:
             yield process.stdout
@@ -51,14 +56,30 @@ def decrypting(source: IO[bytes], identity: str, label: str) -> Iterator[IO[byte
 
 
 @contextlib.contextmanager
+def _readable(identity: str) -> Iterator[tuple[str, list[int]]]:
+    """Yield the path of an identity in a form that age reads, and the descriptors that it needs. No copy reaches a disk."""
+    with open(identity, "rb") as file:
+        data = file.read(MAX_IDENTITY_BYTES)
+    clean = "\n".join(map(str.strip, encoding.plain(data).split("\n"))).encode()
+    if clean == data or data.startswith(MAGIC):
+        yield identity, []
+        return
+    with open(os.memfd_create("identity"), "wb", buffering=0) as copy:
+        copy.write(clean)
+        yield f"/proc/self/fd/{copy.fileno()}", [copy.fileno()]
+
+
+@contextlib.contextmanager
 def _running(
-    arguments: list[str], failure: str, stdin: IO[bytes] | int, stdout: IO[bytes] | int
+    arguments: list[str], failure: str, stdin: IO[bytes] | int, stdout: IO[bytes] | int, handles: Sequence[int] = ()
 ) -> Iterator[subprocess.Popen[bytes]]:
     """If age fails, that is the cause of whatever the block raises."""
     if not is_installed():
         raise FormulaError(f"{failure}: {MISSING}")
     with tempfile.TemporaryFile() as errors:
-        process = subprocess.Popen(["age", *arguments], stdin=stdin, stdout=stdout, stderr=errors, start_new_session=True)
+        process = subprocess.Popen(
+            ["age", *arguments], stdin=stdin, stdout=stdout, stderr=errors, pass_fds=handles, start_new_session=True
+        )
         try:
             yield process
             process.wait()

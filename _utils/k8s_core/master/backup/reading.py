@@ -28,8 +28,20 @@ from k8s_core.model.pki import pem
 from k8s_core.system import backups, files
 
 DECOMPRESSORS = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
-UNSUPPORTED = {b"\x28\xb5\x2f\xfd": "zstd", b"\x04\x22\x4d\x18": "lz4", b"-----BEGIN PGP": "OpenPGP"}
-DAMAGE = (EOFError, tarfile.TarError, zlib.error, lzma.LZMAError, zipfile.BadZipFile, struct.error)
+UNSUPPORTED = {
+    b"\x28\xb5\x2f\xfd": "zstd",
+    b"\x04\x22\x4d\x18": "lz4",
+    b"7z\xbc\xaf": "7-Zip",
+    b"Rar!": "RAR",
+    b"PK\x03\x04": "zip",  # inside of something else: it cannot be read as a stream
+    b"-----BEGIN PGP": "OpenPGP",
+    b"Salted__": "openssl enc",
+}
+# tarfile and zipfile also let built-in exceptions through, for the numbers, names and versions in their headers.
+DAMAGE = (
+    *(EOFError, tarfile.TarError, zlib.error, lzma.LZMAError, zipfile.BadZipFile, struct.error),
+    *(ValueError, IndexError, OverflowError, NotImplementedError, RecursionError),
+)
 BOLT_MAGIC = {b"\xed\xda\x0c\xed": "<", b"\xed\x0c\xda\xed": ">"}  # with the byte order, at byte 16 of a database
 HASH_BYTES, SECTOR = 32, 512  # etcd appends the SHA-256 to a snapshot, and knows it by the size that is left over
 MAX_LAYERS = 4
@@ -103,12 +115,13 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
 
 
 def _unzipped(archive: zipfile.ZipFile, label: str) -> IO[bytes]:
-    entries = [entry for entry in archive.infolist() if not entry.is_dir()]
+    entries = [entry for entry in archive.infolist() if not entry.is_dir() and not entry.filename.startswith("__MACOSX/")]
+    if len(entries) != 1:
+        raise FormulaError(f"{label} is a zip archive with {len(entries)} files. Unpack it, and name the snapshot.")
     try:
-        (entry,) = entries
-        return archive.open(entry)
-    except (ValueError, RuntimeError) as exc:  # also a password, or an unknown method
-        raise FormulaError(f"{label} is a zip archive with {len(entries)} files. Unpack it, and name the snapshot.") from exc
+        return archive.open(entries[0])
+    except RuntimeError as exc:
+        raise FormulaError(f"{label} is a zip archive with a password or an unknown compression. Unpack it first.") from exc
 
 
 def _decompressed(stream: Stream, label: str) -> Stream:

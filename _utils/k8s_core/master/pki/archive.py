@@ -17,6 +17,7 @@ from collections.abc import Callable, Sequence
 from salt.exceptions import SaltInvocationError
 
 from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model import encoding
 from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directories, now, read, sweep
@@ -175,7 +176,7 @@ def _witness(directory: str, name: str) -> str | None:
 
 def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | None] | None = None) -> str | None:
     """Return why ``text`` cannot be the file ``name``, or None. The text itself is never in the answer."""
-    witness = _witness(directory, name)
+    text, witness = encoding.plain(text), _witness(directory, name)
     if not name.endswith((".key", ".crt", ".pub")):
         try:
             if not base64.b64decode(text.strip(), validate=True):
@@ -185,12 +186,12 @@ def _misfit(directory: str, name: str, text: str, live: Callable[[str], bool | N
             return "not an encryption key (base64)"
         if live and (in_use := live(text)) is not None:
             return None if in_use else "another key than the controllers use under this name"
-        return f"another key than {witness}" if witness and read(witness).strip() != text.strip() else None
+        return f"another key than {witness}" if witness and encoding.plain(read(witness)).strip() != text.strip() else None
     if name.endswith(".key") and (problem := pem.key_problem(text)):
         return problem
     keys = list(dict.fromkeys(pem.public_keys(text)))
     if len(keys) != 1:
         return f"expected one key or certificate, found {len(keys)}"
-    if witness and keys != pem.public_keys(read(witness))[:1]:
+    if witness and keys != pem.public_keys(encoding.plain(read(witness)))[:1]:
         return f"it does not belong to {witness}"
     return None

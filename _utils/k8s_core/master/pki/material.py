@@ -360,7 +360,7 @@ def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:
 def read(path: str, row: Delivery) -> str:
     """Return what may be handed out of a source of ``row``. Raises FormulaError with path and cause."""
     kinds = tuple(row.get("kinds", ()))
-    text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM")
+    text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM" if kinds else "")
     try:
         return contents.select(text, kinds)
     except FormulaError as exc:
@@ -458,8 +458,8 @@ def _is_brought(pki: Pki, path: str) -> bool:
     """Tell whether a file is the copy of one of its name in ``brought/``, or in a directory there."""
     name, brought = glob.escape(os.path.basename(path)), glob.escape(f"{pki['directory']}/brought")
     places = [*glob.iglob(f"{brought}/{name}"), *glob.iglob(f"{brought}/*/{name}")]
-    copy = issue.read_text(path)
-    texts = [issue.read_text(place) for place in places if os.path.isfile(place)]
+    copy = files.text(path)
+    texts = [files.text(place) for place in places if os.path.isfile(place)]
     return any({*contents.blocks(copy)} <= {*contents.blocks(text)} if contents.blocks(copy) else text == copy for text in texts)
 
 

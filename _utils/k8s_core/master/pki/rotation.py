@@ -14,6 +14,7 @@ import yaml
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.master.pki import archive
+from k8s_core.model import encoding
 from k8s_core.model.config.rows import Pki
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.pairs import SERVICE_ACCOUNT, Paths, managed, paths_of
@@ -508,8 +509,7 @@ def _keys(path: str) -> list[str] | None:
 
 def _text(path: str) -> str | None:
     try:
-        with open(path, encoding="utf-8", newline="") as handle:
-            return handle.read()
+        return encoding.plain(issue.read_text(path, ""))
     except FileNotFoundError as exc:
         log_ignored(exc)
         return None

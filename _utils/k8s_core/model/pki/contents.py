@@ -4,25 +4,29 @@ Select from a PEM file what belongs in it, in a form that Go's ``encoding/pem`` 
 A file that needs no repair is returned byte for byte, since any other text would restart the components that use it.
 """
 
+import base64
 import functools
 import re
 from collections.abc import Collection
 from typing import NamedTuple
 
+import yaml
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric.types import PrivateKeyTypes
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.certificates import AUTHORITY, CERTIFICATE, PRIVATE_KEY, PUBLIC_KEY, SECRET, SERVER_AUTHORITY
+from k8s_core.model.encoding import BOM, plain
 from k8s_core.model.pki import pem
 
-BOM = "\ufeff"
 # Not behind other text on its line: that is a comment.
 BEGIN = r"(?:^|(?<=-----))[ \t]*-----BEGIN "
 BLOCK = re.compile(BEGIN + r"([A-Z0-9 ]+)-----((?:(?!-----).)*)-----END \1-----", re.M | re.S)
 WELL_FORMED = re.compile(r"^-----BEGIN ([A-Z0-9 ]+)-----[ \t]*\r?\n(?:(?!-----).)*\n-----END \1-----[ \t]*\r?$", re.M | re.S)
 KEY_MATERIAL = re.compile(r"PRIVATE KEY|Private-Key")  # the second is of `openssl pkey -text`
+JOINT = re.compile(r"^(-----END [A-Z0-9 ]+-----)(?=-----BEGIN )", re.M)
+SECRET_BYTES = (16, 24, 32)  # of AES; secretbox takes the last
 
 
 class Block(NamedTuple):
@@ -39,7 +43,7 @@ class Block(NamedTuple):
 def blocks(text: str) -> list[Block]:
     """Return the blocks of a text, whatever its line breaks and byte order marks."""
     result = []
-    for label, body in BLOCK.findall(_plain(text)):
+    for label, body in BLOCK.findall(plain(text)):
         name, lines = label.removeprefix("X509 "), "".join(f"{line.strip()}\n" for line in body.strip().splitlines())
         result.append(Block(name, f"-----BEGIN {name}-----\n{lines}-----END {name}-----\n"))
     return result
@@ -70,14 +74,14 @@ def select(text: str, kinds: tuple[str, ...]) -> str:
     Return what belongs in a file.
 
     kinds
-        What the file is used as (``config.certificates.kinds``). Without any, the text is returned as it is.
+        What the file is used as (``config.certificates.kinds``). Without any, it is only ``repaired``.
 
     Raises FormulaError with the cause, which never quotes the text, if something is missing or damaged.
     """
     if not kinds or SECRET in kinds:
-        return text.removeprefix(BOM) if kinds else text
+        return _secret(text) if kinds else repaired(text)
     parsed, selected = blocks(text), []
-    if re.search(BEGIN + "(CERTIFICATE|PUBLIC KEY)", BLOCK.sub("", _plain(text)), re.M):
+    if re.search(BEGIN + "(CERTIFICATE|PUBLIC KEY)", BLOCK.sub("", plain(text)), re.M):
         raise FormulaError("a PEM block has no matching END line; the file is incomplete")
     if {AUTHORITY, SERVER_AUTHORITY, CERTIFICATE} & {*kinds}:
         selected += _certificates(parsed, kinds)
@@ -88,6 +92,22 @@ def select(text: str, kinds: tuple[str, ...]) -> str:
         private_key(key.text)
         selected += [block for block in parsed if block == key or block.label == "EC PARAMETERS"]
     return _render(text, parsed, selected)
+
+
+def repaired(text: str) -> str:
+    """
+    Return a file of unknown use without what Go would misread: a byte order mark, CR alone as the line break, and PEM blocks
+    that share a line. Its YAML reader takes the first two, and all its readers take CRLF, so these stay.
+    """
+    result = text.replace(f"{BOM}-----BEGIN ", "-----BEGIN ") if "-----BEGIN " in text else text.removeprefix(BOM)
+    if "\r" in result.rstrip() and "\n" not in result.rstrip():
+        result = plain(result)
+    result = JOINT.sub(r"\1\n", result)
+    if result != text:
+        with suppress(yaml.YAMLError, RecursionError):
+            if isinstance(next(yaml.compose_all(text, yaml.SafeLoader), None), yaml.MappingNode):
+                return text
+    return result
 
 
 def private_key(text: str) -> PrivateKeyTypes:
@@ -104,6 +124,13 @@ def is_authority(certificate: x509.Certificate) -> bool:
     """Tell whether Go's ``crypto/x509`` accepts a certificate as the issuer of others."""
     constraints, usage = (pem.extension(certificate, kind) for kind in (x509.BasicConstraints, x509.KeyUsage))
     return (constraints.ca if constraints else certificate.version == x509.Version.v1) and (not usage or usage.key_cert_sign)
+
+
+def _secret(text: str) -> str:
+    with suppress(ValueError):
+        if len(base64.b64decode(plain(text).strip().replace("\n", ""), validate=True)) in SECRET_BYTES:
+            return text.removeprefix(BOM)
+    raise FormulaError("expected an encryption key of 32 bytes in base64 (AES also takes 16 or 24)")
 
 
 def _certificates(parsed: list[Block], kinds: Collection[str]) -> list[Block]:
@@ -153,11 +180,7 @@ def _missing(what: str, parsed: list[Block]) -> FormulaError:
     return FormulaError(f"expected a PEM {what}, found {labels or 'no PEM block'}")
 
 
-def _plain(text: str) -> str:
-    return text.replace(BOM, "").replace("\r\n", "\n").replace("\r", "\n")
-
-
 def _render(text: str, parsed: list[Block], selected: list[Block]) -> str:
     readable = [match[1] for match in WELL_FORMED.finditer(text) if BOM not in match[0]] == [block.label for block in parsed]
-    stray_key = has_private_key(BLOCK.sub("", _plain(text))) and not any(block.is_private for block in selected)
+    stray_key = has_private_key(BLOCK.sub("", plain(text))) and not any(block.is_private for block in selected)
     return text if selected == parsed and readable and not stray_key else "".join(block.text for block in selected)

@@ -14,10 +14,12 @@ from cryptography.x509.oid import ExtendedKeyUsageOID
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import net
 
-BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----.*?-----END [A-Z ]+-----", re.S)
+BLOCK = re.compile(r"-----BEGIN [A-Z ]+-----(?:(?!-----).)*-----END [A-Z ]+-----", re.S)
 # At the beginning of a line: inside a YAML or JSON document a PEM block is a value, quoted or indented.
 FIRST = re.compile(r"^-----BEGIN (?:X509 )?CERTIFICATE-----", re.M)
 UNREADABLE = (ValueError, TypeError, UnsupportedAlgorithm)  # of a curve that cryptography does not know, too
+# cryptography parses names and extensions only when they are asked for.
+MALFORMED = (ValueError, TypeError, KeyError, x509.InvalidVersion, x509.DuplicateExtension, x509.UnsupportedGeneralNameType)
 STAND_IN = "# stands for one that is yet to be made; names: "  # the first line of such a text
 USAGES = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH, "clientAuth": ExtendedKeyUsageOID.CLIENT_AUTH}
 
@@ -111,7 +113,7 @@ def problems(
         Moment to judge the dates at (aware datetime, default the present).
     """
     try:
-        chain = certificates(certificate)
+        chain, names = certificates(certificate), valid_for(certificate)
     except FormulaError as exc:
         return [str(exc)]
     leaf, errors = chain[0], []
@@ -126,7 +128,6 @@ def problems(
         errors += _authority_problems(chain, authority, now)
     if usage:
         errors += _usage_problems(leaf, usage)
-    names = valid_for(certificate)
     for san in sans or []:
         if san and not _covers(names, san):
             errors.append(f"it is not valid for {san} (it has {_listed(names) or 'no names'})")
@@ -223,7 +224,7 @@ def public_keys(text: str) -> list[str]:
                 key = serialization.load_pem_private_key(block.encode(), password=None).public_key()
             else:
                 key = serialization.load_pem_public_key(block.encode())
-        except UNREADABLE as exc:
+        except (*UNREADABLE, *MALFORMED) as exc:
             log_ignored(exc)
             continue
         fingerprints.append(hashlib.sha256(public_bytes(key)).hexdigest())
@@ -283,17 +284,21 @@ def certificates(text: str) -> list[x509.Certificate]:
     try:
         chain = x509.load_pem_x509_certificates(text.encode())
         for certificate in chain:
-            certificate.public_key()
+            _ = certificate.public_key(), certificate.subject, certificate.issuer
+            _ = certificate.not_valid_before_utc, certificate.not_valid_after_utc
     except UnsupportedAlgorithm as exc:
         raise FormulaError(f"its key is of a kind that nothing here can read ({exc}); expected RSA, or EC P-256") from exc
-    except ValueError as exc:
+    except MALFORMED as exc:
         raise FormulaError("it is not a PEM certificate") from exc
     return chain
 
 
 def extension(certificate: x509.Certificate | x509.CertificateSigningRequest, kind: type[Any]) -> Any:
     """Return the value of an extension by its class, such as ``x509.ExtendedKeyUsage``; [] without one."""
-    return next((entry.value for entry in certificate.extensions if isinstance(entry.value, kind)), [])
+    try:
+        return next((entry.value for entry in certificate.extensions if isinstance(entry.value, kind)), [])
+    except MALFORMED as exc:
+        raise FormulaError(f"{certificate.subject.rfc4514_string()} has a malformed extension") from exc
 
 
 def _described(certificate: x509.Certificate) -> str:

@@ -150,6 +150,8 @@ def _metadata(head: bytes) -> int | None:
         if not size or at + size > len(head):
             return None
         if record.get(1) == METADATA:
-            return dict(protobuf.fields(record.get(3, b""))).get(1)
+            data = record.get(3)
+            member_id = dict(protobuf.fields(data)).get(1) if isinstance(data, bytes) else None
+            return member_id if isinstance(member_id, int) else None
         at += size + padding
     return None

@@ -11,6 +11,7 @@ import hashlib
 import os
 from collections.abc import Iterator, Mapping
 
+from k8s_core.model import encoding
 from k8s_core.model.config.rows import Pki
 from k8s_core.model.pki import contents, pairs, pem
 from k8s_core.model.pki.pairs import InUse
@@ -25,7 +26,7 @@ Reports = Mapping[str, InUse]  # by minion
 
 def of_secret(secret: str) -> str:
     """Return the fingerprint of an encryption key. The label makes it useless to anyone who knows another hash of that key."""
-    return hashlib.sha256(f"kubernetes_controller encryption key\0{secret.lstrip(contents.BOM).strip()}".encode()).hexdigest()
+    return hashlib.sha256(f"kubernetes_controller encryption key\0{encoding.plain(secret).strip()}".encode()).hexdigest()
 
 
 def of_public_keys(text: str) -> set[str]:

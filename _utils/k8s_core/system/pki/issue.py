@@ -12,6 +12,7 @@ from cryptography.hazmat.primitives.asymmetric.types import CertificateIssuerPri
 from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError
+from k8s_core.model import encoding
 from k8s_core.model.config.rows import Certificate, Pki
 from k8s_core.model.config.sections import KeyType, Usage
 from k8s_core.model.pki import contents, pem
@@ -168,15 +169,18 @@ def new_key(pki: KeyType) -> str:
         key = ec.generate_private_key(CURVES[pki["key_size_bits"]])
     else:
         key = rsa.generate_private_key(public_exponent=65537, key_size=pki["key_size_bits"])
-    encoding, form = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
-    return key.private_bytes(encoding, form, serialization.NoEncryption()).decode()
+    return key.private_bytes(serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()).decode()
 
 
 def read_text(path: str, expected: str = "PEM") -> str:
+    """``expected`` says what belongs there in place of a binary file; "" for any text."""
+    with open(path, "rb") as handle:
+        data = handle.read()
     try:
-        with open(path, encoding="utf-8", newline="") as handle:
-            return handle.read()
-    except UnicodeDecodeError:
+        return encoding.decode(data)
+    except FormulaError as exc:
+        if not expected or encoding.PEM.search(encoding.plain(data)):
+            raise FormulaError(f"{path}: {exc}.") from None
         raise FormulaError(f"{path}: not a text{' (DER?)' * (expected == 'PEM')}. Put {expected} there.") from None
 
 
@@ -189,10 +193,12 @@ def read_key(path: str) -> Private:
 
 
 def read_certificate(path: str) -> x509.Certificate:
+    """Return the first certificate of a file."""
+    first = next((block.text for block in contents.blocks(read_text(path)) if block.label == "CERTIFICATE"), "")
     try:
-        return x509.load_pem_x509_certificate(contents.without_private_keys(read_text(path)).encode())
-    except ValueError as exc:
-        raise FormulaError(f"{path}: not a PEM certificate. Restore it from a backup.") from exc
+        return pem.certificates(first)[0]
+    except FormulaError as exc:
+        raise FormulaError(f"{path}: {str(exc).removeprefix('it is ')}. Restore it from a backup.") from exc
 
 
 def is_pair(key: str, certificate: str) -> bool:
@@ -205,8 +211,7 @@ def pem_of(certificate: x509.Certificate) -> str:
 
 
 def public_pem(key: Private) -> str:
-    encoding, form = serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo
-    return key.public_key().public_bytes(encoding, form).decode()
+    return key.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo).decode()
 
 
 def _sign(builder: x509.CertificateBuilder, key: Private) -> str:
