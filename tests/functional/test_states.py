@@ -939,8 +939,8 @@ def test_a_key_that_was_brought_is_never_made_anew(node, apply, testmode, pki, t
     ("texts", "says"),
     [
         ({}, None),
-        ({"controller-1/encryption-key1": "one\n"}, None),
-        ({"controller-1/encryption-key1": "two"}, "encryption: encryption-key1 is not the same key on all controllers"),
+        ({"controller-1/encryption-key1": "A" * 32 + "\n"}, None),
+        ({"controller-1/encryption-key1": "B" * 32}, "encryption: encryption-key1 is not the same key on all controllers"),
         ({"controller-2/service-account.key": 1}, "service_account: controller-1, controller-2 would refuse the tokens"),
         ({"controller-2/service-account.key": 1, "controller-2/service-account.pub": 1}, "service_account: controller-1 would"),
         ({"controller-2/service-account.key": 1, "service-account.pub": 2}, None),
@@ -960,7 +960,7 @@ def test_keys_that_the_other_controllers_do_not_know_are_refused_before_anything
     """In a first rollout all preflights can end before one API server serves: all was green, and tokens were refused."""
     first, second = new_authority("one"), new_authority("two")
     forms = {".key": [first.key, second.key], ".pub": [first.crt, second.crt, first.crt + second.crt]}
-    common = {"encryption-key1": "one", "service-account.key": 0, "service-account.pub": 0}
+    common = {"encryption-key1": "A" * 32, "service-account.key": 0, "service-account.pub": 0}
     for name, text in {**common, **texts}.items():
         path = tmp_path / "pki/brought" / name
         path.parent.mkdir(parents=True, exist_ok=True)

@@ -105,6 +105,7 @@ def test_the_certificate_is_renewed_and_the_ca_exchanged_with_those_of_the_contr
     [
         ({"name": "../controller-1"}, "'../controller-1' cannot be the name of a node"),
         ({"address": "worker-1"}, "worker-1: 'worker-1' is not an IP address."),
+        ({"server": "k8s.example.com:6443"}, "https://"),
     ],
 )
 def test_what_is_no_node_gets_nothing(master, config, made, helpers, worker, says):

@@ -17,7 +17,7 @@ from cryptography import x509
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.pki import archive, links, rotation, workers
-from k8s_core.model import bootstrap, messages
+from k8s_core.model import arguments, bootstrap, messages
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
@@ -101,6 +101,10 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
 
     Returns and raises what ``differences`` does. ``make`` renews the certificate later on.
     """
+    try:
+        server = server and arguments.https_url(server)
+    except ValueError as exc:
+        raise FormulaError(f"server: expected {exc}, found {server!r}.") from None
     pki, texts = cfg["pki"], workers.texts(cfg, worker, address, server)
     row, authorities = workers.certificate(pki, worker, [f"DNS:{worker}", f"IP:{address}"]), workers.authorities(pki, worker)
     if not os.path.exists(authorities[0]["sources"][0]):

@@ -509,7 +509,8 @@ def _keys(path: str) -> list[str] | None:
 
 def _text(path: str) -> str | None:
     try:
-        return encoding.plain(issue.read_text(path, ""))
+        with open(path, "rb") as handle:
+            return encoding.plain(handle.read())
     except FileNotFoundError as exc:
         log_ignored(exc)
         return None

@@ -15,7 +15,7 @@ from k8s_core.node.preflight.dry_run import Flag, Known
 from k8s_core.system import confined
 
 FLAG = re.compile(r"^ {2,6}(?:-\w, )?--([a-z0-9][\w.-]*)(?: (\S+))?(?: {2,}(.*))?$")
-GATE = re.compile(r"(\w+)=(?:true\|false|false\|true) \((\w+) - default=(true|false)\)")
+GATE = re.compile(r"\b(\w+)=(?:true\|false|false\|true) \((\w+) - default=(true|false)\)")
 PLUGINS = re.compile(r"Comma-delimited list of admission plugins: ([\w, ]+)\.")
 DEPRECATED = re.compile(r"^DEPRECATED:?\s*|\bDeprecated in v")
 ADMISSION = ("enable-admission-plugins", "disable-admission-plugins")
