@@ -17,7 +17,7 @@ from cryptography import x509
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.pki import archive, links, rotation, workers
-from k8s_core.model import bootstrap, messages
+from k8s_core.model import arguments, bootstrap, messages
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
 from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
@@ -101,6 +101,10 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
 
     Returns and raises what ``differences`` does. ``make`` renews the certificate later on.
     """
+    try:
+        server = server and arguments.https_url(server)
+    except ValueError as exc:
+        raise FormulaError(f"server: expected {exc}, found {server!r}.") from None
     pki, texts = cfg["pki"], workers.texts(cfg, worker, address, server)
     row, authorities = workers.certificate(pki, worker, [f"DNS:{worker}", f"IP:{address}"]), workers.authorities(pki, worker)
     if not os.path.exists(authorities[0]["sources"][0]):
@@ -360,7 +364,7 @@ def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:
 def read(path: str, row: Delivery) -> str:
     """Return what may be handed out of a source of ``row``. Raises FormulaError with path and cause."""
     kinds = tuple(row.get("kinds", ()))
-    text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM")
+    text = issue.read_text(path, "the key in base64" if certificates.SECRET in kinds else "PEM" if kinds else "")
     try:
         return contents.select(text, kinds)
     except FormulaError as exc:
@@ -458,8 +462,8 @@ def _is_brought(pki: Pki, path: str) -> bool:
     """Tell whether a file is the copy of one of its name in ``brought/``, or in a directory there."""
     name, brought = glob.escape(os.path.basename(path)), glob.escape(f"{pki['directory']}/brought")
     places = [*glob.iglob(f"{brought}/{name}"), *glob.iglob(f"{brought}/*/{name}")]
-    copy = issue.read_text(path)
-    texts = [issue.read_text(place) for place in places if os.path.isfile(place)]
+    copy = files.text(path)
+    texts = [files.text(place) for place in places if os.path.isfile(place)]
     return any({*contents.blocks(copy)} <= {*contents.blocks(text)} if contents.blocks(copy) else text == copy for text in texts)
 
 
