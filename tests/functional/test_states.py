@@ -420,7 +420,7 @@ FOREVER = {
     "bytes": (
         {"apiserver": {"files": {"extra.yaml": {"pillar": "some:bytes"}}}},
         lambda components: None,
-        "pillar some:bytes: its content is not UTF-8 text.",
+        "pillar some:bytes: line 1 is not UTF-8 text",
     ),
     "a binary of the operator's": ({}, unmanaged, "/nowhere/kube-scheduler: No such file or directory."),
 }
@@ -431,7 +431,7 @@ def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_
     layer, change, said = FOREVER[fault]
     components = rows(layer)
     change(components)
-    node.opts["pillar"]["some"] = {"bytes": b"\xff\xfe"}
+    node.opts["pillar"]["some"] = {"bytes": b"\xfc"}
     del node.opts["pillar"][PKI]["etcd-server.crt"]
     ret = node.state("k8s_preflight.passed", "fits", test=testmode, components=components)
     assert ret.result is False

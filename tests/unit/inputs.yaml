@@ -128,3 +128,4 @@
 - {typed: 'unit: {Service: {Nice: "5\rUser=root"}}', error: ["cannot have a line break"]}
 - {typed: "scheduler: {settings: [{}]}", same: "{}"}
 - {typed: "scheduler: {settings: {v: .inf}}", error: ["no usable number"]}
+- {typed: "binaries: {checksums: {kubectl: 'md5:d41d8cd98f00b204e9800998ecf8427e'}}", note: ["checksums:kubectl: is no sha256:HEX"]}

@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from k8s_core.model import messages, net
+from k8s_core.model import digests, messages, net
 from k8s_core.model.config import flags, placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
@@ -58,7 +58,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
             f"{PILLAR}:pki:days_valid: 1 day: all certificates expire before a daily renewal makes new ones. Write 2 or more, or "
             "renew every 6 hours."
         )
-    warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar)]
+    warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg)]
     return warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
 
 
@@ -110,6 +110,14 @@ def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
             yield f"{PILLAR}:{place}: {{{word}}} is not a placeholder{messages.hint(word.lower(), words)}, and stays as it is."
         for word in [word for word in re.findall(r"\$\{([a-z_]+)\}", text) if word in words][:1]:
             yield f"{PILLAR}:{place}: in ${{{word}}}, the placeholder {{{word}}} is filled in. To keep it, see docs/pillar.md."
+
+
+def _pins(cfg: Shared) -> Iterator[str]:
+    """Only a node that needs the file fails, as the pin may be for another architecture."""
+    for section, pins in (("binaries", cfg["binaries"]["checksums"]), ("etcd", cfg["etcd"]["checksums"])):
+        for name, pin in pins.items():
+            if any(text and len(digests.parse(text)) != 1 for text in (pin.values() if isinstance(pin, dict) else [pin])):
+                yield f"{PILLAR}:{section}:checksums:{name}: is no sha256:HEX or sha512:HEX, so this file cannot be installed."
 
 
 def _for_one_run(cfg: Shared) -> list[str]:

@@ -14,13 +14,13 @@ import tempfile
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, suppress
-from k8s_core.model import messages
+from k8s_core.model import encoding, messages
 from k8s_core.model.config import sections
 from k8s_core.model.config.rows import Row
 from k8s_core.model.encryption import configuration
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
-from k8s_core.model.pki.contents import public_part
+from k8s_core.model.pki.contents import public_part, repaired
 from k8s_core.node.generation import coming, disk, script
 from k8s_core.node.generation.disk import File, Files
 from k8s_core.system import checksums, files, run
@@ -208,13 +208,13 @@ def _pillar(reference: str) -> str | None:
     value = __pillar__
     for part in reference.split(":"):
         value = value.get(part) if hasattr(value, "get") else None
-    if isinstance(value, bytes):
+    if isinstance(value, (bytes, str)):
         try:
-            value = value.decode()
-        except UnicodeDecodeError:
-            raise FormulaError(f"pillar {reference}: its content is not UTF-8 text.") from None
-    if value is None or isinstance(value, str):
-        return value
+            return repaired(encoding.decode(value))
+        except FormulaError as exc:
+            raise FormulaError(f"pillar {reference}: {exc}.") from None
+    if value is None:
+        return None
     raise FormulaError(f"pillar {reference}: {NO_TEXT}")
 
 
