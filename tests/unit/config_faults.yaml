@@ -34,7 +34,7 @@
 - {at: "controllers", pillar: {controllers: {controller-1: null, controller-2: null, controller-3: null}}, says: ["empty", "minion-id: address"]}
 - {at: "controllers:controller-2", pillar: {controllers: {controller-2: ten}}, says: ["'ten' is not an IP address"]}
 - {at: "controllers:controller-2", pillar: {controllers: {controller-2: 5}}, says: ["5 is not an IP address"]}
-- {at: "controllers:controller-2", pillar: {controllers: {controller-2: [10.8.0.102]}}, says: ["['10.8.0.102'] is not an IP address"]}
+- {at: "controllers:controller-2", pillar: {controllers: {controller-2: [10.8.0.102, 10.8.0.9]}}, says: ["['10.8.0.102', '10.8.0.9'] is not an IP address"]}
 - {at: "controllers:../../authorities", pillar: {controllers: {../../authorities: 10.8.0.104}}, says: ["not the id of a minion"]}
 - {at: "controllers:controller-3", pillar: {controllers: {controller-3: 10.8.0.102}}, says: ["10.8.0.102 belongs to controller-2 already"]}
 - {at: "controllers:controller-3", pillar: {controllers: {controller-3: 127.0.0.1}}, says: ["127.0.0.1 is not reachable from other machines"]}

@@ -8,10 +8,10 @@
 - {typed: "apiserver: {settings: {api-audiences: [{endpoint_host}]}}", error: ["Quote it"]}
 - {typed: "unit: {Service: {User: {user}}}", error: ["unit:Service:User: ", 'Quote it: "{user}"']}
 - {typed: "pki: {certificates: {apiserver: {sans: [{address}]}}}", error: ["sans: ", "Quote it"]}
-- {typed: "apiserver: {files: {x: {yaml: {host: {address}}}}}", note: ["yaml:host:address: ", "Quote it"]}
+- {typed: "apiserver: {files: {x: {yaml: {host: {address}}}}}", note: ["yaml:host: ", "Quote it"]}
 - {typed: "apiserver: {settings: {enable-admission-plugins: NodeRestriction,AlwaysPullImages}}", error: [":AlwaysPullImages: ", "a comma ends a value"]}
 - {typed: "apiserver: {settings: {api-audiences: a,b}}", note: ["settings:b: has no value"]}
-- {typed: "apiserver: {settings: {event-ttl:2h}}", error: ["event-ttl:2h", "a colon and a space"]}
+- {typed: "apiserver: {settings: {event-ttl:2h}}", error: ["event-ttl:…", "a colon and a space"]}
 - {typed: "apiserver: {settings: {--event-ttl=2h}}", error: ["a colon and a space"]}
 - {typed: "apiserver: {settings: {feature-gates: {A=true}}}", error: ["a colon and a space"]}
 - {typed: "unit: {Service: {Nice:5}}", error: ["a colon and a space"]}
@@ -97,7 +97,7 @@
 - {typed: "apiserver: {settings: [event-ttl=2h]}", same: *ttl}
 - {typed: "apiserver: {settings: ['--event-ttl \"2h\"']}", same: *ttl}
 - {typed: "apiserver: {settings: [{event-ttl: 2h}]}", same: *ttl}
-- {typed: "apiserver: {settings: [--profiling]}", same: "apiserver: {settings: {profiling: true}}"}
+- {typed: "apiserver: {settings: [--profiling]}", same: "apiserver: {settings: {profiling: 'true'}}"}
 - {typed: "apiserver: {settings: []}", same: "{}"}
 - typed: "apiserver: {settings: [{name: service-account-issuer, value: 'https://a'}, --service-account-issuer=https://b]}"
   same: "apiserver: {settings: {service-account-issuer: ['https://a', 'https://b']}}"
@@ -115,7 +115,7 @@
 - {typed: 'endpoint: {host: "https://k8s-api.example.com:8443/", port: "8443"}', same: *endpoint}
 - {typed: 'endpoint: {host: "[FD00::1]:8443"}', same: "endpoint: {host: 'fd00::1', port: 8443}"}
 - {typed: 'endpoint: {host: "k8s.example.com:8443", port: 6443}', error: ["host has the port 8443, and port is 6443"]}
-- {typed: 'endpoint: {host: "https://k8s.example.com"}', error: ["Write HOST:PORT"]}
+- {typed: 'endpoint: {host: "https://k8s.example.com/api"}', error: ["Write HOST:PORT"]}
 - {typed: "etcd: {servers: '10.8.0.7:2379, https://10.8.0.8:2379'}", same: "etcd: {servers: ['https://10.8.0.7:2379', 'https://10.8.0.8:2379']}"}
 - {typed: "encryption: {resources: secrets, providers: [{secretbox: {keys: encryption-key1}}, identity]}", same: "{}"}
 - {typed: "pki: {certificates: {admin: {sans: 'DNS:a.example, IP:10.8.0.9', usage: clientAuth}}}", same: "pki: {certificates: {admin: {sans: [a.example, 10.8.0.9]}}}"}
@@ -129,3 +129,37 @@
 - {typed: "scheduler: {settings: [{}]}", same: "{}"}
 - {typed: "scheduler: {settings: {v: .inf}}", error: ["no usable number"]}
 - {typed: "binaries: {checksums: {kubectl: 'md5:d41d8cd98f00b204e9800998ecf8427e'}}", note: ["checksums:kubectl: is no sha256:HEX"]}
+# More of each kind.
+- {typed: "apiserver: {settings: {authorization-mode: ''}}", error: ["lets everybody do everything"]}
+- {typed: "apiserver: {settings: {authorization-mode: {Node, RBAC}}}", error: ["the flag would be empty"]}
+- {typed: "apiserver: {settings: {bind-address: {0.0.0.0}}}", error: ["the flag would be empty"]}
+- {typed: "apiserver: {settings: {runtime-config: {api/all=true}}}", error: ["a colon and a space"]}
+- {typed: "controllers: {controller-4:10.8.0.104}", error: ["a colon and a space"]}
+- {typed: "encryption: ''", error: ["expected a list"]}
+- {typed: "encryption: {resources: 'secrets widgets.example.com', providers: identity}", error: ["no such resource"]}
+- {typed: "encryption: {resources: [secrets.v1], providers: identity}", error: ["(nearest: secrets)"]}
+- {typed: "apiserver: {files: {authentication.yaml: {text: '# anonymous:'}}}", note: ["not limited to health checks"]}
+- {typed: "unit: {Service: {Environment: [{name: GOGC, value: '50'}]}}", same: "unit: {Service: {Environment: [{GOGC: '50'}]}}"}
+- {typed: "unit: {Service: {Environment: [NO_PROXY=localhost,.svc]}}", note: ["a word without ="]}
+- {typed: "unit: {Service: {Environment: 'HTTPS_PROXY=http://u:p%40s@proxy'}}", note: ["Write %%"]}
+- {typed: "{unit: {Service: {Environment: {B: 2}}}, etcd: {unit: {Service: {Environment: {A: 1}}}}}", note: ["lacks B"]}
+- {typed: "unit: {Nice: 5}", error: ["belongs below its section"]}
+- {typed: "apiserver:\n  settings: |\n    --event-ttl = 2h \\\n    --v=2\n", same: "apiserver: {settings: {event-ttl: 2h, v: '2'}}"}
+- {typed: "apiserver: {settings: [--profiling, --profiling=true]}", same: "apiserver: {settings: {profiling: 'true'}}"}
+- {typed: "apiserver: {settings: {feature-gates: [{A: true}, {B: false}]}}", same: "apiserver: {settings: {feature-gates: {A: true, B: false}}}"}
+- {typed: "apiserver: {settings: {extraArgs: {v: 2}}}", error: ["directly below `settings`"]}
+- {typed: "apiserver: {settings: {emulated-version: 1.40}}", error: ["Quote it"]}
+- {typed: "apiserver: {settings: {audit-policy-file: '${live}/audit-policy.yaml'}}", note: ["${live}"]}
+- {typed: "apiserver: {settings: {bind-address: }}", note: ["listens on all addresses"]}
+- {typed: "etcd: {settings: [{name: quota-backend-bytes}]}", error: ["a dictionary of name and value"]}
+- {typed: "etcd: {settings: {ETCD_QUOTA_BACKEND_BYTES: 1}}", error: ["write quota-backend-bytes"]}
+- {typed: "etcd: {settings: {quota-backend-bytes: 8.0e+9}}", same: "etcd: {settings: {quota-backend-bytes: 8000000000}}"}
+- {typed: "worker: {files: {kubelet.yaml: {clusterDNS: [{dns_ip}]}}}", note: ["clusterDNS: ", "Quote it"]}
+- {typed: "pki: {certificates: {apiserver: {sans: }}}", note: ["sans: is empty"]}
+- {typed: "pki: {days_valid: 8760h, algorithm: ECDSA}", same: "{}"}
+- {typed: "rollout: {gate: {timeout_s: 2m30s}}", same: "{}"}
+- {typed: "cluster: {service_cidr: '10.32.0.0/16,10.33.0.0/16'}", error: ["several ranges of one IP family"]}
+- {typed: "endpoint: k8s-api.example.com:8443", same: *endpoint}
+- {typed: "endpoint: {host: 'https://k8s.example.com'}", same: "endpoint: {host: k8s.example.com, port: 443}"}
+- {typed: "controllers: {controller-2: [10.8.0.102]}", same: "{}"}
+- {typed: "controllers: [{name: a, address: 10.8.0.1}]", error: ["controllers: expected a dictionary"]}

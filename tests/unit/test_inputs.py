@@ -13,6 +13,7 @@ from hypothesis import HealthCheck, configuration, given, settings
 from hypothesis import strategies as st
 
 from k8s_core.errors import ConfigError
+from k8s_core.master.declaration import Declaration
 from k8s_core.model.config import kinds, normalise, resolve
 from k8s_core.model.config.table import TABLE
 from k8s_core.model.request import with_overrides
@@ -78,9 +79,36 @@ def test_intended_value_gets_no_note(typed):
 
 
 def test_variables_as_a_dictionary_are_one_line_each():
-    cfg = load("unit: {Service: {Environment: {GOGC: 50, GOMAXPROCS: 4, NO_PROXY: [a, b], NAME: 'a \"b\"'}}}")
-    lines = ["GOGC=50", "GOMAXPROCS=4", '"NAME=a \\"b\\""', "NO_PROXY=a,b"]
+    cfg = load("unit: {Service: {Environment: {GOGC: 50, GOMAXPROCS: 4, NO_PROXY: [a, b], URL: a%40b%H, NAME: 'a \"b\"'}}}")
+    lines = ["GOGC=50", "GOMAXPROCS=4", '"NAME=a \\"b\\""', "NO_PROXY=a,b", "URL=a%%40b%H"]
     assert cfg["components"]["kube-scheduler"]["unit"]["Service"]["Environment"] == lines
+
+
+@pytest.mark.parametrize(
+    "typed",
+    [
+        "backups: {remotes: {offsite: {type: s3, secret_access_key:hunter2}}}",
+        "backups: {remotes: {offsite: {type: s3, pass: abc,hunter2}}}",
+        "objects: {a: {apiVersion: v1, kind: Secret, metadata: {name: a}, stringData: {password=hunter2}}}",
+        "apiserver: {files: {tokens.csv: {text:hunter2}}}",
+        "apiserver: {files: {tokens.csv: 'hunter2,admin,1'}}",
+        "apiserver: {settings: [token+=hunter2]}",
+    ],
+)
+def test_mistake_is_reported_without_its_secret(typed):
+    try:
+        messages = load(typed)["notes"]
+    except ConfigError as exc:
+        messages = exc.errors
+    assert len(messages) == 1
+    assert "hunter2" not in messages[0]
+
+
+def test_overrides_merge_with_any_spelling():
+    declaration = Declaration({})
+    declaration.stored = {"kubernetes_controller": {"pki": {"directory": "/srv/own"}, "worker": {"files": [{"a": "1"}]}}}
+    declared = declaration.declared(None, {"kubernetes_controller": {"pki": None, "worker": {"files": {"b": "2"}}}})
+    assert declared == {"pki": {"directory": "/srv/own"}, "worker": {"files": {"a": "1", "b": "2"}}}
 
 
 def test_all_errors_come_at_once_and_none_that_follows_from_another():

@@ -10,7 +10,7 @@ import salt.utils.minions
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.formula import Formula
-from k8s_core.model.config import clusters, resolve
+from k8s_core.model.config import clusters, normalise, resolve
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import with_overrides
 from k8s_core.system import pillar, rendering
@@ -46,7 +46,7 @@ class Declaration:
 
     def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
         """Return the key ``kubernetes_controller`` of one cluster. Raises ConfigError if it is not clear which one is meant."""
-        return clusters.declared(with_overrides(self.stored, overrides or {}), cluster)
+        return clusters.declared(with_overrides(normalise.of_whole(self.stored), normalise.of_whole(overrides or {})), cluster)
 
     def resolve(self, declared: Any) -> Config:
         """Return the configuration of the cluster. Raises ConfigError with every mistake."""

@@ -75,7 +75,7 @@ def of_orchestration() -> dict[str, Any]:
     if __opts__.get("pillar_source_merging_strategy") != "overwrite" or rendering.ERRORS in values:
         return values
     stored = rendering.compile_pillar(dict(__opts__), __grains__, __opts__["id"], saltenv(), __opts__.get("pillarenv"))
-    return with_overrides({key: stored[key] for key in KEYS if key in stored}, values)
+    return with_overrides(normalise.of_whole({key: stored[key] for key in KEYS if key in stored}), normalise.of_whole(values))
 
 
 def valid(fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> NodeConfig:
@@ -268,10 +268,8 @@ def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster
 
 def _declared(pillar: Mapping[str, Any]) -> Any:
     """Return the pillar key of the formula, normalised, with the overrides that the master gave this state run."""
-    declared, overrides = pillar.get(PILLAR), pillar.get(OVERRIDES)
-    return normalise.form(
-        with_overrides(declared, overrides) if declared and isinstance(declared, dict) and overrides else declared
-    )
+    declared, overrides = normalise.form(pillar.get(PILLAR)), normalise.form(pillar.get(OVERRIDES))
+    return with_overrides(declared, overrides) if declared and isinstance(declared, dict) and overrides else declared
 
 
 def _node() -> dict[str, Any]:

@@ -152,7 +152,8 @@ def _assignments(value: Any) -> list[Any]:
     """Return the lines for a value of ``Environment``. A dictionary has plain values, and a text has systemd's syntax."""
     if not isinstance(value, dict):
         return [value]
-    return [*map(systemd.word, flags.each({name: part for name, part in value.items() if part is not None}))]
+    lines = flags.each({name: part for name, part in value.items() if part is not None})
+    return [systemd.word(re.sub(r"%%|%(?![A-Za-z])", "%%", line)) for line in lines]  # %40 in a URL is no specifier
 
 
 def _own_options(cfg: Declared, key: ComponentKey, defaults: Mapping[str, Any]) -> dict[str, str]:

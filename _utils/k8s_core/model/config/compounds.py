@@ -15,6 +15,8 @@ CORE_RESOURCES = (
     *("configmaps", "endpoints", "events", "limitranges", "namespaces", "nodes", "persistentvolumeclaims", "persistentvolumes"),
     *("pods", "podtemplates", "replicationcontrollers", "resourcequotas", "secrets", "serviceaccounts", "services"),
 )
+HOST = r"(\[[^]]+]|[^:/]+)"
+HOST_AND_PORT = re.compile(rf"https://{HOST}(?::([0-9]{{1,5}}))?/?|{HOST}:([0-9]{{1,5}})")
 SCALARS = ["string", "number", "boolean"]
 
 
@@ -23,14 +25,18 @@ class Endpoint(Section):
     """Its host may have the port, as kubeadm's ``controlPlaneEndpoint`` has."""
 
     def parse(self, value: Any, place: Place) -> Any:
+        value = {"host": value} if isinstance(value, str) else value
         host = value.get("host") if isinstance(value, Mapping) else None
-        match = re.fullmatch(r"(?:https://)?(\[[^]]+]|[^:/]+):([0-9]{1,5})/?", host.strip()) if isinstance(host, str) else None
-        if match:
-            own = values.port.read(value.get("port", match[2]), Place())
-            if own != values.port.read(match[2], Place()):
-                raise Invalid(f"host has the port {match[2]}, and port is {outline(own)}. Keep one")
-            value = {**value, "host": match[1], "port": match[2]}
+        if match := HOST_AND_PORT.fullmatch(host.strip()) if isinstance(host, str) else None:
+            port = match[2] or match[4] or value.get("port", 443)
+            own = values.port.read(value.get("port", port), Place())
+            if own != values.port.read(port, Place()):
+                raise Invalid(f"host has the port {port}, and port is {outline(own)}. Keep one")
+            value = {**value, "host": match[1] or match[3], "port": port}
         return super().parse(value, place)
+
+    def json(self) -> Json:
+        return super().json() | {"type": ["object", "string", "null"]}
 
 
 @dataclass(frozen=True)
@@ -53,6 +59,8 @@ class UnitOption(Kind):
             if (len(str(line).rstrip()) - len(str(line).rstrip().rstrip("\\"))) % 2:
                 raise Invalid("ends with a backslash, so systemd would join the next option to it. Remove or double it")
             return line
+        if is_environment and {*value} == {"name", "value"}:  # kubeadm's extraEnvs
+            value = {str(value["name"]): "" if value["value"] is None else value["value"]}
         if kinds.unquoted(value) or len(value) > 1 and not is_environment:
             raise self.mismatch(value)
         variables = {name: kinds.plain(part) for name, part in kinds.pairs(value.items()).items()}
@@ -99,7 +107,7 @@ class Provider(Kind):
             trial = Place()
             options = {**options, "keys": Many(values.file_name, required=True).read(options["keys"], trial)}
             if trial.errors:  # they may be the keys themselves
-                raise self.mismatch(value)
+                raise self.mismatch(value, f"{kinds.EXPECTED}. Write only the names of keys, never their content")
         return {name: options}
 
     def json(self) -> Json:
@@ -118,8 +126,9 @@ class Rule(Entry):
 
 
 def _resource(value: Any) -> str:
-    if "." not in (name := values.word(value)) and name not in CORE_RESOURCES:
-        hint = messages.hint(name, CORE_RESOURCES)
+    name = values.word(value)
+    if name not in CORE_RESOURCES and not re.fullmatch(r"[^\s.]+\.(?!v[0-9]+$)\S*", name):
+        hint = messages.hint(name, [known for known in CORE_RESOURCES if known[0] == name[:1].lower()])
         raise Invalid(f"no such resource as {outline(name)}{hint}. Write one of an API group as deployments.apps")
     return str(name)
 
@@ -160,7 +169,9 @@ resource = kinds.Scalar("a resource such as secrets or deployments.apps", _resou
 encryption = Many(
     Rule(
         {
-            "resources": Many(resource).about("What is encrypted: `secrets`, `deployments.apps`, `*.apps` or `*.*`."),
+            "resources": Many(resource, required=True).about(
+                "What is encrypted: `secrets`, `deployments.apps`, `*.apps` or `*.*`."
+            ),
             "providers": Many(Provider(), separator="", required=True).about("The first one writes, and all read."),
         },
         required=("resources", "providers"),

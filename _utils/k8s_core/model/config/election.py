@@ -28,15 +28,19 @@ def lease(name: str, flags: Mapping[str, Any], config: Any = None) -> str:
     config
         Its configuration (dict, or a text with YAML), if it has one.
     """
-    if isinstance(config, str):
-        try:
-            config = yaml.safe_load(config)
-        except (yaml.YAMLError, RecursionError, ValueError) as exc:
-            log_ignored(exc)
-            config = None  # the component says what it thinks of it
+    config = parsed(config)
     section = config.get("leaderElection") if isinstance(config, Mapping) else None
     options = section if isinstance(section, Mapping) else {}
     elects, own, namespace = (flags.get(flag, options.get(key)) for flag, key in ELECTION.items())
     if is_on(elects) is False:
         return ""
     return f"{namespace}/{own or name}" if namespace and namespace != SYSTEM else str(own or name)
+
+
+def parsed(config: Any) -> Any:
+    """Return a configuration that may be a text with YAML; None if it is unreadable, which its component reports."""
+    try:
+        return yaml.safe_load(config) if isinstance(config, str) else config
+    except (yaml.YAMLError, RecursionError, ValueError) as exc:
+        log_ignored(exc)
+        return None

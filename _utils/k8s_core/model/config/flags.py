@@ -24,11 +24,8 @@ LISTS = (
 )
 MAPS = ("feature-gates", "runtime-config")  # a second flag adds to the first
 NAME = re.compile(r"[a-z0-9][a-z0-9.-]*")
-SEVERAL = {
-    "service-account-issuer": r",\s*https?://",
-    "service-account-key-file": r",\s*[/{]",
-    "oidc-required-claim": r",\s*\w+=",
-}
+SEVERAL = {"service-account-issuer": r"[,\s]", "service-account-key-file": ",", "oidc-required-claim": r",\s*\w+="}
+ARGUMENT = re.compile(r"(-*[A-Za-z][\w.-]*)(?:(?: ?= ?| +)(.*))?", re.S)
 
 
 @dataclass(frozen=True)
@@ -45,20 +42,24 @@ class Value(Kind):
             raise Invalid(advice)
         if isinstance(value, Mapping):
             entries = kinds.pairs(value.items())
-            if advice := next(filter(None, (kinds.missing_space(name, part) for name, part in entries.items())), ""):
-                raise Invalid(advice)
+            if entries and flag not in MAPS and all(part is None for part in entries.values()):
+                raise Invalid("YAML reads the braces as a dictionary, so the flag would be empty. Quote it, or write a list")
             return {self._part(name, flag): None if part is None else self._part(part, flag) for name, part in entries.items()}
+        if isinstance(value, list) and value and all(isinstance(part, Mapping) and flag in MAPS for part in value):
+            return self.parse(kinds.pairs(pair for part in value for pair in part.items()), place)
         if isinstance(value, list):
             return [self._part(part, flag) for part in value]
-        if flag in SEVERAL and re.search(SEVERAL[flag], str(value)):
-            raise Invalid("Kubernetes does not split this flag at commas. Write a list; if it is one value, a list of one")
+        if flag in SEVERAL and re.search(SEVERAL[flag], str(value).strip()):
+            raise Invalid("Kubernetes does not split this flag. Write a list; if it is one value, a list of one")
+        if flag.endswith("-version") and isinstance(value, float) and re.fullmatch(r"1\.[0-9]", str(value)):
+            raise Invalid(f"YAML reads this version as the number {value}. Quote it")
         return self._part(value, flag)
 
     def _part(self, value: Any, flag: str) -> Any:
         if not isinstance(value := kinds.plain(value), (str, int, float)):
             raise Invalid(kinds.unquoted(value) or f"expected {self.words}")  # it may be a secret
         if not isinstance(value, str):
-            return value
+            return int(value) if isinstance(value, float) and value.is_integer() and 1e6 <= value < 1e18 else value  # 8.0e+9
         text = ",".join(map(str.strip, value.split(","))) if flag in LISTS else value.rstrip("\r\n")
         if re.search(r"[\n\0]", text):
             raise Invalid("a flag cannot have a line break")
@@ -84,28 +85,30 @@ class Flags(Table):
         return "a dictionary of flags, or a list of --name=value"
 
     def items(self, value: Any, place: Place) -> Iterator[tuple[Any, Any]]:
-        if not isinstance(value, (Mapping, list, type(None))):
+        if isinstance(value, str) and value.lstrip().startswith("--"):
+            value = [value]
+        if isinstance(value, list):
+            entries = [pair for entry in value for pair in _pairs(entry)]
+        elif isinstance(value, (Mapping, type(None))):
+            entries = [*kinds.pairs((value or {}).items()).items()]
+        else:
             raise self.mismatch(value)
-        is_list = isinstance(value, list)
-        entries = (
-            [pair for entry in value for pair in _pairs(entry, place)] if is_list else kinds.pairs((value or {}).items()).items()
-        )
         given: dict[str, list[Any]] = {}
         for name, part in entries:
             # A null keeps its name: `--profiling: null` has never removed the flag, and gets a note.
-            given.setdefault(name if part is None else _name(name), []).append(part)
+            given.setdefault(_name(name) if part is not None and NAME.fullmatch(_name(name)) else name, []).append(part)
         for name, parts in given.items():
-            is_joined = is_list and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS)
+            is_joined = isinstance(value, list) and len(parts) > 1 and name in (*REPEATED, *LISTS, *MAPS)
             yield from [(name, parts)] if is_joined else ((name, part) for part in parts)
 
     def _entry(self, name: str, value: Any, place: Place) -> Any:
-        if NAME.fullmatch(name if value is not None else _name(name)):
+        spelling = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|\s+", "-", _name(name.strip().removeprefix("ETCD_"))).lower()
+        if spelling == "extra-args":
+            place.fail("not a flag. Write what is below it directly below `settings`")
+        elif NAME.fullmatch(_name(name)):
             return super()._entry(name, value, place)
-        spelling = re.sub(r"(?<=[a-z0-9])(?=[A-Z])|\s+", "-", name.strip()).lower()
-        if advice := kinds.missing_space(name.lstrip("-"), value):
-            place.fail(advice)
         elif value is None:
-            place.fail("not a flag name. Between braces a comma ends a value: write a list, such as [A, B], or quote the value")
+            place.fail(f"not a flag name. {kinds.COMMA}")
         else:
             place.fail("not a flag name" + f"; write {spelling}" * bool(NAME.fullmatch(spelling)))
         return value
@@ -122,21 +125,29 @@ def _name(name: str) -> str:
     return name.replace("_", "-").lstrip("-")
 
 
-def _pairs(entry: Any, place: Place) -> Iterator[tuple[str, Any]]:
+def _pairs(entry: Any) -> Iterator[tuple[str, Any]]:
     """Yield name and value of the flags in one entry of a list."""
     if isinstance(entry, Mapping) and {*entry} == {"name", "value"} and isinstance(entry["name"], str):
         if entry["value"] is None:
             raise Invalid(f"{entry['name']} has no value. Write one, or remove the entry")
         yield entry["name"], entry["value"]
-    elif isinstance(entry, Mapping) and "value" not in entry and ("name" not in entry or place.path[0] == "etcd"):
+    elif isinstance(entry, Mapping) and not {"name", "value"} & {*entry}:
         yield from kinds.pairs(entry.items()).items()
-    elif isinstance(entry, str) and (match := re.fullmatch(r"(-*[A-Za-z][\w.-]*)(?:(?:=| +)(.*))?", entry.strip(), re.S)):
-        if match[2] is None and not entry.startswith("-"):
-            raise Invalid(f"{kinds.outline(entry)} is no flag. Write --name=value, and quote an entry that has a comma")
-        quoted = re.fullmatch(r"""(["'])([^"']*)\1""", match[2] or "")  # as in a unit or a shell
-        yield match[1], True if match[2] is None else quoted[2] if quoted else match[2]
+    elif isinstance(entry, str):  # perhaps pasted from a unit or a shell
+        yield from (
+            _argument(word.strip().removesuffix(" \\").strip()) for word in re.split(r"\s(?=--[a-z])", entry) if word.strip()
+        )
     else:
         raise Invalid(f"expected --name=value, or a dictionary of name and value, found {kinds.outline(entry)}")
+
+
+def _argument(word: str) -> tuple[str, str]:
+    match = ARGUMENT.fullmatch(word)
+    if not match or match[2] is None and not word.startswith("--"):
+        name = kinds.outline(word.partition("=")[0])
+        raise Invalid(f"{name} is no flag. Write --name=value, and quote an entry that has a comma")
+    quoted = re.fullmatch(r"""(["'])([^"']*)\1""", match[2] or "")
+    return match[1], "true" if match[2] is None else quoted[2] if quoted else match[2]
 
 
 def is_on(value: object) -> bool | None:

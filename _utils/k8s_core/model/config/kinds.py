@@ -23,6 +23,7 @@ SHOWN = 8  # entries of a list or dictionary
 EXPECTED = "expected {words}, found {found}"
 OUTSIDE = "{found}, expected {words}"
 IS_NOT = "{found} is not {words}"
+COMMA = "Between braces a comma ends a value: write a list, such as [a, b], or quote the value"
 # Keys of other installers.
 FOREIGN = {"extraArgs": "settings", "extra_args": "settings", "args": "settings", "flags": "settings", "version": "release"}
 
@@ -61,7 +62,12 @@ def outline(value: Any) -> str:
         return f"{len(value)} bytes that are not UTF-8"
     if isinstance(value, int) and value.bit_length() > 64:
         return "a very large number"
-    if not isinstance(value, str) or len(value) <= LONG and "@" not in value or re.fullmatch(r"https?://[\w.:/-]{0,200}", value):
+    if (
+        not isinstance(value, str)
+        or len(value) <= LONG
+        and "@" not in value[1:]
+        or re.fullmatch(r"https?://[\w.:/-]{0,200}", value)
+    ):
         return repr(value)
     return f"a text of {len(value)} characters"
 
@@ -183,7 +189,7 @@ class Many(Kind):
         return f"a list, each {self.item.words}"
 
     def parse(self, value: Any, place: Place) -> Any:
-        if value is None and not self.optional:
+        if value in (None, "") and not self.optional:
             raise self.mismatch(value)
         count = len(place.errors)
         entries = value if isinstance(value, list) else [] if value in (None, "") else [value]
@@ -198,7 +204,8 @@ class Many(Kind):
 
     def _parts(self, entry: Any) -> list[Any]:
         is_joined = self.separator and isinstance(entry, str) and self.separator in entry
-        return [*filter(None, map(str.strip, entry.split(self.separator)))] if is_joined else [entry]
+        parts = map(str.strip, entry.split(self.separator)) if is_joined else ()
+        return [part for part in parts if part and not part.startswith("#")] if is_joined else [entry]
 
     def json(self) -> Json:
         item = self.item.json()
@@ -213,6 +220,8 @@ def pairs(items: Iterable[tuple[Any, Any]]) -> dict[str, Any]:
         if key is None or isinstance(key, bool):
             raise Invalid(f"YAML reads a key here as {key}, as it does on, off, yes, no and null. Quote it")
         name = str(plain(key))
+        if value is None and (match := re.match(r"[\w./-]+[:=](?=\S)", name)):  # the rest may be a secret
+            raise Invalid(f"YAML reads {match[0]}… as a key without a value. Write NAME: VALUE, with a colon and a space")
         if name in result and result[name] != value:
             raise Invalid(f"has {name} twice, with different values. Keep one")
         result[name] = value
@@ -224,6 +233,7 @@ class Section(Kind):
     """A dictionary with known keys, each of which has a default."""
 
     keys: Mapping[str, Kind]
+    advice: str = field(default="", kw_only=True)  # for an unknown key
 
     @property
     def words(self) -> str:
@@ -242,19 +252,12 @@ class Section(Kind):
             return self.keys[key].read(value, place / key)
         spelling = FOREIGN[key] if FOREIGN.get(key) in self.keys else key
         meant = (*place.path, closest) if (closest := messages.closest(spelling, self.keys)) else ()
-        (place / key).fail(missing_space(key, value) or f"no such key{messages.nearest(spelling, self.keys)}", meant)
+        (place / key).fail(f"no such key{messages.nearest(spelling, self.keys)}. {self.advice}".strip(), meant)
         return value
 
     def json(self) -> Json:
         properties = {key: described(kind) for key, kind in self.keys.items()}
         return {"type": ["object", "null"], "properties": properties, "additionalProperties": False}
-
-
-def missing_space(key: str, value: Any) -> str:
-    """Return the advice for ``{name:value}``, which YAML reads as one key; "" for any other key."""
-    if value is None and re.match(r"[\w.-]+[:=]\S", key):
-        return "YAML reads this as a key without a value. Write NAME: VALUE, with a colon and a space"
-    return ""
 
 
 @dataclass(frozen=True)
@@ -269,7 +272,11 @@ class Entry(Section):
         return f"a dictionary of {', '.join(self.keys)}"
 
     def _entry(self, key: str, value: Any, place: Place) -> Any:
-        return None if value is None and not missing_space(key, value) else super()._entry(key, value, place)
+        return None if value is None else super()._entry(key, value, place)
+
+    def mismatch(self, value: Any, says: str = EXPECTED) -> Invalid:
+        is_content = self.sources and isinstance(value, str)  # it may be a secret
+        return super().mismatch(value, "expected {words}, found a text" if is_content else says)
 
     def check(self, entry: Mapping[str, Any], place: Place) -> None:
         """Report what the entry lacks, once it is merged."""
@@ -302,7 +309,7 @@ class Table(Kind):
 
     def items(self, value: Any, place: Place) -> Iterator[tuple[Any, Any]]:
         for part in value if isinstance(value, list) else [] if value is None else [value]:
-            if not isinstance(part, Mapping):
+            if not isinstance(part, Mapping) or part is not value and len(part) > 1:
                 raise self.mismatch(value)
             yield from part.items()
 
@@ -313,8 +320,6 @@ class Table(Kind):
         count = len(place.errors)
         if self.name and value is not None:
             self.name.read(name, place)
-        elif self.name and (advice := missing_space(name, value)):
-            place.fail(advice)
         return value if value is None or len(place.errors) > count else self.entry.read(value, place)
 
     def json(self) -> Json:

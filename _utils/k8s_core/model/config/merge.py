@@ -5,11 +5,13 @@ from collections.abc import Iterator, Mapping
 from typing import Any, cast
 
 from k8s_core.model import messages
-from k8s_core.model.config import compounds, kinds
+from k8s_core.model.config import compounds, kinds, placeholders
 from k8s_core.model.config.kinds import Entry, Error, Kind, Path, Place, Section, Table
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.table import TABLE
+
+SECRET = {"remotes", "stringData", "data", "Environment"}  # below these, a stray key may be the end of a secret
 
 
 def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, list[Error]]:
@@ -61,12 +63,17 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
     return _idle(known, {key: value for key, value in pillar.items() if key != "controllers"}, (PILLAR,))
 
 
-def _idle(known: Any, given: Mapping[str, Any], path: Path) -> Iterator[str]:
+def _idle(known: Any, given: Any, path: Path, is_merged: bool = True) -> Iterator[str]:
+    """A null in a list is passed on, so there only a placeholder without quotes is worth a note."""
     known = known if isinstance(known, dict) else {}
-    for key, value in given.items():
-        if isinstance(value, dict):
-            yield from _idle(known.get(key), value, (*path, key))
-        elif value is None and key not in known:
-            is_placeholder = path[-1] not in ("settings", "files") and key in ("id", "address") and kinds.unquoted(given)
-            advice = is_placeholder or "Write a value, or remove it"
-            yield f"{':'.join((*path, key))}: has no value, and no default to remove{messages.hint(key, known)}. {advice}."
+    if isinstance(given, list):
+        yield from (note for item in given for note in _idle({}, item, path, is_merged=False))
+    for key, value in given.items() if isinstance(given, dict) else ():
+        if value is not None:
+            yield from _idle(known.get(key), value, (*path, key), is_merged)
+        elif key in placeholders.DISTINCTIVE and (advice := kinds.unquoted(given)):
+            yield f"{':'.join(path)}: {advice}."
+        elif is_merged and key not in known:
+            place = f"{':'.join(path)}: a key" if SECRET & {*path} else f"{':'.join((*path, key))}:"
+            advice = f"Write a value, or remove it.{f' {kinds.COMMA}.' * (key != next(iter(given)))}"
+            yield f"{place} has no value, and no default to remove{messages.hint(key, known)}. {advice}"

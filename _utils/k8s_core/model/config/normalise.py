@@ -2,11 +2,11 @@
 
 import copy
 import re
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model.config import limits
-from k8s_core.model.config.kinds import Error, Path, Place
+from k8s_core.model.config.kinds import Error, Many, Path, Place
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.table import TABLE
 
@@ -25,15 +25,20 @@ def form(pillar: Any) -> Any:
     return pillar and read(pillar)[0]
 
 
+def of_whole(pillar: Mapping[str, Any]) -> Mapping[str, Any]:
+    """Return a whole pillar with the formula's key in its one form. Only then do lists of pairs and empty sections merge."""
+    return {**pillar, PILLAR: form(pillar[PILLAR])} if PILLAR in pillar else pillar
+
+
 def without(pillar: Any, errors: Iterable[Error]) -> dict[str, Any]:
     """Return a copy without the values that have errors, so that the rest can be checked in the same run."""
     valid = copy.deepcopy(pillar)
     for error in errors:
         if not error.path:
             return {}
-        parent, *path = (valid, *error.path)
-        while len(path) > 1 and isinstance(parent.get(path[0]), dict):
-            parent = parent[path.pop(0)]
+        parent, kind, path = valid, TABLE.child, [*error.path]
+        while len(path) > 1 and isinstance(parent.get(path[0]), dict) and not isinstance(kind(path[0]), Many):
+            kind, parent = kind(path[0]).child, parent[path.pop(0)]
         parent.pop(path[0], None)
     return dict(valid)
 

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import digests, messages, net
-from k8s_core.model.config import flags, placeholders
+from k8s_core.model.config import election, flags, placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
@@ -58,7 +58,7 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
             f"{PILLAR}:pki:days_valid: 1 day: all certificates expire before a daily renewal makes new ones. Write 2 or more, or "
             "renew every 6 hours."
         )
-    warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg)]
+    warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg), *_variables(cfg), *_removed(cfg)]
     return warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
 
 
@@ -89,9 +89,10 @@ def _anonymous(cfg: Shared) -> Iterator[str]:
     file = cfg["apiserver"]["files"].get(name := path.removeprefix("{live}/"), {})
     if not cfg["apiserver"]["enabled"] or flags.is_on(settings.get("anonymous-auth")) is False:
         return
-    if path and "yaml" not in file and ("text" not in file or "anonymous" in file["text"]):
+    if path and not {"yaml", "text"} & {*file}:
         return
-    section = file["yaml"].get("anonymous") if isinstance(file.get("yaml"), dict) else None
+    document = file["yaml"] if "yaml" in file else election.parsed(file.get("text"))
+    section = document.get("anonymous") if isinstance(document, dict) else None
     if not isinstance(section, dict) or section.get("enabled") and not section.get("conditions"):
         key = f"files:{name}:{'yaml:anonymous' if 'yaml' in file else 'text'}" if path else "settings:authentication-config"
         yield (
@@ -101,15 +102,45 @@ def _anonymous(cfg: Shared) -> Iterator[str]:
 
 
 def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
-    """Outside of flags, braces may mean something else, so these are no errors."""
+    """Braces may mean something else, so these are no errors."""
     words = {**placeholders.values(cfg, None), **dict.fromkeys(("live", "port", "user", "group"))}
     sections = {"unit": pillar.get("unit", {}), "worker:files": pillar.get("worker", {}).get("files", {})}
-    sections |= {f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("files", "unit")}
+    sections |= {
+        f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("settings", "files", "unit")
+    }
     for place, text in ((f"{key}:{name}", json.dumps(value)) for key, part in sections.items() for name, value in part.items()):
         for word in placeholders.misspelled(re.sub(r"\$\{", "", text), words)[:1]:
             yield f"{PILLAR}:{place}: {{{word}}} is not a placeholder{messages.hint(word.lower(), words)}, and stays as it is."
         for word in [word for word in re.findall(r"\$\{([a-z_]+)\}", text) if word in words][:1]:
             yield f"{PILLAR}:{place}: in ${{{word}}}, the placeholder {{{word}}} is filled in. To keep it, see docs/pillar.md."
+
+
+def _variables(cfg: Shared) -> Iterator[str]:
+    """No value is shown, as it may be a secret."""
+    common = cfg["unit"]["Service"].get("Environment")
+    for key, value in {
+        "": common,
+        **{f"{key}:": cfg[key]["unit"]["Service"].get("Environment") for key in CONTROL_PLANE},
+    }.items():
+        here, lines = f"{PILLAR}:{key}unit:Service:Environment", [line for line in listed(value) if isinstance(line, str)]
+        if any("=" not in word for line in lines for word in re.findall(r"""(?:"[^"]*"|'[^']*'|\\.|\S)+""", line)):
+            yield f"{here}: has a word without =, which systemd ignores. Write NAME: VALUE, and quote a value with a comma."
+        if any(re.search(r"%(?![A-Za-z])", line.replace("%%", "")) for line in lines):
+            yield f"{here}: has a % that is no specifier, so systemd ignores this variable. Write %%."
+        if isinstance(value, dict) and value.get("GOGC") is False:
+            yield f'{here}:GOGC: YAML reads off as false. Quote it: "off".'
+        if key and isinstance(value, dict) and isinstance(common, dict) and (lost := sorted(common.keys() - value.keys())):
+            yield f"{here}: replaces the common one, so this component lacks {messages.some(lost, 5)}. Repeat them here."
+
+
+def _removed(cfg: Declared) -> Iterator[str]:
+    """Yield a note for each default whose loss is easy to miss, as after its lines were commented out."""
+    for key in ("apiserver", "controller_manager", "scheduler"):
+        if cfg[key]["enabled"] and not cfg[key]["settings"].get("bind-address"):
+            yield f"{PILLAR}:{key}:settings:bind-address: is empty, so it listens on all addresses. If intended, write 0.0.0.0."
+    for name, row in cfg["pki"]["certificates"].items():
+        if "serverAuth" in row["usage"] and not row.get("sans"):
+            yield f"{PILLAR}:pki:certificates:{name}:sans: is empty, so no client accepts this server. List its names."
 
 
 def _pins(cfg: Shared) -> Iterator[str]:

@@ -12,6 +12,9 @@ from k8s_core.model.config.sections import (
 )
 
 WORD = re.compile(r"\{([a-z_]+)\}")
+# Those that are unlikely to be a key of a document.
+DISTINCTIVE = {"id", "address", "live", "domain", "endpoint_host", "endpoint_address", "api_server", "cluster_name", "log_dir"}
+DISTINCTIVE |= {"pod_cidr", "service_cidr", "service_ip", "dns_ip", "data_dir", "etcd_servers", "server"}
 MISSPELLED = re.compile(r"\{( ?[A-Za-z][A-Za-z_. -]{0,40})\}")
 LITERAL = re.compile(r"\{(\{[a-z_]+\})\}|" + WORD.pattern)  # {{id}}, which stands for {id} itself
 

@@ -25,7 +25,8 @@ UNIT = Section(
     {
         name: Table(UnitOption(), option_name, keeps_null=True, doc=f"Options of `[{name}]`, in systemd's syntax.")
         for name in SECTIONS
-    }
+    },
+    advice="An option belongs below its section",
 )
 KUBECONFIG = Entry(
     {

@@ -13,12 +13,13 @@ from k8s_core.model import messages, net
 from k8s_core.model.config.kinds import EXPECTED, IS_NOT, OUTSIDE, Invalid, Json, Scalar, outline
 
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
-SUFFIXES: Mapping[str, Mapping[str, int]] = {  # that a number of this unit may have
+SUFFIXES: Mapping[str, Mapping[str, float]] = {  # that a number of this unit may have
     "seconds": {"s": 1, "m": 60, "h": 3600},
     "hours": {"h": 1, "d": 24},
-    "days": {"d": 1},
+    "days": {"d": 1, "h": 1 / 24},
     "MiB": {"Mi": 1, "MiB": 1, "Gi": 1024, "GiB": 1024},
 }
+SYNONYMS = {"ecdsa": "ec", "sha-256": "sha256", "sha-512": "sha512"}
 MOST_DAYS = 36500  # a date has no room for a year of five digits
 PATH_MAX = 4095
 LEAST_SERVICES = 8  # addresses that the API server wants to have for services
@@ -54,7 +55,7 @@ def choice(*names: str, noun: str = "") -> Scalar:
     """One of ``names``, in any case. With a ``noun`` for them, the error has the nearest name and not all."""
 
     def parse(value: Any) -> str:
-        name = {name.lower(): name for name in names}.get(_word(value).lower())
+        name = {name.lower(): name for name in names}.get(SYNONYMS.get(word := _word(value).lower(), word))
         if not name and noun:
             raise Invalid(f"no such {noun} as {outline(value)}{messages.nearest(value, names)}")
         return _text(name)
@@ -72,12 +73,14 @@ def _boolean(value: Any) -> bool:
 def number(unit: str = "", least: float = 0, most: float = math.inf, fraction: bool = False, words: str = "") -> Scalar:
     """A ``least`` between 0 and 1 stands for more than 0."""
     suffixes = SUFFIXES.get(unit, {})
-    pattern = rf"\s*([0-9]{{1,18}}(?:\.[0-9]{{1,18}})?) ?({'|'.join(suffixes)})?\s*"
+    term = rf"([0-9]{{1,18}}(?:\.[0-9]{{1,18}})?) ?({'|'.join(sorted(suffixes, key=len, reverse=True))})"
+    pattern = rf"\s*(?:{term}?|(?:{term}){{2,3}})\s*" if suffixes else rf"\s*{term}\s*"
     bounds = f"{least} to {most}" if most < math.inf else "more than 0" if 0 < least < 1 else f"{least} or more"
 
     def parse(value: Any) -> float:
-        if isinstance(value, str) and (match := re.fullmatch(pattern, value)):
-            value = (float if "." in match[1] else int)(match[1]) * suffixes.get(match[2], 1)
+        if isinstance(value, str) and re.fullmatch(pattern, value):
+            terms = re.findall(f"{term}?", value)
+            value = round(sum((float if "." in digits else int)(digits) * suffixes.get(suffix, 1) for digits, suffix in terms), 9)
         if isinstance(value, float) and not fraction and value.is_integer():
             value = int(value)
         if isinstance(value, bool) or not isinstance(value, (int, float) if fraction else int):
@@ -126,6 +129,7 @@ def _admin_file(value: Any) -> str:
 
 def _address(value: Any) -> str:
     """``ip address`` prints an address with the prefix of its network, and a URL has IPv6 in brackets."""
+    value = value[0] if isinstance(value, list) and len(value) == 1 else value  # as Salt's mine has it
     interface = ipaddress.ip_interface(word := _word(value).removeprefix("[").removesuffix("]"))
     if "/" in word and interface.network.num_addresses > 2 and interface.ip == interface.network.network_address:
         raise Invalid(f"{word} is a range, expected one IP address")
@@ -152,9 +156,10 @@ def ranges(least: int = 1) -> Scalar:
         words = [word for part in (value if isinstance(value, list) else [value]) for word in re.findall(r"[^\s,]+", _text(part))]
         if not words:
             raise ValueError
-        if len(words) > 2:
-            raise Invalid(f"has {len(words)} ranges, and Kubernetes takes at most two: one of IPv4 and one of IPv6")
-        return ",".join(map(parse_range, words))
+        networks = [*map(parse_range, words)]
+        if len({":" in word for word in networks}) < len(networks):
+            raise Invalid("has several ranges of one IP family. Kubernetes takes one of IPv4 and one of IPv6")
+        return ",".join(networks)
 
     forms = {"type": ["string", "array"], "pattern": r"^\s*([0-9A-Fa-f.:]+/[0-9.]+[\s,]*){1,2}$", "items": STRING}
     return Scalar("a range such as 10.32.0.0/16, or two", parse, forms)
@@ -162,12 +167,12 @@ def ranges(least: int = 1) -> Scalar:
 
 def _host(value: Any) -> str:
     word = _word(value).removeprefix("[").removesuffix("]")
-    if net.is_ip(word):
+    if net.is_ip(word.partition("/")[0]):
         return _address(word)
     if re.fullmatch(r"[0-9.]+", word):
         raise Invalid(f"{outline(value)} is not an IP address")
     if re.match(r"https?://", word):
-        raise Invalid("is a URL without a port, or with more than host and port. Write HOST:PORT")
+        raise Invalid("is a URL that is not https, or has a path. Write HOST:PORT")
     if not re.fullmatch(FILE_NAME, word):
         raise ValueError
     return word.rstrip(".")
@@ -221,12 +226,12 @@ def _destination(value: Any) -> str:
     return word
 
 
-DAYS = "(?:Mon|Tue|Wed|Thu|Fri|Sat|Sun)[a-z]*"
-NUMBERS = r"[0-9*][0-9*,./]*"
+DAYS = "(?:(?:Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day|Mon|Tue|Wed|Thu|Fri|Sat|Sun)"
+NUMBERS = r"(?:\*|[0-9][0-9,./]*)"
 CALENDAR = re.compile(  # systemd.time(7): a shorthand, or days of the week, date and time; then a time zone
     r"(?:minutely|hourly|daily|weekly|monthly|yearly|an+ually|quarterly|(?:semi|bi)-?an+ually|@[0-9]+"
     rf"|(?=.)(?:{DAYS}(?:(?:,|-|\.\.){DAYS})*,? *)?(?:{NUMBERS}(?:[-~]{NUMBERS}){{1,2}} *)?(?:{NUMBERS}(?::{NUMBERS}){{1,2}})?)"
-    r"(?: *(?<= )(?:UTC|[A-Za-z_]+/[\w/+-]+|(?-i:[A-Z][A-Za-z0-9+-]*)))?",
+    r"(?: *(?<= )(?:UTC|[A-Za-z_]+/[\w/+-]+|(?![AP]M$|\w+ly$)(?-i:[A-Z][A-Za-z0-9+-]*)))?",
     re.I,
 )
 
@@ -241,8 +246,9 @@ def _calendar(value: Any) -> str:
         minute, hour, *days = (field.replace("*/", "0/").replace("-", "..") for field in word.split())
         own = f'. This one is "*-*-* {hour}:{minute}"' if days == ["*"] * 3 else ""
         raise Invalid(f'is a line of cron, expected systemd\'s OnCalendar, such as "02:00" or "Mon *-*-* 00/6:00"{own}')
-    time = re.search(r"(?:^| )([0-9]+):([0-9]+)(?:$|[: ])", word)
-    if not CALENDAR.fullmatch(word) or time and (int(time[1]) > 23 or int(time[2]) > 59):
+    time = re.search(r"(?:^| )([0-9*,./]+):([0-9*,./]+)", word) or ("", "", "")
+    last_hour, last_minute = (max(map(int, re.findall(r"(?<![/0-9])[0-9]+", time[group])), default=0) for group in (1, 2))
+    if not CALENDAR.fullmatch(word) or last_hour > 23 or last_minute > 59:
         raise ValueError
     return word
 

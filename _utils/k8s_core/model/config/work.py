@@ -35,7 +35,7 @@ def _authorizers(row: Row) -> Iterator[str]:
     file = str(row["settings"].get("authorization-config", "")).rpartition("/")[2]
     if not file:
         here, modes = f"{SETTINGS.format('apiserver')}:authorization-mode", row["settings"].get("authorization-mode")
-        if modes is None:
+        if not modes:
             yield f"{here}: without it, Kubernetes lets everybody do everything. Write [Node, RBAC]."
             return
         types = str(modes).split(",")
