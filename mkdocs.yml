@@ -19,7 +19,14 @@ nav:
       - docs/external-etcd.md
       - docs/multi-cluster.md
   - Set up: [docs/endpoint.md, docs/workers.md, docs/access.md, docs/backup.md, docs/monitoring.md]
-  - Change: [docs/change.md, docs/validate.md, docs/flags.md, docs/upgrade.md, docs/reboot.md, docs/controllers.md, docs/networking.md]
+  - Change:
+      - docs/change.md
+      - docs/validate.md
+      - docs/flags.md
+      - docs/upgrade.md
+      - docs/reboot.md
+      - docs/controllers.md
+      - docs/networking.md
   - Keys: [docs/certificates.md, docs/ca-rotation.md, docs/encryption.md]
   - Repair: [docs/status.md, docs/runbook.md, docs/eviction.md]
   - Migrate: [docs/from-kubeadm.md, docs/from-ansible.md, docs/adopt.md]

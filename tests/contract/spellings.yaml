@@ -1,3 +1,4 @@
+# yamllint disable rule:truthy
 # Odd spellings that 0.2.0 took, each over a pillar of three controllers. They keep their generations byte for byte.
 flags:
   - apiserver: {settings: {profiling: "True"}}
