@@ -66,7 +66,7 @@ def test_a_backup_of_a_wrong_clock_is_none(scheduled_h):
         ({"destination": "/b", "sets": "/b"}, "backups:destination"),
         ({"remotes": {"store": {"pass": "hunter2"}}}, "remotes:store"),
         ({"remotes": {"store": "hunter2"}}, "remotes:store"),
-        ({"remotes": {"store": {"type": "s3", "pass": ["hunter2"]}}}, "remotes:store:pass"),
+        ({"remotes": {"store": {"type": "s3", "pass": ["hunter2"]}}}, "remotes:store: pass"),
         ({"remotes": {"a b": {"type": "s3", "pass": "hunter2"}}}, "backups:remotes"),
     ],
 )

@@ -79,7 +79,7 @@ def overrides(sentences):
         (api(service_account_issuer=["https://new", ISSUER]), api(service_account_issuer=[ISSUER, "https://new"]), []),
         (api(service_account_issuer=["https://new", ISSUER]), {}, ["issuers"]),
         ({}, api(service_account_issuer="https://new"), ["issuers"]),
-        ({}, api(service_account_issuer=f"https://new,{ISSUER}"), ["issuers"]),
+        ({}, api(service_account_issuer=[f"https://new,{ISSUER}"]), ["issuers"]),
         ({}, {"cluster": {"domain": "k8s.local"}}, ["issuers"]),
         ({}, api(api_audiences=[ISSUER, "vault"]), []),
         ({}, api(api_audiences="vault"), ["audiences"]),

@@ -3,6 +3,7 @@
 import contextlib
 import datetime
 import hashlib
+import json
 import re
 import shutil
 
@@ -44,8 +45,8 @@ PILLARS = {
         "kubernetes_controller:apisever: no such key (nearest: apiserver).",
     ),
     "text for a number": (
-        {"apiserver": {"port": "6443"}},
-        "kubernetes_controller:apiserver:port: expected a whole number, found '6443'.",
+        {"apiserver": {"port": "https"}},
+        "kubernetes_controller:apiserver:port: expected a whole number, found 'https'.",
     ),
     "unknown flag of the API server": (
         {"apiserver": {"settings": {"aduit-log-maxage": 3}}},
@@ -91,6 +92,36 @@ PILLARS = {
         "kubernetes_controller:binaries:mirror: cannot fetch http://10.8.0.10:8080/v1.36.99/bin/linux/",
     ),
 }
+
+
+SPELLINGS = """\
+kubernetes_controller:
+  release: v1.37.2
+  controllers: {controller-1: 10.8.0.101/24}
+  etcd: {managed: "true", data_dir: /var/lib/etcd/}
+  rollout: {gate: {timeout_s: 2m30s}}
+  apiserver:
+    port: "6443"
+    settings: [--audit-log-maxage=30, {name: audit_log_maxbackup, value: "10"}]
+  controller_manager: {settings: {profilng: null}}
+  scheduler:
+  objects:
+    "team: a":
+      apiVersion: v1
+      kind: ConfigMap
+      metadata: {name: texts, namespace: default}
+      data: {9000: "08123", a: "y", b: "🙂 $a: #b"}
+"""
+
+
+def test_other_spellings_restart_nothing(cluster):
+    cluster.lab.pillar(SPELLINGS)
+    rollout = cluster.orchestrate(sls=["k8s_rollout.deploy"])
+    assert rollout.returncode == 0
+    assert "profilng: has no value, and no default to remove (nearest: profiling)" in rollout.stdout
+    data = json.loads(cluster.kubectl("get", "configmap", "texts", "-o", "jsonpath={.data}").stdout)
+    cluster.kubectl("delete", "configmap", "texts")
+    assert data == {"9000": "08123", "a": "y", "b": "🙂 $a: #b"}
 
 
 @pytest.mark.parametrize("kind", PILLARS)
