@@ -4,6 +4,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+import salt.utils.secret
 import yaml
 from salt.exceptions import CommandExecutionError
 
@@ -639,6 +640,13 @@ def loaded(minion, declared):
         return one.core["system.pillar.load"](defaults)
 
     return load
+
+
+def test_load_tells_masked_pillars_apart_whatever_their_keys(minion, declared):
+    load = minion({}, master=True).core["system.pillar.load"]
+    for name in ("eu", "us"):
+        pillar = {**declared, "cluster": {"name": name}, "scheduler": {"config": {9000: "a", "other": "b"}}}
+        assert load(pillar=salt.utils.secret.hide({"kubernetes_controller": pillar}))["cluster"]["name"] == name
 
 
 def test_load_reads_the_defaults_from_the_file_server_and_the_nodes_facts(loaded):

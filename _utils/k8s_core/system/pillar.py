@@ -5,6 +5,7 @@ A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated
 """
 
 import contextlib
+import json
 import os
 from collections.abc import Collection, Iterator, Mapping
 from typing import Any, cast
@@ -58,7 +59,8 @@ def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Ma
         limits.check(pillar.get(PILLAR), PILLAR)
     except ConfigError as exc:
         return {"errors": exc.errors}
-    declared = repr([pillar.get(key) for key in (*KEYS, OVERRIDES)])
+    # Not repr: Salt masks the strings of a pillar in it.
+    declared = json.dumps([pillar.get(key) for key in (*KEYS, OVERRIDES)], skipkeys=True, default=str)
     known = __context__.get("k8s_config", {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
         is_outdated = __opts__.get("__role") == "master" and outdated()
