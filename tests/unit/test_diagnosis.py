@@ -79,3 +79,28 @@ def test_webhooks_of_one_name_are_told_apart_by_their_url():
     ]
     for path in ("/check", "/check2"):
         assert cluster._owner(webhooks, "a.b.c", f'Post "https://policy.system.svc:443{path}?timeout=4s": refused') == path
+
+
+def rules(resource, *keys):
+    return [{"resources": [resource], "providers": [{"secretbox": {"keys": [*keys]}}, {"identity": {}}]}]
+
+
+@pytest.fixture
+def unreadable(monkeypatch):
+    """Return a function: the finding for one object that is stored under the key `new`, while only `old` is live."""
+
+    def find(key, resource, declared_keys):
+        pair = key.encode(), b"k8s:enc:secretbox:v1:new:data"
+        monkeypatch.setattr(cluster.stored, "configured", lambda _: rules(resource, "old"))
+        monkeypatch.setattr(cluster.stored, "_stored", lambda _, prefix: [pair] * pair[0].startswith(prefix))
+        row = {"home": "/nowhere", "files": {"encryption.yaml": {"encryption": rules(resource, *declared_keys)}}}
+        return cluster.unreadable_object(row)
+
+    return find
+
+
+@pytest.mark.parametrize(("key", "resource"), [("/registry/secrets/a/b", "secrets"), ("/registry/deployments/a/b", "*.apps")])
+def test_only_an_object_without_a_declared_key_is_offered_for_quarantine(unreadable, key, resource):
+    lost, outdated = unreadable(key, resource, ["old"]), unreadable(key, resource, ["old", "new"])
+    assert (lost.cause, lost.subject) == (Cause.UNREADABLE_OBJECT, key)
+    assert (outdated.cause, outdated.subject) == (Cause.DAMAGED_FILES, "")
