@@ -23,6 +23,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.model.config import limits
 from k8s_core.model.config.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.encoding import BOM
 
 log = logging.getLogger(__name__)
 
@@ -32,7 +33,6 @@ LIMITED = (PILLAR, CLUSTERS)
 DECLARATION = rf"""({PILLAR}(?:{CLUSTERS.removeprefix(PILLAR)})?)["']?[ \t]*:"""  # a literal start is searched fast
 TAG = re.compile(r"\{[{%#].{0,1000}?[}%#]\}", re.S)  # of Jinja
 LARGE = 1 << 19
-BOM = "\ufeff"
 TYPOS = {  # of a line, for which YAML names no cause
     r" *\t": "a tab, where YAML allows only spaces",
     r"[\w ./-]*:?\xa0": "a no-break space (U+00A0), where YAML needs a plain one",

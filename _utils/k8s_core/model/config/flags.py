@@ -84,7 +84,7 @@ class Flags(Table):
     def words(self) -> str:
         return "a dictionary of flags, or a list of --name=value"
 
-    def items(self, value: Any, place: Place) -> Iterator[tuple[Any, Any]]:
+    def items(self, value: Any) -> Iterator[tuple[Any, Any]]:
         if isinstance(value, str) and value.lstrip().startswith("--"):
             value = [value]
         if isinstance(value, list):

@@ -203,9 +203,9 @@ class Many(Kind):
         return items
 
     def _parts(self, entry: Any) -> list[Any]:
-        is_joined = self.separator and isinstance(entry, str) and self.separator in entry
-        parts = map(str.strip, entry.split(self.separator)) if is_joined else ()
-        return [part for part in parts if part and not part.startswith("#")] if is_joined else [entry]
+        if not (self.separator and isinstance(entry, str) and self.separator in entry):
+            return [entry]
+        return [part for part in map(str.strip, entry.split(self.separator)) if part and not part.startswith("#")]
 
     def json(self) -> Json:
         item = self.item.json()
@@ -307,14 +307,14 @@ class Table(Kind):
     def child(self, key: str) -> Kind:
         return self.entry
 
-    def items(self, value: Any, place: Place) -> Iterator[tuple[Any, Any]]:
+    def items(self, value: Any) -> Iterator[tuple[Any, Any]]:
         for part in value if isinstance(value, list) else [] if value is None else [value]:
             if not isinstance(part, Mapping) or part is not value and len(part) > 1:
                 raise self.mismatch(value)
             yield from part.items()
 
     def parse(self, value: Any, place: Place) -> Any:
-        return {name: self._entry(name, item, place / name) for name, item in pairs(self.items(value, place)).items()}
+        return {name: self._entry(name, item, place / name) for name, item in pairs(self.items(value)).items()}
 
     def _entry(self, name: str, value: Any, place: Place) -> Any:
         count = len(place.errors)
@@ -324,13 +324,13 @@ class Table(Kind):
 
     def json(self) -> Json:
         names = {"propertyNames": self.name.forms} if self.name else {}
-        table = {"type": ["object", "null"], "additionalProperties": nullable(described(self.entry)), **names}
-        return table | {"type": ["object", "array", "null"], "items": {"type": "object"}}
+        entry = nullable(described(self.entry))
+        return {"type": ["object", "array", "null"], "additionalProperties": entry, **names, "items": {"type": "object"}}
 
 
 @dataclass(frozen=True)
 class Document(Kind):
-    """Any YAML, which the formula passes on. ``check`` raises ValueError for one that will not do."""
+    """Any YAML, which the formula passes on. ``check`` raises Invalid for one that will not do."""
 
     expected: str = "YAML"
     check: Callable[[Any], object] = lambda value: None

@@ -109,7 +109,7 @@ def _texts(cfg: Shared, pillar: Mapping[str, Any]) -> Iterator[str]:
         f"{key}:{part}": pillar.get(key, {}).get(part, {}) for key in CONTROL_PLANE for part in ("settings", "files", "unit")
     }
     for place, text in ((f"{key}:{name}", json.dumps(value)) for key, part in sections.items() for name, value in part.items()):
-        for word in placeholders.misspelled(re.sub(r"\$\{", "", text), words)[:1]:
+        for word in placeholders.misspelled(text.replace("${", ""), words)[:1]:
             yield f"{PILLAR}:{place}: {{{word}}} is not a placeholder{messages.hint(word.lower(), words)}, and stays as it is."
         for word in [word for word in re.findall(r"\$\{([a-z_]+)\}", text) if word in words][:1]:
             yield f"{PILLAR}:{place}: in ${{{word}}}, the placeholder {{{word}}} is filled in. To keep it, see docs/pillar.md."
