@@ -7,7 +7,6 @@ import errno
 import hashlib
 import json
 import os
-import shutil
 import subprocess
 import tempfile
 import time
@@ -497,18 +496,18 @@ def test_a_good_component_is_not_asked_again(node, rows, edited):
     check.assert_not_called()
 
 
-def test_what_a_killed_preflight_drafted_is_removed_by_the_next_run_even_when_nothing_is_to_be_asked(node, testmode):
+def test_what_a_killed_preflight_drafted_is_removed_by_the_next_run_even_when_nothing_is_to_be_asked(
+    node, testmode, tmp_path, monkeypatch
+):
     """Keys are in it. What belongs to a process that lives stays."""
-    gone, alive = (Path(f"/run/kubernetes-controller-draft-{pid}-x") for pid in (999999999, 1))
-    try:
-        for draft in (gone, alive):
-            draft.mkdir()
-            (draft / "tls.key").write_text("a key")
-        assert node.state("k8s_preflight.passed", "fits", test=testmode, components={}).result is True
-        assert (gone.exists(), alive.exists()) == (testmode, True)
-    finally:
-        for draft in (gone, alive):
-            shutil.rmtree(draft, ignore_errors=True)
+    # In /run, a test of another process would sweep it.
+    monkeypatch.setattr("k8s_core.node.generation.build.DRAFT", f"{tmp_path}/draft")
+    gone, alive = (tmp_path / f"draft-{pid}-x" for pid in (999999999, 1))
+    for draft in (gone, alive):
+        draft.mkdir()
+        (draft / "tls.key").write_text("a key")
+    assert node.state("k8s_preflight.passed", "fits", test=testmode, components={}).result is True
+    assert (gone.exists(), alive.exists()) == (testmode, True)
 
 
 def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, apply, testmode, rows):
