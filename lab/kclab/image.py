@@ -2,9 +2,10 @@
 
 import contextlib
 import fcntl
+import functools
 import hashlib
 import os
-import shlex
+import re
 import shutil
 import time
 from pathlib import Path
@@ -17,13 +18,19 @@ SUITES = {"bookworm": "main", "trixie": "main", "noble": "main,universe"}
 ASKED = os.environ.get("KUBERNETES_CONTROLLER_LAB_SUITE")
 SUITE = ASKED or "bookworm"
 SALT = "3008.3"
+ASKED_MINION_SALT = os.environ.get("KUBERNETES_CONTROLLER_LAB_MINION_SALT")
+MINION_SALT = ASKED_MINION_SALT or SALT
+# The Python that the official packages of each series of Salt bring.
+PYTHONS = {"3006": "3.11", "3007": "3.11", "3008": "3.14"}
+OWN_PYTHON = "/opt/salt/python"
+UBUNTU_KEYRING = "usr/share/keyrings/ubuntu-archive-keyring.gpg"
 PACKAGES = (
     "systemd", "systemd-sysv", "dbus", "iproute2", "iputils-ping", "netbase", "nftables", "ca-certificates", "python3",
     "python3-venv", "procps", "passwd", "curl", "openssl", "less",
 )  # fmt: skip
 # timelib comes as source only. The compiler lives in a throw-away layer, so the nodes stay as bare as an operator's.
 BUILD_PACKAGES = ("gcc", "libc6-dev", "python3-dev")
-SALT_COMMANDS = ("salt", "salt-call", "salt-cp", "salt-key", "salt-master", "salt-minion", "salt-run")
+SALT_COMMANDS = ("salt", "salt-call", "salt-cp", "salt-key", "salt-master", "salt-minion", "salt-run", "spm")
 # Nothing in a node of the lab needs these, and each costs time at boot.
 MASKED = (
     "apt-daily.timer", "apt-daily-upgrade.timer", "dpkg-db-backup.timer", "e2scrub_all.timer", "fstrim.timer",
@@ -33,6 +40,7 @@ MASKED = (
     "remote-fs.target", "systemd-journal-catalog-update.service", "systemd-update-done.service",
     "systemd-networkd-wait-online.service", "systemd-ask-password-wall.path", "systemd-ask-password-console.path",
 )  # fmt: skip
+# KillMode is that of Salt's packages: stopping or restarting the minion ends the jobs that it runs.
 UNIT = """\
 [Unit]
 Description=Salt {what}
@@ -40,7 +48,7 @@ After=network.target
 
 [Service]
 ExecStart=/opt/salt/bin/salt-{what} --log-file-level=info
-KillMode={kill}
+KillMode=mixed
 Restart=always
 RestartSec=1
 LimitNOFILE=100000
@@ -50,8 +58,8 @@ TasksMax=infinity
 WantedBy=multi-user.target
 """
 FILES = {
-    "etc/systemd/system/salt-minion.service": UNIT.format(what="minion", kill="process"),
-    "etc/systemd/system/salt-master.service": UNIT.format(what="master", kill="mixed"),
+    "etc/systemd/system/salt-minion.service": UNIT.format(what="minion"),
+    "etc/systemd/system/salt-master.service": UNIT.format(what="master"),
     "etc/systemd/system/mirror.service": """\
 [Unit]
 Description=Mirror of the Kubernetes and etcd binaries
@@ -79,22 +87,26 @@ exec chroot "$1/merged" /bin/sh -ec '
 """
 INSTALL_SALT = f"""\
 {IN_LAYER}\
-  python3 -m venv /opt/salt
+  {{python}} -m venv /opt/salt
   /opt/salt/bin/pip install --no-cache-dir --no-compile salt=={{salt}}
-  /opt/salt/bin/python -m compileall -q -j 0 /opt/salt/lib || true
+  /opt/salt/bin/python -m compileall -q -j 0 /opt/salt || true
 '
 """
 PROXIES = ("http_proxy", "https_proxy", "no_proxy", "all_proxy")
 BUNDLES = ("SSL_CERT_FILE", "REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")
-RECIPE = (SUITE, SALT, PACKAGES, BUILD_PACKAGES, SALT_COMMANDS, MASKED, FILES, INSTALL_SALT)
+RECIPE = (SUITE, PACKAGES, BUILD_PACKAGES, SALT_COMMANDS, MASKED, FILES, INSTALL_SALT)
 
 
-def ensure(cache=None):
+def ensure(cache=None, salt=SALT):
     """Return the directory of the image, building it where this recipe has not been built yet."""
     if SUITE not in SUITES:
         raise LabError(f"KUBERNETES_CONTROLLER_LAB_SUITE: nodes can run {', '.join(SUITES)}, not {SUITE!r}.")
+    if not re.fullmatch(rf"({'|'.join(PYTHONS)})\.\d+", salt):
+        raise LabError(f"KUBERNETES_CONTROLLER_LAB_MINION_SALT: name a release of {', '.join(PYTHONS)} in full, not {salt!r}.")
     cache = Path(cache or default_cache()).absolute()
-    return once(cache / f"image-{hashlib.sha256(repr(RECIPE).encode()).hexdigest()[:12]}", _build)
+    python = PYTHONS[salt[:4]] if shutil.which("micromamba") else None
+    digest = hashlib.sha256(repr((RECIPE, salt, python)).encode()).hexdigest()[:12]
+    return once(cache / f"image-{digest}", functools.partial(_build, salt, python))
 
 
 def once(target, build):
@@ -125,29 +137,54 @@ def _wait_for(lock):
     fcntl.flock(lock, fcntl.LOCK_EX)
 
 
-def _build(image):
+def _build(salt, python, image):
     """Build beside the final name and rename: an image is there as a whole or not at all."""
     started = time.monotonic()
-    say(f"building the image of the nodes, once: {SUITE} with Salt {SALT}, about 4 minutes")
+    say(f"building the image of the nodes, once: {SUITE} with Salt {salt}, about 4 minutes")
+    if not python:
+        say(f"Salt will run on the Python of {SUITE}; with micromamba installed, it gets the one of Salt's own packages")
     work = image.with_name("image.building")
     # Left by a build that was killed: we hold the lock.
     shutil.rmtree(work, ignore_errors=True)
     work.mkdir()
     root, log = work / "root", image.with_name("image.log")
     with open(log, "w", encoding="utf-8") as out:
+        keyring = [f"--keyring={_ubuntu_keyring(out, log, work)}"] if SUITE == "noble" else []
         _logged(out, log, [
-            "mmdebstrap", "--variant=minbase", f"--include=apt,{','.join(PACKAGES)}",
+            "mmdebstrap", *keyring, "--variant=minbase", f"--include=apt,{','.join(PACKAGES)}",
             "--dpkgopt=path-exclude=/usr/share/man/*", "--dpkgopt=path-exclude=/usr/share/locale/*",
             "--dpkgopt=path-exclude=/usr/share/doc/*", f"--components={SUITES[SUITE]}", SUITE, root,
         ])  # fmt: skip
+        if python:
+            _install_python(out, log, root, python)
     say("the image has its packages; installing Salt")
-    change(work, root, INSTALL_SALT.format(packages=" ".join(BUILD_PACKAGES), salt=shlex.quote(SALT)))
+    interpreter = f"{OWN_PYTHON}/bin/python" if python else "python3"
+    change(work, root, INSTALL_SALT.format(packages=" ".join(BUILD_PACKAGES), python=interpreter, salt=salt))
     # Only Salt is taken from the throw-away layer; --reflink is quiet where the filesystem cannot.
-    run(["cp", "-a", "--reflink=auto", work / "upper/opt/salt", root / "opt/salt"])
+    run(["cp", "-a", "--reflink=auto", work / "upper/opt/salt", root / "opt"])
     _finish(root)
     root.rename(image)
     shutil.rmtree(work, ignore_errors=True)
     say(f"the image of the nodes is built, in {time.monotonic() - started:.0f} s")
+
+
+def _ubuntu_keyring(out, log, work):
+    """Return the keys of Ubuntu's archive. Debian 12 has no package of them, so they come from Debian 13, signed by Debian."""
+    if Path("/", UBUNTU_KEYRING).exists():
+        return Path("/", UBUNTU_KEYRING)
+    _logged(out, log, ["mmdebstrap", "--variant=extract", "--include=ubuntu-keyring", "trixie", work / "keyring"])
+    return work / "keyring" / UBUNTU_KEYRING
+
+
+def _install_python(out, log, root, version):
+    """Give Salt a Python of its own, from conda-forge. Like that of Salt's packages, it trusts the system's CAs."""
+    prefix = root / OWN_PYTHON.lstrip("/")
+    _logged(out, log, [
+        "micromamba", "create", "--yes", "--always-copy", "--override-channels", "--channel=conda-forge",
+        f"--prefix={prefix}", f"--relocate-prefix={OWN_PYTHON}", f"python={version}",
+    ])  # fmt: skip
+    (prefix / "ssl/cert.pem").unlink()
+    (prefix / "ssl/cert.pem").symlink_to("/etc/ssl/certs/ca-certificates.crt")
 
 
 def change(work, root, script):

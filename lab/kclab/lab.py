@@ -117,7 +117,7 @@ class Lab:
         with self._alone():
             if (count or 1) not in range(1, MAX_NODES + 1) or (workers or 0) not in range(MAX_NODES + 1):
                 raise LabError(f"A lab has 1 to {MAX_NODES} nodes, and up to {MAX_NODES} workers.")
-            for what, asked in {"nodes": count, "suite": image.ASKED}.items():
+            for what, asked in {"nodes": count, "suite": image.ASKED, "salt": image.ASKED_MINION_SALT}.items():
                 has = self.record.get(what, asked)
                 if asked and asked != has:
                     raise LabError(
@@ -137,14 +137,20 @@ class Lab:
 
     def _create(self, count):
         """Make all files of a new lab; the record comes last and says that they are complete."""
-        base = image.ensure()
+        base, master_base = image.ensure(salt=image.MINION_SALT), image.ensure()
         controllers = self._controllers(count)
         self.directory.mkdir(parents=True)
         keys = self.directory / "keys"
         master.make_keys(base, keys, [master.NAME, *(node.name for node in controllers)])
-        for node in [*controllers, self.master]:
+        for node in controllers:
             self._furnish(node, base, controllers)
-        self.note(nodes=count, suite=image.SUITE, image=str(base), checkout=str(CHECKOUT))
+        self._furnish(self.master, master_base, controllers)
+        images = {"image": str(base), "master_image": str(master_base)}
+        self.note(nodes=count, suite=image.SUITE, salt=image.MINION_SALT, checkout=str(CHECKOUT), **images)
+
+    def _image(self, node):
+        """Return the image of ``node``. Minions may have another release of Salt than the master."""
+        return self.record.get("master_image" if node.name == master.NAME else "image", self.record["image"])
 
     def note(self, **facts):
         """Add to the record."""
@@ -154,7 +160,7 @@ class Lab:
 
     def _have_workers(self, count):
         """Make the workers that are missing, and remove those beyond ``count``."""
-        self.master.create(self.record["image"])
+        self.master.create(self._image(self.master))
         there, keys = len(self.workers), self.directory / "keys"
         gone, new = self.workers[count:], self._workers(count)[there:]
         for node in gone:
@@ -190,7 +196,7 @@ class Lab:
             if node.pid and not network.attached(self.netns, node.netns, node.name):
                 node.kill()
             if not node.pid:
-                node.create(self.record["image"])
+                node.create(self._image(node))
                 node.start()
         for node in nodes:
             node.wait()
@@ -239,7 +245,7 @@ class Lab:
                 node.kill()
             for node in nodes:
                 node.wipe()
-                self._furnish(node, self.record["image"], self.nodes)
+                self._furnish(node, self._image(node), self.nodes)
                 node.connect()
             self._start([*nodes, self.master])
             if not names:

@@ -149,8 +149,6 @@ def prepare_minion(node, keys):
     _install_key(node, keys / f"{node.name}.pem", "minion/minion.pem")
     _install_key(node, keys / f"{node.name}.pub", "minion/minion.pub")
     _install_key(node, keys / f"{NAME}.pub", "minion/minion_master.pub")
-    # As in Salt's packages: stopping or restarting the minion ends the jobs that it runs.
-    node.write("/etc/systemd/system/salt-minion.service.d/lab.conf", "[Service]\nKillMode=mixed\n")
     node.enable("salt-minion.service")
 
 
