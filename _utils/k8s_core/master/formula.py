@@ -30,10 +30,11 @@ class Formula:
     def read(cls, opts: Mapping[str, Any], saltenv: str) -> "Formula":
         """Raises FormulaError if the environment does not have the formula."""
         server = salt.fileserver.Fileserver(opts)
+        server.clear_file_list_cache({"saltenv": [saltenv]})  # for 20 s it would lack the files that an update has added
 
         def content(path: str) -> bytes | None:
             location = server.find_file(path, saltenv)["path"]
-            if not location:  # removed, but still in the cached list
+            if not location:  # removed since it was listed
                 return None
             with open(location, "rb") as file:
                 return file.read()

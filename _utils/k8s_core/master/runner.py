@@ -11,7 +11,7 @@ import salt.loader
 import salt.version
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import ConfigError, suppress
+from k8s_core.errors import ConfigError, FormulaError, suppress
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.report import terminal
 from k8s_core.model import arguments
@@ -21,11 +21,11 @@ from k8s_core.system import synced
 Command = Callable[..., Any]
 CLIENT_KEYWORDS = ("timeout", "full_return", "print_event", "tgt", "tgt_type")  # salt-api passes them on with the arguments
 OLDEST_MASTER = (3008, 2)  # as in map.jinja and FORMULA
-RESTARTED = "k8s_restarted"  # in the context
+RESTARTED = "k8s_restarted"  # in the context: the environment that the code was just synced from
 
 
 class _Outdated(Exception):
-    """The code that runs was just replaced by a sync."""
+    """The code that runs was just replaced by a sync. The argument is the environment."""
 
 
 class Runner:
@@ -58,9 +58,10 @@ class Runner:
                 if not self._is_typed:
                     keywords = {name: value for name, value in keywords.items() if name not in CLIENT_KEYWORDS}
                 try:
+                    self._refresh(keywords.get("saltenv"))
                     return function(**_bind(function, positional, keywords, former_order, extra))
-                except _Outdated:
-                    return self._restart(function.__name__, positional, keywords)
+                except _Outdated as outdated:
+                    return self._restart(function.__name__, positional, keywords, str(outdated))
                 except ConfigError as exc:
                     return self.failed(f"{exc}\nNothing was started.")
                 except CommandExecutionError as exc:
@@ -81,11 +82,10 @@ class Runner:
 
     def sync(self, declaration: Declaration) -> None:
         """Bring the master's modules up to date. If this code is among them, the command starts again."""
-        if self._context.get(RESTARTED):
+        if self._context.get(RESTARTED) == declaration.environment:
             return
-        is_synced = os.path.realpath(__file__).startswith(os.path.realpath(self._opts["extension_modules"]) + os.sep)
-        if sync(declaration, [*synced.KINDS, *["runners"] * is_synced], lambda: self._runners) and is_synced:
-            raise _Outdated
+        if sync(declaration, [*synced.KINDS, *["runners"] * self._is_synced], lambda: self._runners) and self._is_synced:
+            raise _Outdated(declaration.environment)
 
     def show(self, text: str, aside: bool = False) -> None:
         terminal.printer(self._opts, aside)(text)
@@ -109,8 +109,24 @@ class Runner:
         """Whether salt-run started this, and not a schedule, a reactor or salt-api."""
         return bool(self._opts.get("fun"))
 
-    def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any]) -> Any:
-        runners = salt.loader.runner(dict(self._opts), context={RESTARTED: True})
+    @property
+    def _is_synced(self) -> bool:
+        """Whether this code is Salt's synced copy, and not the formula's own files in ``runner_dirs``."""
+        return os.path.realpath(__file__).startswith(os.path.realpath(self._opts["extension_modules"]) + os.sep)
+
+    def _refresh(self, saltenv: object) -> None:
+        """
+        Replace a synced runner and core that are not the file server's, before any of the command's code runs.
+
+        Salt prefers them to ``runner_dirs`` and never updates them. A dry run needs this too, or it would preview other code than
+        the real run uses.
+        """
+        if self._is_synced and RESTARTED not in self._context:
+            with suppress(FormulaError):  # a command that needs the formula reports that it is not served
+                self.sync(self.declaration(saltenv if isinstance(saltenv, str) else None, None))
+
+    def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any], saltenv: str) -> Any:
+        runners = salt.loader.runner(dict(self._opts), context={RESTARTED: saltenv})
         return self.answer(runners[f"{self._name}.{function}"](*positional, **keywords))  # or Salt prints it again
 
 
