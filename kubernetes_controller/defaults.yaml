@@ -1,6 +1,6 @@
 # What the formula does when the pillar is silent. The pillar key `kubernetes_controller` is merged over this file:
 # docs/pillar.md says how, and what the words in braces stand for. docs/pillar-keys.md describes each key.
-version: 0.2.0
+version: 1.0.0 # of the formula; after a change, run tools/stamp-version
 release: 1.37.2
 controllers: {}
 interface: tap0

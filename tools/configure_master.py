@@ -1,0 +1,203 @@
+"""Add the formula to a salt-master: one file in master.d, and the formula's directories. The master keeps its own settings."""
+
+import argparse
+import glob
+import os
+import pwd
+import subprocess
+import sys
+import tempfile
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+import salt.config
+import salt.exceptions
+import yaml
+
+HOME = "/srv/kubernetes_controller"
+TRANSFERS = f"{HOME}/.transfers"  # a file root that the master can write to, for sending snapshots to controllers
+DIRECTORIES = (HOME, f"{HOME}/pki", f"{HOME}/backups", TRANSFERS, "/var/log/kubernetes_controller")
+FILE = "kubernetes_controller.conf"
+HEADER = """\
+# Written by tools/configure-master of kubernetes_controller, which replaces this file when it runs again.
+# Salt joins the lists of all files in this directory, but they hide those of its main file and its defaults. So this file
+# repeats such entries. If you change one of its keys in the main file, run configure-master again.
+"""
+
+Settings = dict[str, Any]
+
+
+class Refused(Exception):
+    """The master cannot be configured."""
+
+
+class Master:
+    """The configuration files of a master."""
+
+    def __init__(self, directory: Path) -> None:
+        self.main = directory / "master"
+        self._main_settings = salt.config.load_config(str(self.main), env_var="", default_path="")
+        self._pattern = str(directory / self._main_settings.get("default_include", "master.d/*.conf"))
+        self.file = Path(self._pattern).with_name(FILE)
+
+    def settings(self, own: Settings) -> Settings:
+        """Return what the files would set, in Salt's order of precedence, if the formula's file had ``own``."""
+        with tempfile.NamedTemporaryFile("w") as draft:
+            yaml.safe_dump(own, draft)
+            draft.flush()
+            paths = [
+                draft.name if path == str(self.file) else path for path in sorted({*glob.glob(self._pattern), str(self.file)})
+            ]
+            drop_ins, includes = (
+                salt.config.include_config(files, str(self.main), verbose=False, exit_on_config_errors=True)
+                for files in (paths, self._main_settings.get("include"))
+            )
+        return {**self._main_settings, **drop_ins, **includes}
+
+
+def union(first: Any, second: Any) -> Any:
+    """Join dictionaries by key, and lists by appending what is new."""
+    if isinstance(second, Mapping):
+        first = first or {}
+        return {**first, **{key: union(first.get(key), value) for key, value in second.items()}}
+    if isinstance(second, list):
+        return [*as_list(first), *(item for item in second if item not in as_list(first))]
+    return second
+
+
+def contains(whole: Any, part: Any) -> bool:
+    if isinstance(part, Mapping):
+        return all(contains((whole or {}).get(key), value) for key, value in part.items())
+    return all(item in as_list(whole) for item in as_list(part))
+
+
+def as_list(value: Any) -> list[Any]:
+    return value if isinstance(value, list) else [] if value is None else [value]
+
+
+def formula_root() -> Path:
+    """Return the file root that has the formula. spm installs this tool beside the states; a clone has it one level up."""
+    parent = Path(__file__).resolve().parents[1]
+    return parent.parent if (parent / "defaults.yaml").exists() else parent
+
+
+def required(site: Settings, gitfs: str | None, ref: str | None) -> Settings:
+    """Return the entries that the formula needs. ``site`` has what the master's own files set."""
+    saltenv, root = site.get("saltenv") or "base", formula_root()
+    roots = site.get("file_roots") or {}
+    # An environment that gets an entry of its own no longer uses that of __env__.
+    dynamic = [] if saltenv in roots else [path.replace("__env__", saltenv) for path in as_list(roots.get("__env__"))]
+    settings: Settings = {
+        "fileserver_backend": ["roots"],
+        "file_roots": {saltenv: [*dynamic, TRANSFERS]},
+        "ext_pillar": [{"file_tree": {"root_dir": f"{HOME}/pki", "follow_dir_links": False, "keep_newline": True}}],
+    }
+    if "file_recv" not in site:
+        settings["file_recv"] = True
+    if gitfs:
+        # Without the mapping, the repository's branches and tags do not become environments of the master.
+        options = [{"disable_saltenv_mapping": True}, {"root": ""}, {"mountpoint": ""}, {"saltenv": [{saltenv: [{"ref": ref}]}]}]
+        backends = [] if "git" in as_list(site.get("fileserver_backend")) else ["gitfs"]
+        return dict(union(settings, {"fileserver_backend": backends, "gitfs_remotes": [{gitfs: options}]}))
+    local: Settings = {"file_roots": {saltenv: [str(root)]}, "runner_dirs": [str(root / "_runners")]}
+    if (root / ".git").is_dir():
+        local["file_ignore_regex"] = [r"(^|/)\.git/"]
+    return dict(union(settings, local))
+
+
+def missing(whole: Any, part: Any) -> Any:
+    """Return the entries of ``part`` that ``whole`` lacks."""
+    if isinstance(part, Mapping):
+        rest = {key: missing((whole or {}).get(key), value) for key, value in part.items()}
+        return {key: value for key, value in rest.items() if value}
+    return [item for item in part if item not in as_list(whole)] if isinstance(part, list) else part
+
+
+def plan(master: Master, gitfs: str | None = None, ref: str | None = None) -> tuple[Settings, list[str]]:
+    """Return the content of the formula's file, and the keys for which it has to repeat the master's own entries."""
+    site = master.settings({})
+    before = {**salt.config.DEFAULT_MASTER_OPTS, **site}
+    additions = missing(before, required(site, gitfs, ref))
+    goal = {key: union(before.get(key), value) for key, value in additions.items()}
+
+    def incomplete(own: Settings) -> list[str]:
+        after = master.settings(own)
+        return [key for key, value in goal.items() if not contains(after.get(key), value)]
+
+    repeated = incomplete(additions)
+    own = {**additions, **{key: goal[key] for key in repeated}}
+    if hidden := incomplete(own):
+        entries = yaml.safe_dump({key: additions[key] for key in hidden}, sort_keys=False)
+        raise Refused(f"Another file overrides {master.file}. Add these entries there, and run this again:\n\n{entries}")
+    return own, [key for key in repeated if key in site]
+
+
+def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool) -> None:
+    site = master.settings({})
+    user = pwd.getpwnam(site.get("user", "root"))
+    if master.file.exists() and not master.file.read_text().startswith(HEADER.partition(",")[0]):
+        raise Refused(f"{master.file} was written by hand, and goes on working. To replace it, move it away and run this again.")
+    if os.geteuid() and not dry_run:
+        raise Refused("Run this as root.")
+    defaults = formula_root() / "kubernetes_controller/defaults.yaml"
+    if not gitfs and not os.geteuid() and not can_read(user, defaults):
+        raise Refused(f"The master's user, {user.pw_name}, cannot read {defaults}. Put the formula where it can.")
+    own, repeated = plan(master, gitfs, ref)
+    text = HEADER + yaml.safe_dump(own, sort_keys=False)
+    pillar_root = as_list((site.get("pillar_roots") or {"base": ["/srv/pillar"]}).get("base"))[:1]
+    for directory in (Path(name) for name in (*DIRECTORIES, *pillar_root) if not os.path.exists(name)):
+        print(f"{'Would create' if dry_run else 'Created'} {directory}")
+        if not dry_run:
+            directory.mkdir(mode=0o700, parents=True)
+            os.chown(directory, user.pw_uid, user.pw_gid)
+    if master.file.exists() and master.file.read_text() == text:
+        print(f"{master.file} is up to date.")
+        return
+    if not dry_run:
+        write(master.file, text, like=master.main)
+    print(f"{'Would write' if dry_run else 'Wrote'} {master.file}, which adds to: {', '.join(own)}.")
+    if repeated:
+        print(f"It repeats your entries of {', '.join(repeated)}. After you change them, run this again.")
+    if not dry_run:
+        print("Restart the master: systemctl restart salt-master")
+
+
+def can_read(user: pwd.struct_passwd, path: Path) -> bool:
+    groups = os.getgrouplist(user.pw_name, user.pw_gid)
+    test = subprocess.run(["/usr/bin/test", "-r", path], user=user.pw_uid, group=user.pw_gid, extra_groups=groups, check=False)  # noqa: S603
+    return test.returncode == 0
+
+
+def write(path: Path, text: str, like: Path) -> None:
+    """Replace a file at once. It gets the owner and mode of ``like``, whose entries it may repeat, passwords included."""
+    if not path.parent.exists():
+        path.parent.mkdir()
+        path.parent.chmod(0o755)
+    with tempfile.NamedTemporaryFile("w", dir=path.parent, delete=False) as file:
+        file.write(text)
+    os.chmod(file.name, like.stat().st_mode & 0o666 if like.exists() else 0o644)
+    if like.exists():
+        os.chown(file.name, like.stat().st_uid, like.stat().st_gid)
+    os.replace(file.name, path)
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(prog="configure-master", description=__doc__)
+    parser.add_argument("--gitfs", metavar="URL", help="serve the formula from this git repository, not from this directory")
+    parser.add_argument("--ref", help="with --gitfs: the tag or commit to serve")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would change")
+    parser.add_argument("--config-dir", type=Path, default=Path("/etc/salt"), help="default: %(default)s")
+    options = parser.parse_args()
+    if bool(options.gitfs) != bool(options.ref):
+        parser.error("give both --gitfs and --ref, or neither")
+    try:
+        configure(Master(options.config_dir.absolute()), options.gitfs, options.ref, options.dry_run)
+    except (Refused, OSError, salt.exceptions.SaltConfigurationError) as exc:
+        print(f"configure-master: {exc}", file=sys.stderr)
+        return 1
+    return 0
+
+
+if __name__ == "__main__":
+    sys.exit(main())
