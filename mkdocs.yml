@@ -12,6 +12,7 @@ nav:
   - Start: README.md
   - Understand: [docs/concepts.md, docs/security.md, docs/performance.md]
   - Install:
+      - docs/install.md
       - docs/salt.md
       - docs/salt-settings.md
       - docs/masterless.md

@@ -21,11 +21,11 @@ OWNED = [f"/{KEYS}", "/var/cache/salt/master", "/var/log/salt", "/var/run/salt"]
 
 
 @contextlib.contextmanager
-def installed(lab, keys=True):
+def installed(lab, keys=True, config=""):
     """
     The lab's master as a fresh installation: nothing configured, and /srv empty; afterwards it is what it was.
 
-    Without ``keys`` it has a key of its own, and knows no minion.
+    Without ``keys`` it has a key of its own, and knows no minion. ``config`` is added to its main file.
     """
     master, kept = lab.master, lab.master.root / "root/kept"
     srv = [path for path in (master.root / "srv").iterdir() if path.name not in ("checkout", "mirror")]
@@ -38,7 +38,7 @@ def installed(lab, keys=True):
         for path, place in away.items():
             shutil.move(path, place)
         master.exec(["useradd", "--system", "--home-dir=/opt/salt", "salt"])
-        master.write("/etc/salt/master", FRESH_CONFIG)
+        master.write("/etc/salt/master", FRESH_CONFIG + config)
         clone(lab, master.root / CLONE.lstrip("/"))
         start_anew(master, "salt")
         if keys:
@@ -88,10 +88,10 @@ def run(node, text):
 
 
 def configure(master, blocks):
-    """Do steps 1 to 3 of the installation, and write top.sls, as the README's ``blocks`` say it."""
+    """Do steps 1 and 2 of the installation, and write top.sls, as the README's ``blocks`` say it."""
     steps = [(words, text) for words, text in blocks if "on-master" in words or "file=" in words]
     (top,) = [step for step in steps if step[0].endswith("/top.sls")]
-    for words, text in [*steps[:3], top]:
+    for words, text in [*steps[:2], top]:
         if "file=" in words:
             master.write(words.partition("file=")[2], text)
         else:

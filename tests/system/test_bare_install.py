@@ -1,0 +1,165 @@
+"""
+The three ways to install, word for word from the README and docs/install.md: from accepted minions to a control plane, and on to
+the next release. The master runs as the user salt, has settings of its own, and cannot see the checkout.
+"""
+
+import contextlib
+import json
+import shutil
+import subprocess
+from types import SimpleNamespace
+
+import new_master
+import pytest
+import yaml
+from kclab import packages
+
+KUBECONFIG = "/srv/kubernetes_controller/pki/admin/kubeconfig"
+URL = "git://127.0.0.1/kubernetes_controller"
+NEXT = "99.0.1"
+SETTINGS = {
+    "file_roots": {"base": ["/srv/site"], "dev": ["/srv/site-dev"]},
+    "ext_pillar": [{"cmd_json": """echo '{"external": "kept"}'"""}],
+    "enable_fqdns_grains": False,
+}
+FILES = {
+    "/etc/salt/master.d/site.conf": "runner_dirs: [/srv/site-runners]\n",
+    "/srv/site-runners/site.py": "def hello():\n    return 'kept'\n",
+    "/srv/site/motd": "kept",
+    "/srv/site-dev/motd": "kept",
+    "/srv/pillar/top.sls": "base:\n  '*':\n    - site\n",
+    "/srv/pillar/site.sls": "site: kept\n",
+}
+
+
+def publish(repository):
+    """Make a git repository of the formula in ``repository``, and return a function that adds the next release to it."""
+
+    def git(*words):
+        identity = ["-c", "user.name=test", "-c", "user.email=test@example.invalid"]
+        return subprocess.check_output(["git", *identity, *words], cwd=repository, text=True).strip()
+
+    def commit(message):
+        git("add", "--all")
+        git("commit", "--quiet", f"--message={message}")
+        return git("rev-parse", "HEAD")
+
+    def next_release():
+        """Its runner and its modules need a file that the first release lacks."""
+        subprocess.check_call(
+            ["sed", "-i", f"s/^version: .*/version: {NEXT}/", repository / "kubernetes_controller/defaults.yaml"]
+        )
+        subprocess.check_call([repository / "tools/stamp-version"])
+        (repository / "_utils/k8s_core/model/added.py").write_text('"""New."""\n')
+        for name in ("_runners/k8s_rollout.py", "_modules/k8s_health.py"):
+            with open(repository / name, "a") as file:
+                file.write("\nimport k8s_core.model.added\n")
+        return commit("next")
+
+    git("init", "--quiet", "--initial-branch=main")
+    commit("first")
+    git("tag", "first")
+    return next_release
+
+
+@pytest.fixture
+def site(bare, code_blocks):
+    lab, master = bare.lab, bare.lab.master
+    packages.offer(lab, ["git"])
+    new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install git")
+    blocks = {words.partition(" ")[2]: text for page in ("install", "upgrade") for words, text in code_blocks(f"docs/{page}.md")}
+
+    def run(text, release="first"):
+        output = new_master.run(master, text.replace("REPOSITORY", URL).replace("RELEASE", release))
+        print(f"$ {text}{output}")
+        if "restart salt-master" in text:
+            new_master.wait_for_minions(lab)
+        return output
+
+    with contextlib.ExitStack() as stack:
+        stack.enter_context(new_master.installed(lab, config=yaml.safe_dump(SETTINGS)))
+        for path, text in FILES.items():
+            master.write(path, text)
+        repository = master.root / "srv/git/kubernetes_controller"
+        shutil.move(master.root / new_master.CLONE.lstrip("/"), repository)
+        next_release = publish(repository)
+        daemon = ["git", "daemon", "--listen=127.0.0.1", "--reuseaddr", "--export-all", "--base-path=/srv/git"]
+        master.exec(["systemd-run", "--collect", "--unit=git-daemon", *daemon])
+        stack.callback(master.exec, ["systemctl", "stop", "git-daemon"])
+        stack.callback(master.exec, ["rm", "-rf", "/etc/salt/spm.repos.d", "/var/cache/salt/spm"])
+        master.exec(["mount", "-t", "tmpfs", "none", "/srv/checkout"])
+        stack.callback(master.exec, ["umount", "/srv/checkout"])
+        readme = [(words, text) for words, text in code_blocks("README.md") if "on-master" in words or "file=" in words]
+        yield SimpleNamespace(cluster=bare, master=master, run=run, blocks=blocks, readme=readme, next_release=next_release)
+
+
+def roll_out(site):
+    """Do the README's steps after the first two, and check the cluster and the master's own settings."""
+    (_, pillar), (_, top), (_, deploy) = site.readme[2:]
+    assert new_master.RELEASE in pillar
+    pillar = pillar.replace(new_master.RELEASE, new_master.OFFLINE[new_master.RELEASE])
+    site.master.write("/srv/pillar/kubernetes_controller.sls", pillar)
+    site.master.write("/srv/pillar/top.sls", FILES["/srv/pillar/top.sls"] + top.removeprefix("base:\n"))
+    site.run(deploy)
+    status, table = site.cluster.health()
+    assert (status, len(table)) == (0, 3), table
+    kubeconfig = (site.master.root / KUBECONFIG.lstrip("/")).read_text()
+    ready = site.cluster.nodes[0].exec(["kubectl", "--kubeconfig=/dev/stdin", "get", "--raw=/readyz"], input=kubeconfig)
+    assert ready.stdout == "ok"
+
+    def call(*words):
+        return site.cluster.salt(*words, target="controller-1")["controller-1"]
+
+    assert call("pillar.item", "site", "external", "unmask=True") == {"site": "kept", "external": "kept"}
+    assert [call("cp.get_file_str", f"salt://motd?saltenv={saltenv}") for saltenv in ("base", "dev")] == ["kept", "kept"]
+    assert site.run("salt-run site.hello").strip() == "kept"
+    assert sorted(json.loads(site.run("salt-run --out=json fileserver.envs"))) == ["base", "dev"]
+    assert (site.master.root / "srv/pillar").stat().st_uid == 0
+
+
+def is_next(site):
+    return NEXT in site.cluster.salt("cp.get_file_str", "salt://kubernetes_controller/defaults.yaml")["controller-1"]
+
+
+def finish_update(site):
+    """The first command after an update is a dry run, and already has the new code."""
+    assert is_next(site)
+    plan = site.master.exec(["salt-run", "k8s_rollout.plan"], check=False)
+    print(plan.stdout, plan.stderr)
+    assert "Not known yet" in plan.stdout
+    assert "nothing changed" in site.run("salt-run k8s_rollout.deploy").lower()
+    assert set(site.cluster.salt("k8s_formula.stale").values()) == {False}
+    site.run("salt-run k8s_rollout.status")
+
+
+def test_clone(site):
+    for _, text in site.readme[:2]:
+        site.run(text)
+    roll_out(site)
+    site.run("salt-run --out=quiet saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
+    site.run(site.blocks["clone: update"], site.next_release())
+    finish_update(site)
+
+
+def test_gitfs(site):
+    site.run(site.blocks["gitfs: install"])
+    roll_out(site)
+    release = site.next_release()
+    site.run("salt-run fileserver.update")
+    assert not is_next(site)
+    site.run(site.blocks["gitfs: install"], release)
+    finish_update(site)
+
+
+def test_spm(site):
+    site.run(site.blocks["spm: build"])
+    site.run(site.blocks["spm: install"])
+    home = site.master.root / "srv/spm/salt"
+    assert {path.name for path in home.iterdir()} == {"kubernetes_controller", "_modules", "_runners", "_states", "_utils"}
+    for name in ("docs/runbook.md", "monitoring/kubernetes_controller.rules.yaml"):
+        assert (home / "kubernetes_controller" / name).is_file()
+    roll_out(site)
+    site.run(site.blocks["spm: build"], site.next_release())
+    assert len(list(site.master.root.glob("srv/spm_build/*.spm"))) == 2
+    site.run(site.blocks["spm: update"])
+    finish_update(site)
