@@ -1,7 +1,9 @@
 """Add the formula to a salt-master: one file in master.d, and the formula's directories. The master keeps its own settings."""
 
 import argparse
+import copy
 import glob
+import logging
 import os
 import pwd
 import subprocess
@@ -117,7 +119,7 @@ def missing(whole: Any, part: Any) -> Any:
 def plan(master: Master, gitfs: str | None = None, ref: str | None = None) -> tuple[Settings, list[str]]:
     """Return the content of the formula's file, and the keys for which it has to repeat the master's own entries."""
     site = master.settings({})
-    before = {**salt.config.DEFAULT_MASTER_OPTS, **site}
+    before = {**copy.deepcopy(salt.config.DEFAULT_MASTER_OPTS), **site}  # the copy has plain lists
     additions = missing(before, required(site, gitfs, ref))
     goal = {key: union(before.get(key), value) for key, value in additions.items()}
 
@@ -135,7 +137,13 @@ def plan(master: Master, gitfs: str | None = None, ref: str | None = None) -> tu
 
 def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool) -> None:
     site = master.settings({})
-    user = pwd.getpwnam(site.get("user", "root"))
+    for key in ("file_roots", "pillar_roots"):
+        if not isinstance(site.get(key) or {}, Mapping):
+            raise Refused(f"{key}: the master's setting must be a dictionary of environments, such as base.")
+    try:
+        user = pwd.getpwnam(site.get("user", "root"))
+    except KeyError:
+        raise Refused(f"user: the master's user, {site['user']}, does not exist.") from None
     if master.file.exists() and not master.file.read_text().startswith(HEADER.partition(",")[0]):
         raise Refused(f"{master.file} was written by hand, and goes on working. To replace it, move it away and run this again.")
     if os.geteuid() and not dry_run:
@@ -200,4 +208,6 @@ def main() -> int:
 
 
 if __name__ == "__main__":
+    # Salt logs a file that it cannot parse, and exits.
+    logging.basicConfig(format="configure-master: %(message)s", level=logging.ERROR, force=True)
     sys.exit(main())
