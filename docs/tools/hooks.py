@@ -1,5 +1,6 @@
 """MkDocs hooks that build the site from pages written to be read in the repository."""
 
+import itertools
 import re
 import textwrap
 from pathlib import Path
@@ -27,6 +28,16 @@ def on_files(files: Files, config: MkDocsConfig) -> Files:
 def on_page_markdown(markdown: str, **_: object) -> str:
     """Link to the searchable copy of pillar.example, and adapt code blocks."""
     return FENCE.sub(_code_block, markdown.replace("pillar.example)", "pillar.example.md)"))
+
+
+def on_page_content(html: str, **_: object) -> str:
+    """Give each cell of a table its column's heading, which site.css shows where a phone has no room for columns."""
+    return re.sub(r"<table>.*?</table>", _labelled, html, flags=re.S)
+
+
+def _labelled(match: re.Match[str]) -> str:
+    headings = itertools.cycle(re.sub(r'<.*?>|"', "", heading) for heading in re.findall(r"<th\b.*?>(.*?)</th>", match[0]))
+    return re.sub(r"<td\b", lambda _: f'<td data-heading="{next(headings)}"', match[0])
 
 
 def _code_block(match: re.Match[str]) -> str:

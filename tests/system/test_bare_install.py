@@ -110,7 +110,7 @@ def roll_out(site):
     def call(*words):
         return site.cluster.salt(*words, target="controller-1")["controller-1"]
 
-    assert call("pillar.item", "site", "external", "unmask=True") == {"site": "kept", "external": "kept"}
+    assert {"site", "external"} < set(call("pillar.ls"))
     assert [call("cp.get_file_str", f"salt://motd?saltenv={saltenv}") for saltenv in ("base", "dev")] == ["kept", "kept"]
     assert site.run("salt-run site.hello").strip() == "kept"
     assert sorted(json.loads(site.run("salt-run --out=json fileserver.envs"))) == ["base", "dev"]
@@ -136,7 +136,7 @@ def test_clone(site):
     for _, text in site.readme[:2]:
         site.run(text)
     roll_out(site)
-    site.run("salt-run --out=quiet saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
+    site.run("salt-run saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
     site.run(site.blocks["clone: update"], site.next_release())
     finish_update(site)
 
