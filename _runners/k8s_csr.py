@@ -21,9 +21,9 @@ from k8s_core.master.report import terminal
 from k8s_core.master.runner import Runner
 from k8s_core.master.transport import Transport
 from k8s_core.model.arguments import OptionalName, Switch
-from k8s_core.system.loader import __context__, __opts__, __salt__
+from k8s_core.system.loader import __context__, __opts__
 
-RUNNER = Runner("k8s_csr", __opts__, __context__, __salt__)
+RUNNER = Runner("k8s_csr", __opts__, __context__)
 
 
 @RUNNER.command()

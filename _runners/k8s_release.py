@@ -28,9 +28,9 @@ from k8s_core.model.arguments import OptionalName, Switch
 from k8s_core.model.config import schema, values
 from k8s_core.model.config.rows import Config
 from k8s_core.system import files
-from k8s_core.system.loader import __context__, __opts__, __salt__
+from k8s_core.system.loader import __context__, __opts__
 
-RUNNER = Runner("k8s_release", __opts__, __context__, __salt__)
+RUNNER = Runner("k8s_release", __opts__, __context__)
 
 
 _release = dataclasses.replace(values.release, expected="a release with three numbers, such as 1.37.2")

@@ -40,10 +40,10 @@ from k8s_core.model.config import clusters
 from k8s_core.model.record import Record
 from k8s_core.model.request import Request, User, Worker, Workflow
 from k8s_core.system import rendering
-from k8s_core.system.loader import __context__, __opts__, __salt__
+from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki.kubeconfig import EMERGENCY
 
-RUNNER = Runner("k8s_rollout", __opts__, __context__, __salt__)
+RUNNER = Runner("k8s_rollout", __opts__, __context__)
 Count = Annotated[int, arguments.integer(1, 1000)]
 Days = Annotated[int, arguments.integer(1, 30)]  # nobody can revoke the certificate
 Token = Annotated[str | None, lambda value: None if value is False else arguments.text(value)]

@@ -2,6 +2,7 @@
 
 import argparse
 import copy
+import fnmatch
 import glob
 import logging
 import os
@@ -15,12 +16,14 @@ from typing import Any
 
 import salt.config
 import salt.exceptions
+import salt.utils.gitfs
 import yaml
 
 HOME = "/srv/kubernetes_controller"
 TRANSFERS = f"{HOME}/.transfers"  # a file root that the master can write to, for sending snapshots to controllers
 DIRECTORIES = (HOME, f"{HOME}/pki", f"{HOME}/backups", TRANSFERS, "/var/log/kubernetes_controller")
-FILE = "kubernetes_controller.conf"
+FILE = "zz_kubernetes_controller.conf"  # sorts last, so that the master's own entries come first
+DEFAULTS = "kubernetes_controller/defaults.yaml"
 HEADER = """\
 # Written by tools/configure-master of kubernetes_controller, which replaces this file when it runs again.
 # Salt joins the lists of all files in this directory, but they hide those of its main file and its defaults. So this file
@@ -40,8 +43,10 @@ class Master:
     def __init__(self, directory: Path) -> None:
         self.main = directory / "master"
         self._main_settings = salt.config.load_config(str(self.main), env_var="", default_path="")
-        self._pattern = str(directory / self._main_settings.get("default_include", "master.d/*.conf"))
+        self._pattern = f"{directory / str(self._main_settings.get('default_include', 'master.d/*.conf'))}"
         self.file = Path(self._pattern).with_name(FILE)
+        if not fnmatch.fnmatch(str(self.file), self._pattern):
+            raise Refused(f"default_include: the master would not read {FILE}. Set it to a pattern such as master.d/*.conf.")
 
     def settings(self, own: Settings) -> Settings:
         """Return what the files would set, in Salt's order of precedence, if the formula's file had ``own``."""
@@ -75,7 +80,7 @@ def contains(whole: Any, part: Any) -> bool:
 
 
 def as_list(value: Any) -> list[Any]:
-    return value if isinstance(value, list) else [] if value is None else [value]
+    return value if isinstance(value, list) else [] if value in (None, {}, "") else [value]
 
 
 def formula_root() -> Path:
@@ -85,27 +90,40 @@ def formula_root() -> Path:
 
 
 def required(site: Settings, gitfs: str | None, ref: str | None) -> Settings:
-    """Return the entries that the formula needs. ``site`` has what the master's own files set."""
-    saltenv, root = site.get("saltenv") or "base", formula_root()
-    roots = site.get("file_roots") or {}
+    """Return the entries that the formula needs. ``site`` has the master's settings without the formula's file."""
+    saltenv, root, roots = site.get("saltenv") or site.get("environment") or "base", formula_root(), site["file_roots"] or {}
     # An environment that gets an entry of its own no longer uses that of __env__.
-    dynamic = [] if saltenv in roots else [path.replace("__env__", saltenv) for path in as_list(roots.get("__env__"))]
+    paths = as_list(roots.get(saltenv)) or [path.replace("__env__", saltenv) for path in as_list(roots.get("__env__"))]
+    for path in paths:
+        if Path(path, DEFAULTS).exists() and (gitfs or not root.samefile(path)):
+            raise Refused(f"file_roots: {path} has another copy of the formula, which would hide this one. Remove that first.")
     settings: Settings = {
         "fileserver_backend": ["roots"],
-        "file_roots": {saltenv: [*dynamic, TRANSFERS]},
+        "file_roots": {saltenv: [*paths, TRANSFERS]},
         "ext_pillar": [{"file_tree": {"root_dir": f"{HOME}/pki", "follow_dir_links": False, "keep_newline": True}}],
     }
-    if "file_recv" not in site:
-        settings["file_recv"] = True
     if gitfs:
-        # Without the mapping, the repository's branches and tags do not become environments of the master.
-        options = [{"disable_saltenv_mapping": True}, {"root": ""}, {"mountpoint": ""}, {"saltenv": [{saltenv: [{"ref": ref}]}]}]
-        backends = [] if "git" in as_list(site.get("fileserver_backend")) else ["gitfs"]
-        return dict(union(settings, {"fileserver_backend": backends, "gitfs_remotes": [{gitfs: options}]}))
+        return dict(union(settings, remote(site, gitfs, {saltenv: [{"ref": ref}]})))
     local: Settings = {"file_roots": {saltenv: [str(root)]}, "runner_dirs": [str(root / "_runners")]}
     if (root / ".git").is_dir():
         local["file_ignore_regex"] = [r"(^|/)\.git/"]
     return dict(union(settings, local))
+
+
+def remote(site: Settings, url: str, environments: Settings) -> Settings:
+    """Return the entries for gitfs. A remote that Salt cannot use would stop its whole file server."""
+    if not salt.utils.gitfs.GitFS.validate_remote(url):
+        raise Refused("--gitfs: Salt takes a URL that begins with https://, http://, ssh:// or file://, or USER@HOST:PATH.")
+    if any(url in as_list(entry) or isinstance(entry, Mapping) and url in entry for entry in as_list(site["gitfs_remotes"])):
+        raise Refused("gitfs_remotes: the master has this URL already. Remove your entry first.")
+    # Without the mapping, the repository's branches and tags do not become environments of the master.
+    options: Settings = {"disable_saltenv_mapping": True, "root": "", "mountpoint": "", "saltenv": [environments]}
+    if "gitfs_depth" in site:  # a shallow fetch has only the newest commits
+        options["depth"] = 0
+    return {
+        "fileserver_backend": [] if "git" in as_list(site["fileserver_backend"]) else ["gitfs"],
+        "gitfs_remotes": [{url: [{key: value} for key, value in options.items()]}],
+    }
 
 
 def missing(whole: Any, part: Any) -> Any:
@@ -120,7 +138,11 @@ def plan(master: Master, gitfs: str | None = None, ref: str | None = None) -> tu
     """Return the content of the formula's file, and the keys for which it has to repeat the master's own entries."""
     site = master.settings({})
     before = {**copy.deepcopy(salt.config.DEFAULT_MASTER_OPTS), **site}  # the copy has plain lists
-    additions = missing(before, required(site, gitfs, ref))
+    if "roots" not in as_list(before["fileserver_backend"]) and "file_roots" not in site:
+        before["file_roots"] = {}  # the default ones are not served, and must not begin to be
+    additions = missing(before, required(before, gitfs, ref))
+    if "file_recv" not in site:
+        additions["file_recv"] = True
     goal = {key: union(before.get(key), value) for key, value in additions.items()}
 
     def incomplete(own: Settings) -> list[str]:
@@ -144,17 +166,17 @@ def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool)
         user = pwd.getpwnam(site.get("user", "root"))
     except KeyError:
         raise Refused(f"user: the master's user, {site['user']}, does not exist.") from None
-    if master.file.exists() and not master.file.read_text().startswith(HEADER.partition(",")[0]):
-        raise Refused(f"{master.file} was written by hand, and goes on working. To replace it, move it away and run this again.")
     if os.geteuid() and not dry_run:
         raise Refused("Run this as root.")
-    defaults = formula_root() / "kubernetes_controller/defaults.yaml"
+    defaults = formula_root() / DEFAULTS
     if not gitfs and not os.geteuid() and not can_read(user, defaults):
-        raise Refused(f"The master's user, {user.pw_name}, cannot read {defaults}. Put the formula where it can.")
+        raise Refused(f"The user {user.pw_name} cannot read {defaults}. Run `chmod -R a+rX {formula_root()}`, or move it.")
     own, repeated = plan(master, gitfs, ref)
     text = HEADER + yaml.safe_dump(own, sort_keys=False)
     pillar_root = as_list((site.get("pillar_roots") or {"base": ["/srv/pillar"]}).get("base"))[:1]
-    for directory in (Path(name) for name in (*DIRECTORIES, *pillar_root) if not os.path.exists(name)):
+    for directory in (
+        Path(name) for name in (*DIRECTORIES, *pillar_root) if not os.path.exists(name) and not glob.has_magic(name)
+    ):
         print(f"{'Would create' if dry_run else 'Created'} {directory}")
         if not dry_run:
             directory.mkdir(mode=0o700, parents=True)
@@ -179,9 +201,7 @@ def can_read(user: pwd.struct_passwd, path: Path) -> bool:
 
 def write(path: Path, text: str, like: Path) -> None:
     """Replace a file at once. It gets the owner and mode of ``like``, whose entries it may repeat, passwords included."""
-    if not path.parent.exists():
-        path.parent.mkdir()
-        path.parent.chmod(0o755)
+    path.parent.mkdir(exist_ok=True)
     with tempfile.NamedTemporaryFile("w", dir=path.parent, delete=False) as file:
         file.write(text)
     os.chmod(file.name, like.stat().st_mode & 0o666 if like.exists() else 0o644)
@@ -210,4 +230,5 @@ def main() -> int:
 if __name__ == "__main__":
     # Salt logs a file that it cannot parse, and exits.
     logging.basicConfig(format="configure-master: %(message)s", level=logging.ERROR, force=True)
+    os.umask(0o022)  # the master's user must get through the directories above the new ones
     sys.exit(main())

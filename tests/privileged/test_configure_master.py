@@ -55,12 +55,11 @@ def test_own_settings_stay_and_nothing_is_doubled(configure, place, gitfs):
     words = ["--gitfs=https://git.invalid/formula", "--ref=v1"] * gitfs
     status, output, settings = configure({place: OWN}, *words)
     assert status == 0 and "hunter2" not in output
-    assert sorted(settings["file_roots"]["base"]) == sorted(["/srv/site", TRANSFERS, *[str(ROOT)] * (not gitfs)])
-    assert settings["file_roots"]["dev"] == ["/srv/dev"]
-    assert sorted(settings["ext_pillar"], key=list) == [PKI, *OWN["ext_pillar"]]
-    assert sorted(settings["runner_dirs"]) == sorted(["/srv/runners", *[f"{ROOT}/_runners"] * (not gitfs)])
-    assert sorted(settings["fileserver_backend"]) == [*["gitfs"] * gitfs, "minionfs", "roots"]
-    assert len(settings["gitfs_remotes"]) == 1 + gitfs and OWN["gitfs_remotes"][0] in settings["gitfs_remotes"]
+    assert settings["file_roots"] == {"base": ["/srv/site", TRANSFERS, *[str(ROOT)] * (not gitfs)], "dev": ["/srv/dev"]}
+    assert settings["ext_pillar"] == [*OWN["ext_pillar"], PKI]
+    assert settings["runner_dirs"] == ["/srv/runners", *[f"{ROOT}/_runners"] * (not gitfs)]
+    assert settings["fileserver_backend"] == ["roots", "minionfs", *["gitfs"] * gitfs]
+    assert settings["gitfs_remotes"][:1] == OWN["gitfs_remotes"] and len(settings["gitfs_remotes"]) == 1 + gitfs
     assert settings["file_recv"] is False
     assert ("It repeats your entries" in output) == (place == "master")
     assert configure({place: OWN}, *words)[1].endswith("kubernetes_controller.conf is up to date.\n")
@@ -85,9 +84,32 @@ def test_include_that_wins_is_refused_until_it_has_the_entry(configure, tmp_path
     assert configure({**main, "site.yaml": {"runner_dirs": ["/srv/runners", f"{ROOT}/_runners"]}})[0] == 0
 
 
-def test_handwritten_file_stays(configure):
-    status, output, settings = configure({"master.d/kubernetes_controller.conf": {"timeout": 77}})
-    assert (status, settings["timeout"]) == (1, 77) and "written by hand" in output
+def test_former_installation_gets_only_what_it_lacks(configure):
+    former = {"file_roots": {"base": ["/srv/salt", str(ROOT)]}, "ext_pillar": [PKI], "runner_dirs": [f"{ROOT}/_runners"]}
+    settings = configure({"master.d/kubernetes_controller.conf": former})[2]
+    assert {key: settings[key] for key in former} == {**former, "file_roots": {"base": ["/srv/salt", str(ROOT), TRANSFERS]}}
+
+
+def test_default_roots_that_were_not_served_stay_so(configure):
+    settings = configure({"master.d/site.conf": {"fileserver_backend": ["gitfs"], "ext_pillar": {}, "environment": "prod"}})[2]
+    assert (settings["fileserver_backend"], settings["ext_pillar"]) == (["gitfs", "roots"], [PKI])
+    assert settings["file_roots"] == {"prod": [TRANSFERS, str(ROOT)]}
+
+
+@pytest.mark.parametrize(
+    ("settings", "url", "error"),
+    [
+        ({}, "git://git.invalid/formula", "Salt takes a URL"),
+        ({"gitfs_remotes": ["https://git.invalid/formula"]}, "https://git.invalid/formula", "this URL already"),
+        ({"gitfs_remotes": [{"https://git.invalid/formula": []}]}, "https://git.invalid/formula", "this URL already"),
+        ({"file_roots": {"base": [str(ROOT)]}}, "https://git.invalid/formula", "another copy of the formula"),
+        ({"default_include": ""}, "https://git.invalid/formula", "default_include"),
+    ],
+)
+def test_refusal_touches_nothing(configure, tmp_path, settings, url, error):
+    status, output, _ = configure({"master": settings}, f"--gitfs={url}", "--ref=v1")
+    assert status == 1 and error in output
+    assert [path.name for path in tmp_path.iterdir()] == ["master"]
 
 
 def test_dry_run_touches_nothing(configure, tmp_path):
@@ -100,7 +122,7 @@ def test_owners_and_modes(configure, tmp_path):
     (tmp_path / "master").touch(mode=0o640)
     (tmp_path / "pillar").mkdir(mode=0o755)
     assert configure({"master": {"user": "nobody"}}, "--gitfs=https://git.invalid/formula", "--ref=v1")[0] == 0
-    paths = [tmp_path / name for name in ("home/pki", "pillar", "master.d/kubernetes_controller.conf")]
+    paths = [tmp_path / name for name in ("home/pki", "pillar", "master.d/zz_kubernetes_controller.conf")]
     nobody = pwd.getpwnam("nobody").pw_uid
     assert [(path.stat().st_uid, path.stat().st_mode & 0o777) for path in paths] == [(nobody, 0o700), (0, 0o755), (0, 0o640)]
 

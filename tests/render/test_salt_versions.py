@@ -39,7 +39,7 @@ def test_import(helpers, monkeypatch, version, supported):
 @pytest.mark.parametrize(("version", "supported"), MASTERS.items())
 def test_runner(monkeypatch, version, supported):
     monkeypatch.setattr(salt.version, "__version_info__", version)
-    result = Runner("k8s_rollout", {}, {}, {}).command()(lambda: {"retcode": 0})()
+    result = Runner("k8s_rollout", {"extension_modules": "/none"}, {}).command()(lambda: {"retcode": 0})()
     assert result["retcode"] == (0 if supported else 1)
     assert supported or "3008.2" in result["error"]
 

@@ -295,3 +295,14 @@ def test_synced_runner_starts_again_with_new_code(salted, synced_runner, path, t
     done = synced_runner("k8s_rollout.deploy")
     assert (done.returncode, done.stdout.count("interfase: no such key")) == (1, 1), done
     assert [*map(outline, salted.records())] == [("failed", [text.split('"')[1]])]
+
+
+def test_synced_runner_is_updated_by_any_command_and_leaves_other_modules(salted, synced_runner):
+    """The new runner's answer is a text, which Salt prints."""
+    extmods = Path(synced_runner("--out=txt", "config.get", "extension_modules").stdout.strip())
+    other = extmods / "runners/of_another_environment.py"
+    other.write_text("")
+    append(salted.directory / "base/_runners/k8s_rollout.py", '\n\n@RUNNER.command()\ndef last():\n    return "edited last"\n')
+    process = synced_runner("k8s_rollout.last")
+    assert (process.returncode, process.stdout) == (0, "edited last\n"), process
+    assert other.exists()

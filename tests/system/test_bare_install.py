@@ -1,6 +1,7 @@
 """
 The three ways to install, word for word from the README and docs/install.md: from accepted minions to a control plane, and on to
-the next release. The master runs as the user salt, has settings of its own, and cannot see the checkout.
+the next release. The master runs as the user salt, has settings of its own, and cannot see the checkout. Root's
+umask is 077.
 """
 
 import contextlib
@@ -15,7 +16,7 @@ import yaml
 from kclab import packages
 
 KUBECONFIG = "/srv/kubernetes_controller/pki/admin/kubeconfig"
-URL = "git://127.0.0.1/kubernetes_controller"
+URL = "file:///srv/git/kubernetes_controller"
 NEXT = "99.0.1"
 SETTINGS = {
     "file_roots": {"base": ["/srv/site"], "dev": ["/srv/site-dev"]},
@@ -54,7 +55,10 @@ def publish(repository):
         for name in ("_runners/k8s_rollout.py", "_modules/k8s_health.py"):
             with open(repository / name, "a") as file:
                 file.write("\nimport k8s_core.model.added\n")
-        return commit("next")
+        release = commit("next")
+        (repository / "kubernetes_controller/defaults.yaml").write_text("Not released, so nobody may get it.")
+        commit("work in progress")
+        return release
 
     git("init", "--quiet", "--initial-branch=main")
     commit("first")
@@ -70,7 +74,7 @@ def site(bare, code_blocks):
     blocks = {words.partition(" ")[2]: text for page in ("install", "upgrade") for words, text in code_blocks(f"docs/{page}.md")}
 
     def run(text, release="first"):
-        output = new_master.run(master, text.replace("REPOSITORY", URL).replace("RELEASE", release))
+        output = new_master.run(master, "umask 077\n" + text.replace("REPOSITORY", URL).replace("RELEASE", release))
         print(f"$ {text}{output}")
         if "restart salt-master" in text:
             new_master.wait_for_minions(lab)
@@ -83,9 +87,7 @@ def site(bare, code_blocks):
         repository = master.root / "srv/git/kubernetes_controller"
         shutil.move(master.root / new_master.CLONE.lstrip("/"), repository)
         next_release = publish(repository)
-        daemon = ["git", "daemon", "--listen=127.0.0.1", "--reuseaddr", "--export-all", "--base-path=/srv/git"]
-        master.exec(["systemd-run", "--collect", "--unit=git-daemon", *daemon])
-        stack.callback(master.exec, ["systemctl", "stop", "git-daemon"])
+        master.write("/etc/gitconfig", "[safe]\ndirectory = *\n")  # the repository is root's
         stack.callback(master.exec, ["rm", "-rf", "/etc/salt/spm.repos.d", "/var/cache/salt/spm"])
         master.exec(["mount", "-t", "tmpfs", "none", "/srv/checkout"])
         stack.callback(master.exec, ["umount", "/srv/checkout"])
@@ -117,19 +119,19 @@ def roll_out(site):
     assert (site.master.root / "srv/pillar").stat().st_uid == 0
 
 
-def is_next(site):
-    return NEXT in site.cluster.salt("cp.get_file_str", "salt://kubernetes_controller/defaults.yaml")["controller-1"]
+def served_version(site):
+    defaults = site.cluster.salt("cp.get_file_str", "salt://kubernetes_controller/defaults.yaml", target="controller-1")
+    return yaml.safe_load(defaults["controller-1"])["version"]
 
 
 def finish_update(site):
     """The first command after an update is a dry run, and already has the new code."""
-    assert is_next(site)
+    assert served_version(site) == NEXT
     plan = site.master.exec(["salt-run", "k8s_rollout.plan"], check=False)
     print(plan.stdout, plan.stderr)
     assert "Not known yet" in plan.stdout
-    assert "nothing changed" in site.run("salt-run k8s_rollout.deploy").lower()
+    assert "Nothing to do" in site.run("salt-run k8s_rollout.deploy")
     assert set(site.cluster.salt("k8s_formula.stale").values()) == {False}
-    site.run("salt-run k8s_rollout.status")
 
 
 def test_clone(site):
@@ -137,16 +139,18 @@ def test_clone(site):
         site.run(text)
     roll_out(site)
     site.run("salt-run saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
-    site.run(site.blocks["clone: update"], site.next_release())
+    release = site.next_release()
+    site.run("git -C /srv/formulas/kubernetes_controller fetch --tags")
+    site.run(site.blocks["clone: update"], release)
     finish_update(site)
 
 
 def test_gitfs(site):
     site.run(site.blocks["gitfs: install"])
     roll_out(site)
-    release = site.next_release()
+    version, release = served_version(site), site.next_release()
     site.run("salt-run fileserver.update")
-    assert not is_next(site)
+    assert served_version(site) == version
     site.run(site.blocks["gitfs: install"], release)
     finish_update(site)
 

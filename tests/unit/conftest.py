@@ -126,7 +126,7 @@ def runner(helpers, master_opts, master_pillar, minions, monkeypatch):
     module = importlib.util.module_from_spec(spec)
     spec.loader.exec_module(module)
     module.__opts__, module.context = master_opts, {}
-    module.RUNNER.__init__("k8s_rollout", master_opts, module.context, {})
+    module.RUNNER.__init__("k8s_rollout", master_opts, module.context)
     monkeypatch.setattr(Runner, "sync", lambda self, declaration: None)
     monkeypatch.setattr(engine, "Transport", connect)
     return module

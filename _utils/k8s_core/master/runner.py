@@ -21,6 +21,7 @@ from k8s_core.system import synced
 Command = Callable[..., Any]
 CLIENT_KEYWORDS = ("timeout", "full_return", "print_event", "tgt", "tgt_type")  # salt-api passes them on with the arguments
 OLDEST_MASTER = (3008, 2)  # as in map.jinja and FORMULA
+SHOWN = "k8s_shown"  # in the context: the command has printed its own result
 RESTARTED = "k8s_restarted"  # in the context: the environment that the code was just synced from
 
 
@@ -29,10 +30,10 @@ class _Outdated(Exception):
 
 
 class Runner:
-    """``opts``, ``context`` and ``runners`` are the loader's."""
+    """``opts`` and ``context`` are the loader's."""
 
-    def __init__(self, name: str, opts: Mapping[str, Any], context: MutableMapping[str, Any], runners: Mapping[str, Any]) -> None:
-        self._name, self._opts, self._context, self._runners = name, opts, context, runners
+    def __init__(self, name: str, opts: Mapping[str, Any], context: MutableMapping[str, Any]) -> None:
+        self._name, self._opts, self._context = name, opts, context
         for logger in ("salt.runner", "salt.minion"):  # salt-run ends each command with a warning on its own unclosed resources
             logging.getLogger(logger).addFilter(_is_shown)
 
@@ -84,7 +85,7 @@ class Runner:
         """Bring the master's modules up to date. If this code is among them, the command starts again."""
         if self._context.get(RESTARTED) == declaration.environment:
             return
-        if sync(declaration, [*synced.KINDS, *["runners"] * self._is_synced], lambda: self._runners) and self._is_synced:
+        if sync(declaration, [*synced.KINDS, *["runners"] * self._is_synced]) and self._is_synced:
             raise _Outdated(declaration.environment)
 
     def show(self, text: str, aside: bool = False) -> None:
@@ -97,7 +98,7 @@ class Runner:
 
     def answer(self, record: Record) -> Record:
         """Return what was shown already, with its exit status. Salt prints it only with ``--out``."""
-        self._context["retcode"] = record["retcode"]
+        self._context["retcode"], self._context[SHOWN] = record["retcode"], True
         if not self._opts.get("output"):
             # Salt has no outputter that prints nothing. Without this, the whole record would follow the summary.
             with suppress(KeyError, ReferenceError, AttributeError):
@@ -126,25 +127,22 @@ class Runner:
                 self.sync(self.declaration(saltenv if isinstance(saltenv, str) else None, None))
 
     def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any], saltenv: str) -> Any:
-        runners = salt.loader.runner(dict(self._opts), context={RESTARTED: saltenv})
-        return self.answer(runners[f"{self._name}.{function}"](*positional, **keywords))  # or Salt prints it again
+        context: dict[str, Any] = {RESTARTED: saltenv}
+        result = salt.loader.runner(dict(self._opts), context=context)[f"{self._name}.{function}"](*positional, **keywords)
+        self._context["retcode"] = context.get("retcode", 0)
+        return self.answer(result) if context.get(SHOWN) else result
 
 
-def sync(declaration: Declaration, kinds: Sequence[str], runners: Callable[[], Mapping[str, Any]]) -> bool:
-    """Sync these kinds of the master's modules if any of them differs from the formula's. Returns whether one did."""
-    formula, present = declaration.formula, synced.installed(declaration.opts["extension_modules"], kinds)
-    code = {path: data for path, data in {**formula.code, **formula.runners}.items() if path.partition("/")[0] in kinds}
-    if all(present.get(path) == synced.digest(data) for path, data in code.items()):
-        return False
-    for kind in kinds:
-        runners()[f"saltutil.sync_{kind}"](saltenv=formula.sync_environments)
-    return True
+def sync(declaration: Declaration, kinds: Sequence[str]) -> bool:
+    """Sync the formula's modules of these kinds on the master. Returns whether one differed."""
+    code = {**declaration.formula.code, **declaration.formula.runners}
+    return synced.install(declaration.opts["extension_modules"], kinds, code)
 
 
 def sync_runners(declaration: Declaration) -> None:
     """Update the runners if the master has synced them. An orchestration syncs the core, which former ones cannot import."""
     if synced.installed(declaration.opts["extension_modules"], ["runners"]):
-        sync(declaration, ["runners"], lambda: salt.loader.runner(dict(declaration.opts)))
+        sync(declaration, ["runners"])
 
 
 def _is_shown(record: logging.LogRecord) -> bool:

@@ -3,7 +3,9 @@
 import glob
 import hashlib
 import os
-from collections.abc import Iterable, Mapping
+import tempfile
+from collections.abc import Iterable, Mapping, Sequence
+from pathlib import Path
 from typing import Any
 
 import salt.fileclient
@@ -28,6 +30,26 @@ def installed(root: str, kinds: Iterable[str] = KINDS) -> dict[str, str]:
             with open(os.path.join(root, path), "rb") as file:
                 digests[path] = digest(file.read())
     return digests
+
+
+def install(root: str, kinds: Sequence[str], code: Mapping[str, bytes]) -> bool:
+    """
+    Make the formula's files of these kinds in ``root`` equal to ``code``, which has them by path. Returns whether one changed.
+
+    Salt's own sync would also replace the site's modules, and remove those of every environment that it is not given.
+    """
+    present = installed(root, kinds)
+    outdated = [path for path, data in code.items() if path.partition("/")[0] in kinds and present.get(path) != digest(data)]
+    removed = [path for path in present if path.startswith(f"{CORE}/") and path not in code]
+    for path in removed:
+        Path(root, path).unlink(missing_ok=True)
+    for path in outdated:
+        target = Path(root, path)
+        target.parent.mkdir(parents=True, exist_ok=True)
+        with tempfile.NamedTemporaryFile(dir=target.parent, suffix=".part", delete=False) as file:
+            file.write(code[path])
+        os.replace(file.name, target)  # another command may be importing it
+    return bool(outdated or removed)
 
 
 def is_stale(opts: Mapping[str, Any], saltenv: str) -> bool:

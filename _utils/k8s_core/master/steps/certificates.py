@@ -166,7 +166,7 @@ class AwaitCertificates(PkiStep):
         lines = [f"{node}: pillar {key} lacks {messages.some(missing[node], MAX_NAMES)} of {shares[node]}." for node in missing]
         advice = (
             "The new files did not reach these nodes, so nothing was rolled out. The ext_pillar of their master needs "
-            f"`file_tree` with root_dir {pki.get('file_tree') or pki['directory']} (README.md), and no other source of {key} "
+            f"`file_tree` with root_dir {pki.get('file_tree') or pki['directory']} (docs/salt.md), and no other source of {key} "
             "above it. If that master caches pillars (pillar_cache: True), `salt '*' saltutil.refresh_pillar` empties the "
             "cache. Then run this again."
         )
