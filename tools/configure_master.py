@@ -103,21 +103,25 @@ def required(site: Settings, gitfs: str | None, ref: str | None) -> Settings:
         "ext_pillar": [{"file_tree": {"root_dir": f"{HOME}/pki", "follow_dir_links": False, "keep_newline": True}}],
     }
     if gitfs:
-        return dict(union(settings, remote(site, gitfs, {saltenv: [{"ref": ref}]})))
+        return dict(union(settings, remote(site, gitfs, saltenv, ref)))
     local: Settings = {"file_roots": {saltenv: [str(root)]}, "runner_dirs": [str(root / "_runners")]}
     if (root / ".git").is_dir():
         local["file_ignore_regex"] = [r"(^|/)\.git/"]
     return dict(union(settings, local))
 
 
-def remote(site: Settings, url: str, environments: Settings) -> Settings:
+def remote(site: Settings, url: str, saltenv: str, ref: str | None) -> Settings:
     """Return the entries for gitfs. A remote that Salt cannot use would stop its whole file server."""
     if not salt.utils.gitfs.GitFS.validate_remote(url):
         raise Refused("--gitfs: Salt takes a URL that begins with https://, http://, ssh:// or file://, or USER@HOST:PATH.")
     if any(url in as_list(entry) or isinstance(entry, Mapping) and url in entry for entry in as_list(site["gitfs_remotes"])):
         raise Refused("gitfs_remotes: the master has this URL already. Remove your entry first.")
     # Without the mapping, the repository's branches and tags do not become environments of the master.
-    options: Settings = {"disable_saltenv_mapping": True, "root": "", "mountpoint": "", "saltenv": [environments]}
+    options: Settings = {"disable_saltenv_mapping": True, "root": "", "mountpoint": ""}
+    if saltenv == "base" and not site["gitfs_saltenv"]:  # Salt warns in every command if saltenv names base
+        options["base"] = ref
+    else:
+        options["saltenv"] = [{saltenv: [{"ref": ref}]}]
     if "gitfs_depth" in site:  # a shallow fetch has only the newest commits
         options["depth"] = 0
     return {

@@ -129,7 +129,7 @@ def finish_update(site):
     assert served_version(site) == NEXT
     plan = site.master.exec(["salt-run", "k8s_rollout.plan"], check=False)
     print(plan.stdout, plan.stderr)
-    assert "Not known yet" in plan.stdout
+    assert "Not known yet" in plan.stdout and "WARNING" not in plan.stderr
     assert "Nothing to do" in site.run("salt-run k8s_rollout.deploy")
     assert set(site.cluster.salt("k8s_formula.stale").values()) == {False}
 
