@@ -254,8 +254,7 @@ def test_a_master_without_a_checkout_gets_the_runner_by_the_command_of_the_docs(
     own = {"runner_dirs": [], "extension_modules": str(tmp_path / "extmods")}
     config = {**yaml.safe_load(Path(master.config_file).read_text()), **own}
     (tmp_path / "master").write_text(yaml.safe_dump(config))
-    text = (helpers.root / "docs/salt.md").read_text()
-    (command,) = re.findall(r"## Install the runner without `runner_dirs`\n\n```bash\nsalt-run (.+)\n", text)
+    (command,) = re.findall(r"^salt-run (saltutil\..+)", (helpers.root / "docs/install.md").read_text(), re.MULTILINE)
     for words in (command, "k8s_rollout.last"):
         done = subprocess.run(
             ["salt-run", "-c", tmp_path, *words.split()], capture_output=True, text=True, timeout=120, check=False

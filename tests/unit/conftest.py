@@ -49,7 +49,7 @@ class Minions:
 
 @pytest.fixture
 def master_opts(tmp_path):
-    return {"id": "salt_master", "cachedir": str(tmp_path / "cache")}
+    return {"id": "salt_master", "cachedir": str(tmp_path / "cache"), "extension_modules": str(tmp_path / "extmods")}
 
 
 @pytest.fixture
