@@ -71,7 +71,8 @@ def site(bare, code_blocks):
     lab, master = bare.lab, bare.lab.master
     packages.offer(lab, ["git"])
     new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install git")
-    blocks = {words.partition(" ")[2]: text for page in ("install", "upgrade") for words, text in code_blocks(f"docs/{page}.md")}
+    pages = ("docs/install.md", "docs/upgrade.md")
+    blocks = {words.partition(" ")[2]: text for page in pages for words, text in code_blocks(page)}
 
     def run(text, release="first"):
         output = new_master.run(master, "umask 077\n" + text.replace("REPOSITORY", URL).replace("RELEASE", release))
