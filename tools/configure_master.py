@@ -73,12 +73,6 @@ def union(first: Any, second: Any) -> Any:
     return second
 
 
-def contains(whole: Any, part: Any) -> bool:
-    if isinstance(part, Mapping):
-        return all(contains((whole or {}).get(key), value) for key, value in part.items())
-    return all(item in as_list(whole) for item in as_list(part))
-
-
 def as_list(value: Any) -> list[Any]:
     return value if isinstance(value, list) else [] if value in (None, {}, "") else [value]
 
@@ -135,7 +129,7 @@ def missing(whole: Any, part: Any) -> Any:
     if isinstance(part, Mapping):
         rest = {key: missing((whole or {}).get(key), value) for key, value in part.items()}
         return {key: value for key, value in rest.items() if value}
-    return [item for item in part if item not in as_list(whole)] if isinstance(part, list) else part
+    return [item for item in as_list(part) if item not in as_list(whole)]
 
 
 def plan(master: Master, gitfs: str | None = None, ref: str | None = None) -> tuple[Settings, list[str]]:
@@ -150,8 +144,7 @@ def plan(master: Master, gitfs: str | None = None, ref: str | None = None) -> tu
     goal = {key: union(before.get(key), value) for key, value in additions.items()}
 
     def incomplete(own: Settings) -> list[str]:
-        after = master.settings(own)
-        return [key for key, value in goal.items() if not contains(after.get(key), value)]
+        return list(missing(master.settings(own), goal))
 
     repeated = incomplete(additions)
     own = {**additions, **{key: goal[key] for key in repeated}}
