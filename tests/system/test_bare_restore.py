@@ -71,7 +71,7 @@ def another_master(cluster, made, code_blocks, name=SET):
     lab = cluster.lab
     former = {node.name: {path: (node.root / path).read_text() for path in MINIONS} for node in cluster.nodes}
     blocks = {
-        words.partition(" ")[2]: text for page in ("docs/runbook.md", "docs/backup.md") for words, text in code_blocks(page)
+        words.partition(" ")[2]: text for page in ("docs/runbook.md", "docs/restore.md") for words, text in code_blocks(page)
     }
     try:
         with new_master.installed(lab, keys=False) as master:

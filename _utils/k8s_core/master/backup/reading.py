@@ -242,7 +242,7 @@ def _unknown_signer(contents: Contents, signer: str) -> str:
     if (keys := pem.public_keys(certificate)) and keys[:1] == pem.public_keys(key)[:1]:
         proof = (
             f" If you have no record of it: the file has the private key of the CA {pem.fingerprint(certificate)}, which the "
-            'formula gives to no controller. Compare that with a kubeconfig from before (docs/backup.md, "Check the signer").'
+            'formula gives to no controller. Compare that with a kubeconfig from before (docs/restore.md, "Check the signer").'
         )
     return (
         f"The keys in {contents.label} are signed by {signer}, whom neither this master nor your identity file knows. A "
