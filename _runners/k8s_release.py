@@ -8,7 +8,7 @@ import os
 import shutil
 import sys
 import time
-from typing import Annotated, Any
+from typing import Annotated
 
 BESIDE = os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "_utils")
 if BESIDE not in sys.path:  # as in k8s_rollout
@@ -27,6 +27,7 @@ from k8s_core.master.transport import Transport
 from k8s_core.model.arguments import OptionalName, Switch
 from k8s_core.model.config import schema, values
 from k8s_core.model.config.rows import Config
+from k8s_core.model.record import Record
 from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__
 
@@ -52,7 +53,7 @@ def pin(
     verify: Switch = True,
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
-) -> str | dict[str, Any]:
+) -> str | Record:
     """
     Write the checksums of a release for the pillar, on the master. All controllers then install these files and no others.
 
@@ -65,7 +66,7 @@ def pin(
     cluster
         Its name. Needed only if the master has several.
     verify
-        False: do not use ``cosign``, and pin the checksums that the mirror publishes (default True).
+        False: do not use ``cosign``, and pin the checksums that the mirror publishes, even over plain HTTP (default True).
     saltenv, pillarenv
         The environments of the formula and of the pillar (default: each machine's own).
 
@@ -82,7 +83,7 @@ def pin(
     """
     try:
         cfg, entries = _cluster(RUNNER.declaration(saltenv, pillarenv), cluster, release, etcd), []
-        for entry in pins.found(cfg, _architectures(cfg), shutil.which("cosign") if verify else None):
+        for entry in pins.found(cfg, _architectures(cfg), shutil.which("cosign") if verify else None, trust_http=not verify):
             RUNNER.show(f"{entry.file} {entry.arch}: {entry.proof}", aside=True)
             entries.append(entry)
         if not entries:
@@ -92,8 +93,7 @@ def pin(
         if path:
             files.write(os.path.abspath(path), text, mode="0644")
     except (CommandExecutionError, OSError) as exc:
-        __context__["retcode"] = 1
-        return {"retcode": 1, "error": str(exc)}  # Salt takes an exit status from a dictionary only
+        return RUNNER.failed(str(exc))
     return path or text
 
 

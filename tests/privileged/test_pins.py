@@ -113,8 +113,10 @@ def test_nothing_is_pinned_without_the_signature_of_kubernetes(core, cluster, mi
 
 
 def test_what_anybody_on_the_way_could_have_said_is_no_pin(core, cluster):
-    with pytest.raises(CommandExecutionError, match="is plain http, and so is its checksum"):
-        list(core["master.pins.found"](cluster({"rollout": {"ignore": []}}), {"amd64"}, None))
+    config = cluster({"rollout": {"ignore": []}})
+    with pytest.raises(CommandExecutionError, match="is plain http, .* add `verify=False`"):
+        list(core["master.pins.found"](config, {"amd64"}, None))
+    assert len(list(core["master.pins.found"](config, {"amd64"}, None, trust_http=True))) == len(NAMES) + 1
 
 
 def test_a_release_of_etcd_that_the_pillar_leaves_open_is_not_pinned(core, cluster):

@@ -218,17 +218,17 @@ def test_a_refused_plan_and_a_page_have_the_exit_status_that_their_docs_name(syn
 
 def test_a_release_is_pinned_in_a_file_of_the_pillar_and_refused_pins_leave_it(synced, mirror):
     base, path = mirror.row("x", "/")["source"].rpartition("/")[0], synced.directory / "pillar/pins.sls"
-    places = {"binaries": {"mirror": base}, "etcd": {"managed": True, "mirror": base}, "rollout": {"ignore": ["plain-mirror"]}}
+    places = {"binaries": {"mirror": base}, "etcd": {"managed": True, "mirror": base}, "rollout": {"ignore": []}}
     synced.pillar({**synced.declared, **places})
     names = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "kubectl")
     for name in names:
         mirror.files |= {f"/v1.37.1/bin/linux/{arch}/{name}.sha256": b"a" * 64 for arch in ("amd64", "arm64")}
-    done = synced.run("k8s_release.pin", "1.37.1", f"path={path}")
+    done = synced.run("k8s_release.pin", "1.37.1", f"path={path}", "verify=False")
     assert done.returncode == 0, done
     pins = yaml.safe_load(path.read_text())["kubernetes_controller"]["binaries"]["checksums"]
     assert [set(pins[name].values()) for name in names] == [{f"sha256:{'a' * 64}"}] * 4
     before = path.read_text()
-    refused = synced.run("k8s_release.pin", "1.37.2", f"path={path}")
+    refused = synced.run("k8s_release.pin", "1.37.2", f"path={path}", "verify=False")
     assert refused.returncode == 1
     assert "1.37.2/bin/linux" in refused.stdout and "404" in refused.stdout
     assert path.read_text() == before

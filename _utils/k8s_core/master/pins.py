@@ -27,7 +27,7 @@ class Pin(NamedTuple):
     proof: str
 
 
-def found(cfg: Config, architectures: Iterable[str], cosign: str | None) -> Iterator[Pin]:
+def found(cfg: Config, architectures: Iterable[str], cosign: str | None, trust_http: bool = False) -> Iterator[Pin]:
     """
     Yield a pin for each file of the declared releases, as soon as it is known.
 
@@ -37,6 +37,8 @@ def found(cfg: Config, architectures: Iterable[str], cosign: str | None) -> Iter
         Of the controllers, as in dl.k8s.io's paths.
     cosign
         Path of the program that verifies signatures; None to believe the sums that the mirrors publish.
+    trust_http
+        Also believe sums that come over plain HTTP.
 
     Left out are etcd if the pillar does not name its release, and what this master itself hands out. Raises
     FormulaError if a signature is not right, or if anybody on the way could have answered.
@@ -46,7 +48,7 @@ def found(cfg: Config, architectures: Iterable[str], cosign: str | None) -> Iter
             section: Literal["binaries", "etcd"] = "etcd" if row["members"] else "binaries"
             is_said = section == "binaries" or "etcd:release" not in cfg["unsaid"]
             if is_said and not row["source"].startswith(mirror.MASTER):
-                yield Pin(section, os.path.basename(row["source"]), arch, *_learned({**row, "checksum": ""}, cosign))
+                yield Pin(section, os.path.basename(row["source"]), arch, *_learned({**row, "checksum": ""}, cosign, trust_http))
 
 
 def text(pins: Iterable[Pin], title: str) -> str:
@@ -69,12 +71,15 @@ def text(pins: Iterable[Pin], title: str) -> str:
     return "\n".join([*lines, ""])
 
 
-def _learned(row: Download, cosign: str | None) -> tuple[str, str]:
+def _learned(row: Download, cosign: str | None, trust_http: bool) -> tuple[str, str]:
     """Return the digest of a file, and what vouches for it."""
     if cosign and not row["members"]:
         return f"sha256:{_verified(row, cosign)}", f"verified by cosign: {SIGNER}"
-    if refused := mirror.untrusted(row):
-        raise FormulaError(refused)
+    if mirror.untrusted(row) and not trust_http:
+        raise FormulaError(
+            f"{row['mirror_key']}: {row['sums']} is plain http, so an attacker in the network could replace the checksum. "
+            f"Use https. {UNVERIFIED}"
+        )
     algorithm, digest = mirror.published(row)
     why = "its releases have no signature" if row["members"] else "cosign was not used"
     return f"{algorithm}:{digest}", f"not verified, as {why}: published by the mirror"
