@@ -50,11 +50,11 @@ def test_each_event_is_a_line_with_its_time(reporter, lines, clock, tmp_path):
     with reporter.recording(str(tmp_path)):
         reporter.started(step)
         clock.now += 2
-        reporter.progress("controller-1", {"component": "kube-scheduler", "step": "settle", "said": "https://a:1\n 1.37.2"})
+        reporter.progress("controller-1", {"component": "kube-scheduler", "step": "done", "said": "https://a:1\n 1.37.2"})
         reporter.ended(step, Result("Changed controller-1."))
     assert lines[1:] == [
         "20:54:19  master        rehearsal: starts on controller-1, controller-2",
-        "20:54:21  controller-1  kube-scheduler           settle    https://a:1 1.37.2",
+        "20:54:21  controller-1  kube-scheduler           done       https://a:1 1.37.2",
         "20:54:21  master        rehearsal: Changed controller-1. (2.0 s)",
     ]
     log = tmp_path / "rollout-20261124T205419Z.log"
@@ -90,6 +90,16 @@ def test_long_wait_names_step_and_nodes(reporter, lines, clock, tmp_path, activi
     (line,) = lines[1:]
     assert all(fact in line for fact in ("the survey", "16 s", expected))
     assert json.loads((tmp_path / "last.json").read_text())["awaits"] == f"the survey (since 20:54:19); {expected}"
+
+
+@pytest.mark.parametrize(
+    ("message", "expected"), [("", "waiting until it serves"), ("/readyz said 403", "not ready yet: /readyz said 403")]
+)
+def test_progress_is_explained_but_recorded_as_sent(reporter, lines, tmp_path, message, expected):
+    with reporter.recording(str(tmp_path)):
+        reporter.progress("controller-1", {"component": "kube-apiserver", "step": "gate", "said": message})
+    assert lines[-1].endswith(f"gate       {expected}")
+    assert reporter.record["progress"][0]["said"] == message
 
 
 def test_stop_request_is_acknowledged_once(reporter, lines, tmp_path):

@@ -23,6 +23,20 @@ from k8s_core.system.pki import expiry
 Printer = Callable[[str], None]
 QUIET_S = 15  # without a line, until one tells what is being waited for
 MAX_LINE_CHARS = 2000
+# What a node does in a step whose event has no text, and what the text of an event is about.
+ACTIVITIES = {
+    "turn": "acquiring the restart lock",
+    "gate": "waiting until it serves",
+    "remember": "it serves; keeping this generation",
+}
+PREFIXES = {
+    "prepare": "writing the generation: ",
+    "rehearse": "generation ",
+    "promote": "switching to generation ",
+    "gate": "not ready yet: ",
+    "settle": "waiting for load balancers, ",
+    "go_back": "rolling back: ",
+}
 
 
 class Reporter:
@@ -110,8 +124,9 @@ class Reporter:
     def progress(self, node: str, event: Mapping[str, Any]) -> None:
         self._recorder.add_nodes([node])
         if self._recorder.progress(node, event, time.time()):
-            text = " ".join(str(event.get("said")).split())[:MAX_LINE_CHARS]
-            self._line(f"{event['component']:<23}  {word(event.get('step')):<8}  {text}", node)
+            step, text = word(event.get("step")), " ".join(str(event.get("said") or "").split())[:MAX_LINE_CHARS]
+            text = PREFIXES.get(step, "") + text if text else ACTIVITIES.get(step, "")
+            self._line(f"{event['component']:<23}  {step:<9}  {text}", node)
 
     def note(self, text: str) -> None:
         self._line(text)
@@ -123,7 +138,7 @@ class Reporter:
         elif time.monotonic() - self._spoke > QUIET_S:
             what = f"{activity} on" if activity else "running on"
             self.record["awaits"] = f"{self._step} (since {terminal.time_of_day(self._began)}); {what} {', '.join(nodes)}"
-            self._line(f"waiting for {self._step} (for {time.time() - self._began:.0f} s); {what} {', '.join(nodes)}")
+            self._line(f"{self._step}: after {time.time() - self._began:.0f} s, {what} {', '.join(nodes)}")
 
     def finish(self, outcome: Outcome, run: Run) -> None:
         record = self.record

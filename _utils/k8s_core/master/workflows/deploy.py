@@ -19,7 +19,8 @@ from k8s_core.model.request import RESTART_LOCK, Options, Request
 from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus
 
-REHEARSAL = "Every controller passes preflight and rehearsal"
+PREFLIGHT = "Every controller passes preflight"
+REHEARSAL = f"{PREFLIGHT} and rehearsal"
 HEALTH = "Every component of every controller serves"
 
 
@@ -46,7 +47,7 @@ def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Ste
 
 def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, back_up: bool = True) -> Iterator[Step]:
     def roll_out(run: Run) -> Iterator[Step]:
-        yield from node_steps(config, run.cluster, scheduled, back_up)
+        yield from node_steps(config, run.cluster, scheduled, back_up, run.test)
         if back_up and not run.test and upgrade.changes_minor(config, run.cluster, scheduled):  # others have their own answer
             yield upgrade.reminder(run.request)
 
@@ -74,7 +75,9 @@ def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterato
         yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
 
 
-def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False, back_up: bool = True) -> Iterator[Step]:
+def node_steps(
+    config: Config, cluster: ClusterStatus, scheduled: bool = False, back_up: bool = True, test: bool = False
+) -> Iterator[Step]:
     """The steps once the controllers have their certificates. Pure."""
     plan = planning.rollout(config, cluster, scheduled)
     for note in plan.membership.notes:
@@ -83,7 +86,7 @@ def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False, 
         yield KeepCertificates()
         yield _up_to_date(cluster)
     elif not cluster.unsynced:
-        yield from _changes(config, cluster, plan, back_up)
+        yield from _changes(config, cluster, plan, back_up, test)
     outdated = plan.membership.changes or not cluster_state.is_complete(config, cluster.state)
     postponed = cluster.former and plan.mode != "automatic"  # the operator's rollout has to know which machines leave
     if outdated and not postponed and not cluster.unsynced:
@@ -95,13 +98,13 @@ def node_steps(config: Config, cluster: ClusterStatus, scheduled: bool = False, 
     yield from refresh_backup_keys(config, keys_only=plan.mode != "automatic")
 
 
-def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool) -> Iterator[Step]:
+def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool, test: bool) -> Iterator[Step]:
     """All nodes at once where nothing serves yet, one node after another where something does."""
     nodes, membership = list(config["controllers"]), plan.membership
     common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
     for_etcd = common.ignoring(RESTART_LOCK) if plan.etcd_full else common
     if plan.installed:
-        yield Apply(REHEARSAL, nodes, ["rehearsal"], common)
+        yield Apply(PREFLIGHT if test else REHEARSAL, nodes, ["rehearsal"], common)
     if (
         back_up
         and plan.serving
