@@ -61,5 +61,22 @@ The kubelet makes {{ made }} again:
     - require:
       - file: The kubelet makes *
 {% endfor %}
+{# systemd calls a crashing kubelet running, and kube-proxy would time out waiting for its certificate. #}
+{% set certificate = "/var/lib/kubelet/pki/kubelet-client-current.pem" %}
+{% if "kubelet.service" in files and certificate in files.get("kube-proxy.service", "") %}
+
+The kubelet gets its client certificate:
+  cmd.run:
+    - name: |
+        timeout 90 sh -c 'until [ -e {{ certificate }} ] || ! systemctl show -p NRestarts kubelet | grep -qx "NRestarts=[012]"
+          do sleep 0.2; done'
+        [ -e {{ certificate }} ] || { journalctl --unit=kubelet --lines=8 --output=cat >&2; exit 1; }
+    - shell: /bin/sh
+    - creates: {{ certificate }}
+    - require:
+      - service: kubelet.service
+    - require_in:
+      - service: kube-proxy.service
+{% endif %}
 {% endif %}
 {% endif %}

@@ -161,7 +161,9 @@ def test_a_worker_that_is_served_is_not_led_to_where_nobody_answers(new_minion, 
     worker.fake("network.connect", lambda host, port, **kw: {"result": host in answering, "comment": "Unable to connect"})
     chunks, errors = worker.low("kubernetes_controller.worker")
     assert errors == []
-    assert [chunk["state"] for chunk in chunks if chunk["state"] != "file"] == (["test"] if stays else ["service"] * 2)
+    assert [chunk["state"] for chunk in chunks if chunk["state"] != "file"] == (
+        ["test"] if stays else ["service", "cmd", "service"]
+    )
     if stays:
         (refusal,) = chunks
         assert refusal["comment"].startswith(

@@ -71,6 +71,18 @@ def web(cluster, workers):
     cluster.kubectl("delete", "--wait", "deployment/web", "service/web")
 
 
+def test_a_crashing_kubelet_fails_the_state_with_its_log(cluster, workers):
+    node, drop_in = workers[0], "/etc/systemd/system/kubelet.service.d/crash.conf"
+    node.write(drop_in, "[Service]\nExecStartPre=\nExecStart=\nExecStart=kubelet --no-such-flag\n")
+    node.exec(["sh", "-ec", "systemctl daemon-reload; rm /etc/kubernetes/client-ca.crt"])
+    try:
+        states = cluster.apply(sls="kubernetes_controller.worker", target=node.name)[node.name]
+    finally:
+        node.exec(["sh", "-ec", f"rm {drop_in}; systemctl daemon-reload; systemctl restart kubelet"])
+    assert not states.ok and "unknown flag: --no-such-flag" in str(states.changes)
+    assert cluster.apply(sls="kubernetes_controller.worker", target=node.name)[node.name].ok
+
+
 def test_pods_run_on_both_workers_and_reach_each_other_by_a_service(cluster, workers, web):
     assert sorted(web) == [node.name for node in workers]
     service = cluster.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}").stdout
