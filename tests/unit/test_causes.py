@@ -64,6 +64,11 @@ def test_screen_of_seven_controllers():
     assert status.line(overview, []).startswith("healthy (7/7")
 
 
+def test_reinstalled_controller_is_one_problem_that_a_rollout_fixes():
+    (problem,) = problems(c1=[Cause.MEMBERS], c2=[Cause.MEMBERS], c3=[Cause.NOT_SYNCED])
+    assert (problem["nodes"], problem["next"]) == (["c3"], "salt-run k8s_rollout.deploy")
+
+
 def test_screen_without_any_response():
     overview, silent = status.overview(["c1"], {}, [], []), problems(c1=[Cause.NO_RESPONSE])
     assert "Next: salt c1 test.ping" in status.screen(overview, silent, 0)

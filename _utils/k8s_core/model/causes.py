@@ -65,7 +65,12 @@ REPAIRED = (*SYMPTOMS, Cause.MEMBERS_DIFFER)
 OUTAGE = (*SYMPTOMS, Cause.NOT_READY, Cause.ENDPOINT, Cause.BACKUP, Cause.BACKUP_UNPROVEN)
 TABLE = {
     Cause.NO_RESPONSE: Advice("", "salt {node} test.ping", GONE, hides=SYMPTOMS),
-    Cause.NOT_SYNCED: Advice("The minion lacks this version of the formula.", "salt {node} saltutil.sync_all", DOWN),
+    Cause.NOT_SYNCED: Advice(
+        "The minion lacks this version of the formula: the machine is new, or the formula was updated.",
+        RUN + "deploy",
+        DOWN,
+        hides=SYMPTOMS,
+    ),
     Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", "A rollout fails"),
     Cause.NO_QUORUM: Advice(
         "etcd has no quorum. Start its members; if most have lost their data, restore.",
