@@ -31,7 +31,9 @@ class WriteBackup(Step):
             message = f"A backup would be written to {run.config['backups']['sets']}."
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
         made = making.make(run, resume=True)
-        message = f"{made.path} has {backup.size(os.path.getsize(made.path))}, with a snapshot by {made.node}."
+        message = (
+            f"{made.path} has {backup.size(os.path.getsize(made.path))}, with a snapshot by {made.node}.{_caution(made.path)}"
+        )
         try:
             message += f" A verified copy is at {making.upload(run, made.path)}." if run.config["backups"]["destination"] else ""
         except FormulaError as exc:
@@ -76,7 +78,7 @@ class BackUpFirst(Step):
         except FormulaError as exc:
             copy = ""
             made.warnings.append(f"{made.path} was not uploaded: {exc}")
-        message = f"The backup from before this change is {made.path}{copy}."
+        message = f"The backup from before this change is {made.path}{copy}.{_caution(made.path)}"
         return Result(message, changes={made.path: "made"}, warnings=[*made.warnings, message], fields={"backup": made.path})
 
 
@@ -119,6 +121,10 @@ class RefreshBackupKeys(Step):
         return Result(
             f"{', '.join(nodes)} got the keys and the pillar for backups, encrypted.", changes=changes, warnings=own.warnings
         )
+
+
+def _caution(path: str) -> str:
+    return "" if path.endswith(".age") else " It has all keys of the cluster, and is not encrypted."
 
 
 def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:

@@ -36,7 +36,7 @@ class Change(NamedTuple):
         what = {
             "add": f"{self.minion} has to join",
             "move": f"member {self.member} of {self.minion} has to move",
-            "vote": f"learner {self.member} of {self.minion} has to get a vote",
+            "vote": f"learner {self.member} of {self.minion} has to be promoted",
         }
         return f"{what.get(self.how, f'member {self.member} of {self.minion} has to leave')} ({self.why})"
 

@@ -309,7 +309,7 @@ def _join(row: Row, generation: str) -> Iterator[None]:
         tell = functools.partial(_begin, row, Step.JOIN)
         how = members.allow_first_start(row, f"{row['home']}/generations/{generation}", tell)
         if how != "data":
-            _begin(row, Step.JOIN, {"join": "the existing members", "found": "all controllers create the cluster"}[how])
+            _begin(row, Step.JOIN, {"join": "joining the existing members", "found": "all controllers create the cluster"}[how])
         yield
     finally:
         members.forbid_first_start()
