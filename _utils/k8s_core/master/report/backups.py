@@ -25,13 +25,14 @@ def table(copies: Sequence[Copy], now: float) -> str:
 
 def _row(name: str, copies: list[Copy], now: float) -> list[str]:
     proven = max((copy["proven"] or "" for copy in copies), default="")
+    keys = "yes" if all(copy["path"].endswith(".age") for copy in copies) else "yes, NOT ENCRYPTED"
     return [
         name,
         _ago(copies[0]["made"], now),
         backup.size(copies[0]["size"]),
         str(next((copy["revision"] for copy in copies if copy["revision"]), "-")),
         next((copy["release"] for copy in copies if copy["release"]), "-"),
-        "yes" if copies[0]["complete"] else "no",
+        keys if copies[0]["complete"] else "no",
         f"{_ago(proven, now)} ago" if proven else "never",
         ", ".join(copy["location"] for copy in copies),
     ]

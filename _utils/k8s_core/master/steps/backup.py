@@ -153,7 +153,7 @@ class ListBackups(Step):
         copies, errors = catalog.copies(run)
         lines = [listing.table(copies, time.time()), *(f"NOT LISTED: {error}" for error in errors)]
         if signer := signing.own_signer(run.config["pki"]["directory"]):
-            lines.append(f"Your identity file should have the line `{signing.LINE.format(signer)}`.")
+            lines.append(f"The signer's line for your identity file is `{signing.LINE.format(signer)}`.")
         fields = {"backups": copies, "signer": signer, "problems": errors}
         return Result("Listed.", summary="\n".join(lines), fields=fields)
 
