@@ -212,7 +212,7 @@ def other_key(number):
 
 def other_release(number):
     """A minor release back, and up again: every second roll is an upgrade."""
-    return {"release": "1.36.3" if number % 2 else "1.37.2", "rollout": {"ignore": ["downgrade"]}}
+    return {"release": "1.36.3" if number % 2 else "1.37.2", "rollout": {"ignore": ["downgrade", "plain-mirror"]}}
 
 
 KINDS = {

@@ -121,7 +121,8 @@ class Bench:
                 with self.timed("floor", "rollout", restarts=COMPONENTS) as sample:
                     sample["phases"] = floor.run(self.lab, kit)[1]
         for _ in range(self.runs("flag")):
-            with self.timed("floor", "flag", restarts=["kube-apiserver"]):
+            # A bare restart may last long enough for a leader to lose its lease and exit.
+            with self.timed("floor", "flag", restarts=["kube-apiserver"], components=("etcd", "kube-apiserver")):
                 for node in self.lab.nodes:
                     node.exec(["sh", "-ec", RESTART.format(node.address)], timeout=120)
         if self.runs("rollout") and "tree" in self.options.contenders:
@@ -191,8 +192,8 @@ class Bench:
         return record
 
     @contextlib.contextmanager
-    def timed(self, contender, work, restarts=()):
-        """Time the block. The sample is kept if exactly the components in ``restarts`` have a new process on every node."""
+    def timed(self, contender, work, restarts=(), components=COMPONENTS):
+        """Time the block. The sample is kept if, of ``components``, exactly ``restarts`` have a new process on every node."""
         lab, sample = self.lab, {"load": round(os.getloadavg()[0], 1)}
 
         def clocks():
@@ -201,8 +202,8 @@ class Bench:
         before, start = running_processes(lab), clocks()
         yield sample
         sample |= {name: round(value - start[name], 2) for name, value in clocks().items()}
-        after = running_processes(lab)
-        expect(f"{work}: running components", sorted(after), on_all_nodes(lab, COMPONENTS))
+        after = {key: pid for key, pid in running_processes(lab).items() if key[1] in components}
+        expect(f"{work}: running components", sorted(after), on_all_nodes(lab, components))
         expect(
             f"{work}: new processes", sorted(key for key in after if after[key] != before.get(key)), on_all_nodes(lab, restarts)
         )
