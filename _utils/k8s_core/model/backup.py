@@ -92,6 +92,10 @@ def is_complete(name: str) -> bool:
     return name.startswith("kubernetes-")
 
 
+def is_encrypted(path: str) -> bool:
+    return path.endswith(".age")
+
+
 def join(directory: str, file: str) -> str:
     """``directory`` may be a remote of rclone, where a slash after the colon would change the meaning."""
     return directory + "/" * (not directory.endswith((":", "/"))) + file

@@ -66,7 +66,8 @@ OUTAGE = (*SYMPTOMS, Cause.NOT_READY, Cause.ENDPOINT, Cause.BACKUP, Cause.BACKUP
 TABLE = {
     Cause.NO_RESPONSE: Advice("", "salt {node} test.ping", GONE, hides=SYMPTOMS),
     Cause.NOT_SYNCED: Advice(
-        "The minion lacks this version of the formula: the machine is new, or the formula was updated.",
+        "The minion lacks this version of the formula: the machine is new, or the formula was updated. "
+        "A rollout brings it, along with any pending change of the pillar.",
         RUN + "deploy",
         DOWN,
         hides=SYMPTOMS,

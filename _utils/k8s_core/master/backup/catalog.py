@@ -109,9 +109,9 @@ def open_backup(run: Run, source: str | Copy) -> Contents:
         return reading.read(source, target, request.identity, signers)
     copy = find(run, source) if isinstance(source, str) else source
     if copy["location"] == MASTER:  # where only the master writes, so that a plain backup is its own
-        return reading.read(copy["path"], target, request.identity if copy["path"].endswith(".age") else "", signers)
+        return reading.read(copy["path"], target, request.identity if backup.is_encrypted(copy["path"]) else "", signers)
     label = copy["path"] if copy["location"] == destination.LOCATION else f"{copy['location']}:{copy['path']}"
-    if copy["path"].endswith(".age") and not request.identity:  # before a long download
+    if backup.is_encrypted(copy["path"]) and not request.identity:  # before a long download
         raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")
     with _fetched(run, copy) as path:
         return reading.read(path, target, request.identity, signers, label)

@@ -98,7 +98,7 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
             elif stream.head.startswith(b"PK\x03\x04"):
                 stream = Stream(_unzipped(stack.enter_context(zipfile.ZipFile(file)), contents.label))
             members = _read_content(_decompressed(stream, contents.label), staged, contents)
-        _read_part(members, contents, identity, signers, is_own=not (encrypted or label or identity or path.endswith(".age")))
+        _read_part(members, contents, identity, signers, is_own=not (encrypted or label or identity or backup.is_encrypted(path)))
     except PermissionError as exc:
         if exc.filename != path:
             raise

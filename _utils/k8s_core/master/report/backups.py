@@ -25,7 +25,7 @@ def table(copies: Sequence[Copy], now: float) -> str:
 
 def _row(name: str, copies: list[Copy], now: float) -> list[str]:
     proven = max((copy["proven"] or "" for copy in copies), default="")
-    keys = "yes" if all(copy["path"].endswith(".age") for copy in copies) else "yes, NOT ENCRYPTED"
+    keys = "yes" if all(backup.is_encrypted(copy["path"]) for copy in copies) else "yes, NOT ENCRYPTED"
     return [
         name,
         _ago(copies[0]["made"], now),

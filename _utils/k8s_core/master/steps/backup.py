@@ -124,7 +124,7 @@ class RefreshBackupKeys(Step):
 
 
 def _caution(path: str) -> str:
-    return "" if path.endswith(".age") else " It has all keys of the cluster, and is not encrypted."
+    return "" if backup.is_encrypted(path) else " It has all keys of the cluster, and is not encrypted."
 
 
 def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
