@@ -16,7 +16,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.rows import Row
-from k8s_core.node.etcd import snapshot
+from k8s_core.node.etcd import etcdctl, snapshot
 from k8s_core.node.generation import owners
 from k8s_core.system import files, run
 
@@ -24,6 +24,7 @@ NOTE = "restore.json"
 BEFORE, READY, EMPTY = "before", "restored", "empty"
 MADE = "made"  # etcdutl wants to make the directories itself, and has one of its own for that
 LEFT = "lost+found"
+DISARM_S = 30  # members that have just started may be slow
 
 
 def noted(row: Row, name: str) -> dict[str, Any]:
@@ -103,8 +104,23 @@ def exchange(row: Row, name: str) -> bool:
     for place in places:
         _move(os.path.join(files.aside(place, f"{READY}-{name}"), MADE), place, place)
         shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
-    note(row, name, step="in")
+    note(row, name, step="in", alarms=True)
     return True
+
+
+def may_have_alarms(row: Row) -> bool:
+    """Tell whether the member has not served since a restore. Its alarms are then those of the snapshot."""
+    return bool(files.load(os.path.join(row["home"], NOTE)).get("alarms"))
+
+
+def disarm(row: Row) -> None:
+    etcdctl.ask(row, ["alarm", "disarm"], etcdctl.environment(row), timeout_s=DISARM_S)
+
+
+def note_served(row: Row) -> None:
+    """Record that later alarms are the member's own."""
+    if may_have_alarms(row):
+        note(row, files.load(os.path.join(row["home"], NOTE))["name"], alarms=False)
 
 
 def move_aside(row: Row, name: str) -> list[str]:

@@ -34,7 +34,6 @@ NAME = re.compile(r"\d{8}T\d{6}Z")
 LOCK = "/run/kubernetes-backup.lock"
 RESULT = "restored"
 ENCRYPTION = ".encryption"  # after the path of the snapshot of a drill
-DISARM_S = 30  # members that have just started may be slow
 UNREADABLE = (
     "the data are encrypted with {keys}, which the API servers would not have. Name that in kubernetes_controller:encryption, "
     "behind the keys that are live now (`salt 'controller-*' k8s_encryption.live`), and run this again."
@@ -207,7 +206,8 @@ def start(components: Components, order: Order) -> dict[str, Any]:
             if not answer.ok:
                 raise FormulaError(f"{name} does not serve on the restored data: {answer.message}")
             if name == "etcd":
-                etcdctl.ask(row, ["alarm", "disarm"], etcdctl.environment(row), timeout_s=DISARM_S)
+                data.disarm(row)
+                data.note_served(row)
             identity.remember(components[name])
         if name == "kube-apiserver":
             ready, stopped = time.time(), data.noted(row, order["name"]).get("stopped")

@@ -17,9 +17,10 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
 from k8s_core.model import causes, messages
 from k8s_core.model.config.rows import Row
+from k8s_core.node.backup import data
 from k8s_core.node.component import admission, adoption, endpoint, gate, identity, process, restart_lock
 from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.etcd import etcdctl, members, snapshot
+from k8s_core.node.etcd import etcdctl, members, quota, snapshot
 from k8s_core.node.generation import disk, owners, store
 from k8s_core.node.preflight import published, versions
 from k8s_core.node.rehearsal import stamps, steps
@@ -392,7 +393,16 @@ def _gate(row: Row, plan: Plan, since: float) -> Answer:
     # A first start has nothing to protect: it need not prove that it is steady.
     consecutive = 1 if plan == Plan("start") else None
     tell = functools.partial(_begin, row, Step.GATE)
-    answer = gate.wait(row, since=since if plan.starts else None, consecutive=consecutive, tell=tell)
+    wait = functools.partial(gate.wait, since=since if plan.starts else None, tell=tell)
+    # Without a quorum of complete controllers, a restore leaves the first start on its data to the rollout.
+    if restored := row["name"] == "etcd" and data.may_have_alarms(row):
+        if not (answer := wait(quota.with_its_alarms(row), consecutive=1)).ok:
+            return answer
+        with suppress(CommandExecutionError):  # the gate reports an alarm that is left
+            data.disarm(row)
+    answer = wait(row, consecutive=consecutive)
+    if restored and answer.ok:
+        data.note_served(row)
     other = identity.differs(row) if answer.ok and plan.starts else None
     return answer._replace(ok=False, message=other) if other else answer
 
