@@ -137,7 +137,7 @@ class Progress:
         if lane and nodeid.startswith("tests/system/") and report.duration > 10:
             terminal.write_line(f"\n{time.strftime('%H:%M:%S')}  {lane}  {report.when} {report.duration:.0f} s  {nodeid}")
         if report.failed:
-            terminal.write_line(f"\n{nodeid}, {report.when}: {report.longreprtext[-2000:]}")
+            terminal.write_line(f"\n{nodeid}, {report.when}: {report.longreprtext[-2000:]}\n{report.capstdout[-4000:]}")
 
 
 def pytest_configure(config):
