@@ -340,6 +340,7 @@ def test_unpack(pack, master, identity, tmp_path, named_in):
             stream.write(f"# signer: {master.signer}\n")
     catalog.unpack(str(file), str(target), identity.path, master.signer if named_in == "argument" else "")
     assert archives.read_directory(str(target / "pki")) == master.part.pki
+    assert (target / "pki/brought").is_dir()  # empty, so not in the backup
     assert (target / "pillar.sls").read_text() == "pillar of master"
     assert gzip.decompress((target / "etcd.db.gz").read_bytes()) == SNAPSHOT
     assert not [path for path in (target, *target.rglob("*")) if path.stat().st_mode & 0o077]

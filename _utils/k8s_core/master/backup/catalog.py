@@ -10,6 +10,7 @@ from collections.abc import Iterator, Sequence
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import archives, destination, keys, reading, signing, transfer
 from k8s_core.master.backup.destination import Destination
+from k8s_core.master.pki import material
 from k8s_core.master.step import Run
 from k8s_core.model import backup
 from k8s_core.model.backup import Contents, Copy
@@ -71,6 +72,8 @@ def unpack(file: str, directory: str, identity: str, signer: str) -> None:
         members = {f"{backup.PKI}/{path}": member for path, member in contents.pki.items()}
         members[backup.FACTS] = archives.text(json.dumps(contents.facts, indent=1) + "\n")
         archives.write_directory(directory, {**members, backup.PILLAR: backup.File(0o600, contents.pillar)})
+        for name in material.DIRECTORIES:  # a backup has no empty directories, and a plan would report them as missing
+            os.makedirs(os.path.join(directory, backup.PKI, name), mode=0o700, exist_ok=True)
     except BaseException:
         shutil.rmtree(directory)
         raise
