@@ -729,7 +729,7 @@ def test_all_certificates_are_made_once_and_fit(node, apply, testmode, pki, reso
     ret = apply(testmode, node, "k8s_pki.managed", **pki())
     assert ret.changes == {path: {"old": change.why, "new": "as declared"} for path, change in before.items()}
     assert ret.result is expected(testmode)
-    assert ret.comment == f"{len(before)} files {'would be' if testmode else 'were'} made."
+    assert ret.comment.startswith(f"{len(before)} files {'would be made (' if testmode else 'were made.'}")
 
 
 @pytest.mark.parametrize(
@@ -1050,7 +1050,7 @@ def test_the_state_of_the_certificates_says_that_a_rotation_is_under_way(node, a
     node.state("k8s_pki.managed", **pki())
     rotate(node, pki(), "trust")
     ret = apply(testmode, node, "k8s_pki.managed", again=False, **pki())
-    assert f"{'would be' if testmode else 'were'} made. kubernetes CA: step 1 of 3, trust: " in ret.comment
+    assert f"{')' if testmode else 'were made'}. kubernetes CA: step 1 of 3, trust: " in ret.comment
     assert {Path(path).name for path in ret.changes} == {"kubernetes-ca.crt"}
 
 
@@ -1164,7 +1164,9 @@ def test_a_former_encryption_key_stays_in_the_shares_until_nobody_reads_with_it(
     assert former.exists()
     ret = apply(testmode, node, "k8s_pki.managed", dropped=True, **pki(NEW_KEY))
     assert ret.changes == {str(former): {"old": "no longer declared; kept and removed", "new": "removed"}}
-    assert ret.comment == f"1 files {'would be' if testmode else 'were'} removed."
+    assert ret.comment == (
+        f"1 file would be removed (hosts/controller-1/{PKI}/encryption-key1)." if testmode else "1 file was removed."
+    )
     assert former.exists() is testmode
     assert (tmp_path / "pki/shared/encryption-key1").exists()
 

@@ -1,11 +1,10 @@
 """Steps on the master's certificates, and their way to the controllers."""
 
-import collections
 import os
 import time
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import cast
+from typing import cast, get_args
 
 from k8s_core.errors import FormulaError, NotYetAvailable
 from k8s_core.master import cluster, survey
@@ -72,9 +71,18 @@ class IssueCertificates(PkiStep):
             path: {"old": change.why, "new": "removed" if change.done == "removed" else "as declared"}
             for path, change in files.items()
         }
-        counts, verb = collections.Counter(change.done for change in files.values()), "would be" if run.test else "were"
-        message = ", ".join(f"{counts[done]} files {verb} {done}" for done in ("made", "reused", "removed") if counts[done])
-        return Result(f"{message}.{rotations}", run.changed, changes, warnings)
+        return Result(f"{_describe(files, directory, run.test)}.{rotations}", run.changed, changes, warnings)
+
+
+def _describe(files: Mapping[str, material.Change], directory: str, test: bool) -> str:
+    """Count the changed files. A dry run also names them, because a plan shows only this sentence."""
+    clauses = []
+    for action in get_args(material.Done):
+        if names := [path.removeprefix(f"{directory}/") for path, change in files.items() if change.done == action]:
+            noun, verb = ("file", "was") if len(names) == 1 else ("files", "were")
+            predicate = f"would be {action} ({messages.some(names, MAX_NAMES)})" if test else f"{verb} {action}"
+            clauses.append(f"{len(names)} {noun} {predicate}")
+    return ", ".join(clauses)
 
 
 def cluster_existence(run: Run) -> tuple[str, Mark]:
