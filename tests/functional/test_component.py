@@ -16,6 +16,7 @@ from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.generation import build, store
 from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.node.rollout import housekeeping
+from k8s_core.system import https
 from k8s_core.system.processes import Process
 from k8s_core.system.run import Companion
 
@@ -279,6 +280,15 @@ def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
     assert "k8s_rollout.status" in ret.comment
+
+
+def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
+    scheduler.run()
+    stall_s = 2 * https.TIMEOUT_S
+    scheduler.minion.fake("node.component.gate.wait", lambda row, timeout_s, **_: Answer(timeout_s > stall_s, "stalled"))
+    scheduler.minion.fake("node.component.endpoint.api", return_value={"status": 200, "body": "ok"})
+    ret = scheduler.try_(testmode)
+    assert (ret.result, ret.changes) == (True, {})
 
 
 def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, testmode):

@@ -257,5 +257,6 @@ def test_the_leader_moves_when_it_stops_and_the_formula_starts_it_again(cluster)
         expected = {
             f"{name} runs as declared": {"process": "start (unit was inactive)"} for name in names if stopped[name] == node.name
         }
+        assert pending[node.name].ok, pending[node.name].failures
         assert pending[node.name].changes == expected
         assert answer.changes == expected

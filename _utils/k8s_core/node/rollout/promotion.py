@@ -30,7 +30,6 @@ from k8s_core.system import pillar, processes
 from k8s_core.system.run import Companion
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
-ELECTION_S = 5  # of a new leader of etcd, which seldom takes longer than 2 s
 SILENCE_S = 15  # longer than an election of etcd, and enough for two answers that hang (https.TIMEOUT_S) and a third
 
 
@@ -209,8 +208,8 @@ def _revive(row: Row) -> Answer | None:
 
 
 def _still_serves(row: Row, test: bool) -> Outcome:
-    """Answer for a component that is as declared: it must also pass a short gate. A test run asks for a moment only."""
-    timeout_s = ELECTION_S if test else CATCH_UP_S
+    """Answer for a component that is as declared: it must also pass a short gate. A test run only waits out a stall."""
+    timeout_s = SILENCE_S if test else CATCH_UP_S
     answer = gate.wait(row, timeout_s=timeout_s, consecutive=1)
     if answer.ok:
         if not test:
