@@ -74,7 +74,8 @@ backups:
   command: ""
   destination: ""
   remotes: {}
-  max_age_h: 26
+  timeout_s: 3600
+  max_age_h: 0
   max_proven_age_h: 0
   sets: /srv/kubernetes_controller/backups
 

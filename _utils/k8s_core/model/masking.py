@@ -19,7 +19,7 @@ UNIT_OPTION = r"(Limit|Memory|CPU|IO|OOM|Tasks|Timeout|Restart|Protect|Private|R
 PUBLIC = (
     ("release|controllers|interface|cluster|endpoint|conf_dir|bin_dir|release_dir|log_dir|binaries|rollout|encryption",),
     ("pki|admin|phases|unsaid",),
-    ("backups", "schedule|directory|keep|recipients|max_age_h|max_proven_age_h|sets"),
+    ("backups", "schedule|directory|keep|recipients|timeout_s|max_age_h|max_proven_age_h|sets"),
     ("backups", "remotes", ".*", "type|provider"),
     (COMPONENT, r"(\w+_)?(port|dir)|user|group|servers|release|mirror|checksums|pairs|directories|probe"),
     (COMPONENT, "settings", f"(?!{SECRET_FLAG}$).*"),

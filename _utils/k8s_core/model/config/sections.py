@@ -108,6 +108,7 @@ class Backups(TypedDict):
     command: str
     destination: str
     remotes: dict[str, dict[str, Any]]  # by name; without their options, which have credentials
+    timeout_s: int
     max_age_h: int
     max_proven_age_h: int
     sets: str

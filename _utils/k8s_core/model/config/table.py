@@ -216,7 +216,8 @@ BACKUPS = {
         "The master needs `rclone`."
     ),
     "remotes": Table(compounds.remote, values.remote_name, doc="rclone's remotes, such as `offsite: {type: s3, provider: AWS}`."),
-    "max_age_h": number("hours", 1).about("Health fails if the newest backup is older."),
+    "timeout_s": number("seconds", 1).about("A scheduled backup that takes longer fails. Its upload and `command` count, too."),
+    "max_age_h": number("hours").about("Health fails if the newest backup is older. With 0, the age follows from `schedule`."),
     "max_proven_age_h": number("hours").about("The same for the newest one that passed a drill. 0: any age passes."),
     "sets": directory.about("On the master, owned by its user: the backups of `k8s_rollout.backup`."),
 }
