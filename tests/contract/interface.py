@@ -41,6 +41,10 @@ JSON_SOURCES = {
         "_runners/k8s_rollout.py:_Record._failed",
     ],
     "record.progress": [f"{CORE}/model/record.py:Progress", f"{CORE}/rollout/record.py:Progress"],
+    "record.backups": [f"{CORE}/model/backup.py:Copy"],
+    "record.kubeconfig": [f"{CORE}/model/record.py:Kubeconfig"],
+    "record.problems": [f"{CORE}/model/causes.py:Problem"],
+    "record.status": [f"{CORE}/model/status.py:Overview"],
     "progress event": [f"{CORE}/component/process.py:tell", "_modules/k8s_component.py:tell"],
     "k8s_certificate.expiry": [f"{CORE}/pki/expiry.py:End"],
     "k8s_config.endpoint": ["_modules/k8s_config.py:endpoint"],
@@ -52,6 +56,8 @@ JSON_SOURCES = {
     "k8s_health.status": [f"{CORE}/component/health.py:{name}" for name in ("status", "answers", "_own")]
     + [f"{CORE}/node/component/health.py:{name}" for name in ("_machine", "_members", "_endpoint", "_clock")]
     + [f"{CORE}/node/backup/scheduled.py:checks", "_modules/k8s_health.py:status"],
+    "k8s_upgrade.migrate": [f"{CORE}/model/upgrade.py:Migration"],
+    "k8s_upgrade.usage": [f"{CORE}/model/upgrade.py:Usage"],
     "k8s_rollout.fleet": [
         f"{CORE}/master/workflows/fleet.py:deploy",
         f"{CORE}/master/runner.py:Runner.failed",

@@ -39,13 +39,21 @@ SAMPLES = {
     "cluster": "prod",
     "confirm": True,
     "force": True,
+    "ignore_pods": True,
     "overlap": False,
     "pillar": {"kubernetes_controller": {"rollout": {"adopt": True}}},
+    "pillarenv": "staging",
+    "saltenv": "dev",
     "test": True,
     "until": "trust",
 }
-# In 0.1.0 the third argument is ``test``, in 0.2.0 ``overlap``. The former counts, so that a test run never becomes a real one.
-AMBIGUOUS = [("0.2.0", "k8s_rollout.rotate_service_account", (None, None, value)) for value in (True, False)]
+# In 0.1.0 the third argument is ``test``, later ``overlap``. The former counts, so that a test run never becomes a real one.
+AMBIGUOUS = [("k8s_rollout.rotate_service_account", (None, None, value)) for value in (True, False)]
+# Fields of a record that only some runs have.
+OPTIONAL = {
+    "api_down", "archive", "awaits", "backup", "backups", "behind", "certificates", "changes", "clusters", "error", "kubeconfig",
+    "missing", "pending", "problems", "signer", "status", "summary", "turn",
+}  # fmt: skip
 # Why a function of 0.1.0 has no alias: it took internal data by one of these arguments, or it returned keys.
 INTERNAL_ARGUMENTS = {"row", "components", "cfg", "pki", "api", "handle", "answers", "records", "old"}
 RETURNED_KEYS = {"k8s_encryption.parse", "k8s_kubeconfig.from_references", "k8s_kubeconfig.pair"}
@@ -55,7 +63,7 @@ REQUIRED, COMPUTED = inspect.Parameter.empty, object()
 def parameters(signature):
     """Return the named parameters of a recorded signature with their defaults, and its ``*args`` and ``**kwargs``."""
     arguments = ast.parse(f"def f{signature}: pass").body[0].args
-    defaults = [COMPUTED if isinstance(node, ast.Name) else ast.literal_eval(node) for node in arguments.defaults]
+    defaults = [COMPUTED if isinstance(node, ast.Name | ast.Attribute) else ast.literal_eval(node) for node in arguments.defaults]
     defaults = [REQUIRED] * (len(arguments.args) - len(defaults)) + defaults
     return dict(zip([argument.arg for argument in arguments.args], defaults, strict=True)), arguments.vararg, arguments.kwarg
 
@@ -179,7 +187,7 @@ def test_positional_runner_arguments(version, name, salt_run, monkeypatch):
         distinct_runs.add(expected)
         for count in range(1, len(values) + 1):
             rest = {key: value for key, value in list(keywords.items())[count:] if value != defaults[key]}
-            if (version, name, values[:count]) not in AMBIGUOUS:
+            if version == "0.1.0" or (name, values[:count]) not in AMBIGUOUS:
                 assert started(*values[:count], **rest) == expected, (values[:count], rest)
     assert len(distinct_runs) == len(list(itertools.product(*choices)))
 
@@ -201,10 +209,10 @@ def test_record_has_the_released_fields(release):
     recorder.progress("controller-1", {"component": "etcd", "step": "promote", "said": "begins"}, 3)
     recorder.step("roll", "", Result("it failed", Outcome.FAILED), 2, 4)
     recorder.end(Outcome.FAILED, 4)
-    record, optional = recorder.record, {"awaits", "behind", "certificates", "clusters", "error", "pending", "turn", "changes"}
+    record = recorder.record
     documents = {"record": record} | {f"record.{key}": record[key][0] for key in ("rows", "steps", "failures", "progress")}
     for name, document in documents.items():
-        assert set(release["json"].get(name, ())) - set(document) <= optional, name
+        assert set(release["json"].get(name, ())) - set(document) <= OPTIONAL, name
 
 
 @pytest.mark.parametrize("node_name", [None, "controller-1"])

@@ -1,10 +1,9 @@
 """
-A pillar that worked with 0.2.0 restarts nothing: the release and this checkout build the same start scripts, units and files.
+A pillar that worked with a release restarts nothing: the release and this checkout build the same start scripts, units and files.
 
 Only the binaries' checksums and the pillar's keys and certificates are stand-ins.
 """
 
-import importlib.util
 import json
 import pickle
 import re
@@ -18,7 +17,12 @@ import pytest
 import salt.utils.yaml
 import yaml
 
-HERE, ROOT = Path(__file__).parent, Path(__file__).parents[2]
+sys.path.append(str(Path(__file__).parent))
+import interface  # noqa: E402
+
+HERE, ROOT = Path(__file__).parent, interface.ROOT
+# 0.1.0 has no core to import.
+RELEASES = {version: release for version, release in interface.releases().items() if version != "0.1.0"}
 KEY, DEFAULTS = "kubernetes_controller", "kubernetes_controller/defaults.yaml"
 SPELLINGS = {
     f"{kind}: {json.dumps(pillar)}": pillar
@@ -29,6 +33,8 @@ SPELLINGS = {
 
 def with_intended_changes(defaults):
     """Return the release's defaults with the changes of units that CHANGELOG.md announces. Any other change fails the tests."""
+    if defaults["version"] != "0.2.0":
+        return defaults
     del defaults["unit"]["Service"]["ProcSubset"]
     unit = defaults["etcd"]["unit"]
     unit["Unit"]["JobRunningTimeoutSec"] = 90
@@ -60,11 +66,9 @@ def in_tables(root):
             yield str(row["pillar"]), row["pillar"]
 
 
-@pytest.fixture(scope="module")
-def release(tmp_path_factory):
-    spec = importlib.util.spec_from_file_location("interface", HERE / "interface.py")
-    spec.loader.exec_module(interface := importlib.util.module_from_spec(spec))
-    interface.export(interface.releases()["0.2.0"]["commit"], directory := tmp_path_factory.mktemp("release"))
+@pytest.fixture(scope="module", params=RELEASES)
+def release(request, tmp_path_factory):
+    interface.export(RELEASES[request.param]["commit"], directory := tmp_path_factory.mktemp("release"))
     return directory
 
 
