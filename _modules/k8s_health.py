@@ -24,6 +24,8 @@ def status() -> dict[str, Any]:
     The return code is non-zero if anything is unhealthy. Use this instead of ``kubectl get componentstatuses``, which queries
     127.0.0.1 regardless of the components' flags.
 
+    It is safe on a schedule: it does not scan an etcd that holds more than 16 MiB. ``salt-run k8s_rollout.status`` does.
+
     CLI Example:
 
     .. code-block:: bash

@@ -111,7 +111,7 @@ def status(node, rows, resolve, monkeypatch):
         node.fake("system.pillar.load", return_value=cfg)
         node.fake("system.pki.expiry.expiry", return_value=ending or {})
         node.fake("node.component.gate.probe", side_effect=lambda row: probe(row, sick))
-        node.fake("node.component.health.member_faults", lambda components: context.update(retcode=0) or Faults([*members], []))
+        node.fake("node.component.health.member_faults", lambda *_, **__: context.update(retcode=0) or Faults([*members], []))
         said = node.modules["k8s_health.status"]()
         return context["retcode"], said
 

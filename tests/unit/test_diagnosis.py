@@ -1,5 +1,7 @@
 """When a member of etcd counts as broken, and may be rebuilt."""
 
+import json
+
 import pytest
 
 from k8s_core.model.causes import Cause
@@ -104,3 +106,18 @@ def test_only_an_object_without_a_declared_key_is_offered_for_quarantine(unreada
     lost, outdated = unreadable(key, resource, ["old"]), unreadable(key, resource, ["old", "new"])
     assert (lost.cause, lost.subject) == (Cause.UNREADABLE_OBJECT, key)
     assert (outdated.cause, outdated.subject) == (Cause.DAMAGED_FILES, "")
+
+
+@pytest.mark.parametrize("kind", ["clusterroles", "clusterrolebindings"])
+@pytest.mark.parametrize(("labels", "is_missing"), [(None, False), ({"kubernetes.io/bootstrapping": "rbac-defaults"}, True)])
+def test_only_a_default_role_or_binding_needs_its_counterpart(monkeypatch, kind, labels, is_missing):
+    def api(_, path, **__):
+        collection = path.rpartition("/")[2]
+        items = [{"metadata": {"name": name}} for name in cluster.DEFAULTS[collection]]
+        items += [{"metadata": {"name": "system:controller:pvl-controller", "labels": labels}}] * (collection == kind)
+        return {"body": json.dumps({"items": items})}
+
+    monkeypatch.setattr(cluster.endpoint, "live_flags", lambda _: {"authorization-mode": "Node,RBAC"})
+    monkeypatch.setattr(cluster.endpoint, "api", api)
+    monkeypatch.setattr(cluster.endpoint, "get_json", lambda *_: None)
+    assert bool(cluster.missing_rbac({})) is is_missing

@@ -28,16 +28,27 @@ from k8s_core.system.pki import expiry
 Rows = Iterator[tuple[str, Answer]]  # a later row replaces an earlier one of the same name
 
 
-def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float = cluster.SCAN_S) -> dict[str, Answer]:
+def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = None) -> dict[str, Answer]:
     """
     Return what each check of this node found, by its name. One that fails has a ``finding``.
 
     The checks run side by side, because a controller that is gone costs each some seconds. After ``timeout_s``, what is known
-    by then is returned. ``scan_s`` limits the search for objects that cannot be decrypted.
+    by then is returned.
+
+    With ``scan_s``, the members of etcd hash all their data, and objects that cannot be decrypted are searched for that long.
+    Both pause etcd's writes, the longer the more it holds. So by default, which suits a schedule, only a small etcd is scanned.
     """
-    checks: dict[str, Callable[[], Rows]] = {name: functools.partial(_component, row) for name, row in cfg["components"].items()}
-    for name, check in CHECKS.items():
-        checks[name] = functools.partial(_objects, cfg, scan_s) if check is _objects else functools.partial(check, cfg)
+    if scan_s is None:
+        client = cfg["components"].get("etcd") or cfg["components"].get(API)
+        scan_s = cluster.SCAN_S if client and quota.is_small(client) else 0
+    checks: dict[str, Callable[[], Rows]] = {
+        name: functools.partial(_component, row, bool(scan_s)) for name, row in cfg["components"].items()
+    }
+    scans: dict[object, Callable[[], Rows]] = {
+        _members: functools.partial(_members, cfg, bool(scan_s)),
+        _objects: functools.partial(_objects, cfg, scan_s),
+    }
+    checks |= {name: scans.get(check, functools.partial(check, cfg)) for name, check in CHECKS.items()}
     tables = {name: dict[str, Answer]() for name in checks}
 
     def collect(name: str) -> None:
@@ -85,12 +96,12 @@ def _numbered(name: str, findings: Iterable[Finding]) -> Rows:
         yield f"{name} ({number})", _failed(finding)
 
 
-def _component(row: Row) -> Rows:
+def _component(row: Row, scan: bool) -> Rows:
     if (answer := gate.probe(row)).ok:
         yield row["name"], _judged(with_room(row, answer), Cause.ETCD_FULL)
         return
     yield row["name"], answer._replace(finding=component.symptom(row, answer.message))
-    if finding := component.cause(row):
+    if finding := component.cause(row, scan):
         yield row["name"], answer._replace(finding=finding)
 
 
@@ -116,13 +127,13 @@ def _objects(cfg: NodeConfig, scan_s: float = cluster.SCAN_S) -> Rows:
     return _numbered("cluster", cluster.findings(api, scan_s=scan_s) if api and endpoint.serves(api) else [])
 
 
-def _members(cfg: NodeConfig) -> Rows:
-    row, faults = cfg["components"].get("etcd"), member_faults(cfg["components"])
+def _members(cfg: NodeConfig, scan: bool = True) -> Rows:
+    row, faults = cfg["components"].get("etcd"), member_faults(cfg["components"], scan=scan)
     pending = [fault for fault in itertools.chain(*faults) if fault.endswith(members.PENDING)]
     findings = [Finding(Cause.MEMBERS if fault in pending else Cause.MEMBERS_DIFFER, fault) for fault in faults.persistent]
     yield from _numbered("members of etcd", [*findings, *(Finding(Cause.MEMBERS, fault) for fault in faults.transient)])
     suspect = row and (faults.persistent or pending or not datadir.has_data(member.as_live(row))) and endpoint.serves(row)
-    if row and suspect and (finding := member.is_broken(row)):
+    if row and suspect and (finding := member.is_broken(row, scan)):
         yield "data of etcd", _failed(finding)
     if not cfg["etcd"]["managed"] and API in cfg["components"]:
         for server, answer in endpoint.etcd_servers(cfg["components"][API]).items():
@@ -182,14 +193,14 @@ def with_room(row: Row, answer: Answer) -> Answer:
     return answer._replace(ok=usage[0], message=f"{answer.message}  {usage[1]}") if usage else answer
 
 
-def member_faults(components: Components, timeout_s: float = 0) -> members.Faults:
+def member_faults(components: Components, timeout_s: float = 0, scan: bool = True) -> members.Faults:
     """
     Return what is wrong with the members of etcd. Of an external etcd, only whether its servers are of several clusters.
 
     The members of a managed etcd are those that etcd itself lists, whatever the pillar declares; one may be silent for
-    ``timeout_s``. If this node's member does not run nothing is asked, as its own row says so.
+    ``timeout_s``. If this node's member does not run nothing is asked, as its own row says so. ``scan``: see ``survey.survey``.
     """
     row, api = components.get("etcd"), components.get("kube-apiserver")
     if api and not api["etcd_managed"]:
         return members.Faults(members.external_problems(api), [])
-    return members.problems(row, timeout_s) if row and endpoint.serves(row) else members.Faults([], [])
+    return members.problems(row, timeout_s, scan) if row and endpoint.serves(row) else members.Faults([], [])

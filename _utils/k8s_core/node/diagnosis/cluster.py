@@ -89,23 +89,33 @@ def missing_rbac(api: ApiRow, pattern: str = "") -> Finding | None:
     if "RBAC" not in flags.get("authorization-mode", "") and not flags.get("authorization-config"):
         return None
     with https.Session() as session:
-        names = {
-            kind: _names(api, f"{RBAC}/{scope}{kind}", session)
+        listings = {
+            kind: _metadata(api, f"{RBAC}/{scope}{kind}", session)
             for scope, kinds in (
                 ("", ("clusterroles", "clusterrolebindings")),
                 ("namespaces/kube-system/", ("roles", "rolebindings")),
             )
             for kind in kinds
         }
-    controllers = {name for name in names["clusterroles"] | names["clusterrolebindings"] if name.startswith(CONTROLLER)}
+    controllers = {
+        name
+        for kind in ("clusterroles", "clusterrolebindings")
+        for name, metadata in listings[kind].items()
+        if name.startswith(CONTROLLER) and _is_default(metadata)
+    }
     missing = [
         f"{kind.removesuffix('s')}/{name}"
-        for kind, present in names.items()
+        for kind, present in listings.items()
         for name in dict.fromkeys([*DEFAULTS[kind], *(sorted(controllers) if kind.startswith("cluster") else ())])
         if name not in present
     ]
     missing = [name for name in (*missing, *_edited_defaults(api)) if re.search(pattern, name)]
     return Finding(Cause.RBAC_DEFAULTS, f"{messages.some(missing, 2)}.") if missing else None
+
+
+def _is_default(metadata: dict[str, Any]) -> bool:
+    """Others use the names of Kubernetes' own objects, too, such as cloud providers."""
+    return bool((metadata.get("labels") or {}).get("kubernetes.io/bootstrapping") == "rbac-defaults")
 
 
 def _edited_defaults(api: ApiRow) -> Iterator[str]:
@@ -176,13 +186,18 @@ def _writes(api: ApiRow) -> Iterator[tuple[str, str, dict[str, Any], str]]:
 
 
 def unreadable_object(api: Row, scan_s: float = SCAN_S) -> Finding | None:
-    """The cache of a running API server hides an object whose key is gone, and logs one that it cannot decode."""
+    """
+    The cache of a running API server hides an object whose key is gone, and logs one that it cannot decode.
+
+    With a ``scan_s`` of 0 only the log is read: etcd counts all keys of a range for each page of it, and writes wait for that.
+    """
+    if not scan_s:
+        return _logged_object()
     for key, is_declared in stored.without_key(api, time.monotonic() + scan_s):
         if is_declared:
             return Finding(Cause.DAMAGED_FILES, f"{schema.API} lacks the key of {key}, which the pillar declares.")
         return Finding(Cause.UNREADABLE_OBJECT, f"{key} is encrypted with a key that the API server lacks.", key)
-    lines = processes.journal(schema.API, time.monotonic() - RECENT_S)
-    for resource in sorted({match[1] for line in lines if (match := STUCK_CACHE.search(line))}):
+    for resource in sorted(_stuck_caches()):
         collection = endpoint.collection(resource, functools.partial(endpoint.get_json, api))
         message = _list_error(api, collection) if collection else ""
         if UNDECODABLE.search(message) and (match := STORAGE_KEY.search(message)):
@@ -190,6 +205,20 @@ def unreadable_object(api: Row, scan_s: float = SCAN_S) -> Finding | None:
             key = match[1] if match[1].startswith(f"{root}/") else root + match[1]
             return Finding(Cause.UNREADABLE_OBJECT, f"{key} cannot be decrypted or decoded.", key)
     return None
+
+
+def _logged_object() -> Finding | None:
+    """The log does not tell whether the pillar has the key, so this offers no quarantine."""
+    if resources := sorted(resource for resource, error in _stuck_caches().items() if UNDECODABLE.search(error)):
+        detail = f"{schema.API} logged that it cannot read an object of {messages.some(resources, 2)}. Restart no API server."
+        return Finding(Cause.DEPENDENCY, detail)
+    return None
+
+
+def _stuck_caches() -> dict[str, str]:
+    """Return the API server's last recent error for each resource whose cache it could not fill."""
+    lines = processes.journal(schema.API, time.monotonic() - RECENT_S)
+    return {match[1]: line for line in lines if (match := STUCK_CACHE.search(line))}
 
 
 def _list_error(api: ApiRow, collection: str) -> str:
@@ -203,10 +232,10 @@ def _list_error(api: ApiRow, collection: str) -> str:
             return ""
 
 
-def _names(api: ApiRow, path: str, session: https.Session) -> set[str]:
-    """Raises KeyError if the API server refuses."""
+def _metadata(api: ApiRow, path: str, session: https.Session) -> dict[str, dict[str, Any]]:
+    """Return the metadata of a collection's objects, by name. Raises KeyError if the API server refuses."""
     listing = json.loads(endpoint.api(api, path, session=session, accept=endpoint.HEADS, probe=True)["body"])
-    return {item["metadata"]["name"] for item in listing["items"] or []}
+    return {item["metadata"]["name"]: item["metadata"] for item in listing["items"] or []}
 
 
 def _message(response: https.Answer) -> str:

@@ -30,8 +30,12 @@ def symptom(row: Row, message: str) -> Finding:
     return Finding(Cause.NOT_READY, f"{name} is not ready: {message}" + (f". Its log: {error}" if error else ""), name)
 
 
-def cause(row: Row) -> Finding | None:
-    """Return the cause behind the symptom, if one is found. It may take many seconds while other controllers are silent."""
+def cause(row: Row, scan: bool = True) -> Finding | None:
+    """
+    Return the cause behind the symptom, if one is found. It may take many seconds while other controllers are silent.
+
+    Without ``scan``, nothing is asked of etcd that costs more with more data.
+    """
     if held := port_holder(row):
         return held
     if full := space.full(row):
@@ -39,7 +43,7 @@ def cause(row: Row) -> Finding | None:
     if not disk.links(row["home"])["live"]:
         return None
     with suppress(OSError, ValueError, KeyError, CommandExecutionError):
-        if finding := _of_etcd(row) if row["name"] == "etcd" else _of_kubernetes(row):
+        if finding := _of_etcd(row, scan) if row["name"] == "etcd" else _of_kubernetes(row, scan):
             return finding
     if processes.of_unit(row["name"]).state != "inactive":
         for variable, origin in inherited.variables(row, inherited.environment()).items():
@@ -60,16 +64,16 @@ def port_holder(row: Row) -> Finding | None:
     return Finding(Cause.PORT_IN_USE, detail, str(holder.pid))
 
 
-def _of_etcd(row: Row) -> Finding | None:
+def _of_etcd(row: Row, scan: bool) -> Finding | None:
     unit = processes.of_unit(row["name"])
     complaint = processes.complaint(row["name"]) if unit.state == "failed" else ""
     if unit.state == "activating" and (unit.restarts or not unit.pid):  # one that merely starts has no part in old complaints
         steady = unit.started and time.monotonic() - unit.started > processes.STEADY_S
         complaint = "" if steady else processes.complaint(row["name"], since=time.monotonic() - processes.RECENT_S)
-    return member.failure(row, complaint) or (member.slow_disk(row) if unit.pid else None)
+    return member.failure(row, complaint, scan) or (member.slow_disk(row) if unit.pid else None)
 
 
-def _of_kubernetes(row: Row) -> Finding | None:
+def _of_kubernetes(row: Row, scan: bool) -> Finding | None:
     if processes.of_unit(row["name"]).state == "inactive":
         return None
     api = row if row["name"] == API else row["api"]
@@ -78,7 +82,8 @@ def _of_kubernetes(row: Row) -> Finding | None:
         if errors and all(errors.values()):
             return Finding(Cause.DEPENDENCY, f"{API} reaches no healthy etcd.")
         rbac = functools.partial(cluster.missing_rbac, pattern="public-info-viewer|system:discovery")  # they open /readyz
-        return next(iter(cluster.findings(row, (cluster.unreadable_object, rbac))), None)
+        unreadable = functools.partial(cluster.unreadable_object, scan_s=cluster.SCAN_S if scan else 0)
+        return next(iter(cluster.findings(row, (unreadable, rbac))), None)
     if not api:
         return None
     rbac = functools.partial(cluster.missing_rbac, pattern=f"{row['name']}|authentication-reader")

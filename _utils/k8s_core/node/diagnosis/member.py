@@ -1,4 +1,4 @@
-"""What is wrong with this node's member of etcd. ``row`` is etcd's."""
+"""What is wrong with this node's member of etcd. ``row`` is etcd's, and ``scan`` as for ``survey.survey``."""
 
 import collections
 import re
@@ -29,9 +29,9 @@ def as_live(row: Row) -> Row:
     return {**row, "settings": endpoint.live_flags(row) or row["settings"]}
 
 
-def look(row: Row) -> Survey:
+def look(row: Row, scan: bool = True) -> Survey:
     """Survey etcd. A member that was restored alone lists only itself, so the list of most controllers replaces that one."""
-    cluster, half = survey.survey(row, hashes=True), (len(row["neighbours"]) + 1) / 2
+    cluster, half = survey.survey(row, hashes=True, scan=scan), (len(row["neighbours"]) + 1) / 2
     if cluster["members"] and len(cluster["members"]) <= half:
         lists = survey.member_lists(row, cluster["asked"])
         for agreed in (listed for listed in lists.values() if listed and [*lists.values()].count(listed) > half):
@@ -40,9 +40,9 @@ def look(row: Row) -> Survey:
     return cluster
 
 
-def failure(row: Row, complaint: str) -> Finding | None:
+def failure(row: Row, complaint: str, scan: bool = True) -> Finding | None:
     """Return why the member does not serve, if its data or the quorum are the cause. ``complaint`` is why it last exited."""
-    row, cluster = as_live(row), look(row)
+    row, cluster = as_live(row), look(row, scan)
     if not others_have_quorum(row, cluster):
         return Finding(Cause.NO_QUORUM) if etcdctl.is_isolated(row) else None
     if members.of_another(row, cluster):
@@ -80,9 +80,9 @@ def others_have_quorum(row: Row, cluster: Survey) -> bool:
     return max(agreeing.values(), default=0) > len(voters) / 2
 
 
-def is_broken(row: Row) -> Finding | None:
+def is_broken(row: Row, scan: bool = True) -> Finding | None:
     with suppress(CommandExecutionError):
-        return broken(as_live(row), look(row))
+        return broken(as_live(row), look(row, scan))
     return None
 
 

@@ -42,14 +42,17 @@ class Faults(NamedTuple):
     transient: list[str]  # may pass by itself: members that do not answer
 
 
-def problems(row: Row, timeout_s: float = 0) -> Faults:
-    """Return the faults of the members. One may be silent for ``timeout_s``, as another controller may be restarting its own."""
+def problems(row: Row, timeout_s: float = 0, scan: bool = True) -> Faults:
+    """
+    Return the faults of the members. One may be silent for ``timeout_s``, as another controller may be restarting its own. See
+    ``survey.survey`` for ``scan``.
+    """
     if not disk.links(row["home"])["live"]:
         return Faults([], [])
     deadline = time.monotonic() + timeout_s
     while True:
         try:
-            cluster = survey.survey(row, hashes=True)
+            cluster = survey.survey(row, hashes=True, scan=scan)
         except CommandExecutionError as exc:
             return Faults([], [f"etcd: the members could not be asked: {exc}."])
         faults = _faults(row, cluster)

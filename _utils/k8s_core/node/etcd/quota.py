@@ -14,6 +14,7 @@ from k8s_core.node.etcd import etcdctl, survey
 MIB = 1 << 20
 DEFAULT = 2 << 30  # the quota of a member without one: https://etcd.io/docs/v3.6/op-guide/maintenance/#space-quota
 SPARE = 2 * MIB  # more than one request of the default size takes (--max-request-bytes, 1.5 MiB)
+SMALL = 16 * MIB  # of data in use: a member reads as much without a pause that its clients notice
 NEARLY = 0.8  # of the quota: from here on the operator reads of it
 QUOTA = "quota-backend-bytes"
 KEY = f"kubernetes_controller:etcd:settings:{QUOTA}"
@@ -90,6 +91,12 @@ def ask(row: Row, everybody: bool = True) -> list[Usage]:
         log_ignored(exc)
         return []
     return [of(status) for status in survey.statuses(row, access).values()]
+
+
+def is_small(row: Row) -> bool:
+    """Tell whether etcd is known to hold so little that reading all of it does no harm. See ``ask`` for ``row``."""
+    usages = ask(row)
+    return bool(usages) and all(usage.used <= SMALL for usage in usages)
 
 
 def way(usages: list[Usage], declared: int | None) -> Remedy:

@@ -1,5 +1,6 @@
 """Ask every declared controller and every listed member: who answers, and whose data it has."""
 
+import base64
 import concurrent.futures
 import json
 import time
@@ -15,17 +16,21 @@ from k8s_core.node.etcd import etcdctl, membership
 from k8s_core.node.etcd.etcdctl import Access
 
 LOOKS = 3  # at data that could not be compared at once
+COMPACTION = "compact_rev_key"  # API servers write the revision there before they compact (k8s.io/apiserver, etcd3/compact.go)
 
 
-def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Survey:
+def survey(row: Row, directory: str | None = None, hashes: bool = False, scan: bool = True) -> Survey:
     """
     Ask the members of etcd, as this node, who they are and how they are. ``row`` is etcd's.
 
     directory
         Where the row's generation is drafted or prepared, if that is the identity to ask with (default: the live one).
     hashes
-        Let the members compare their data at one revision, too. It reads all keys once; if that decides nothing, it looks again,
-        a second later, at most twice.
+        Let the members compare their data at one revision, too. If that decides nothing, it looks again, a second later, at
+        most twice.
+    scan
+        Whether they may read all their data for that, which pauses their writes. Otherwise only the hashes are compared that they
+        have kept from a compaction.
 
     Raises FormulaError if this node has no identity to ask with.
     """
@@ -38,7 +43,7 @@ def survey(row: Row, directory: str | None = None, hashes: bool = False) -> Surv
             urls[0] for urls in (member["client_urls"] for member in members) if urls and not known & set(map(net.place, urls))
         ]
         asked |= _ask(row, access, others)
-    looks = _compare(row, access, asked) if hashes else []
+    looks = _compare(row, access, asked, scan) if hashes else []
     return {"members": members, "asked": asked, "looks": looks}
 
 
@@ -131,13 +136,13 @@ def _member(listed: dict[str, Any]) -> Member:
     }
 
 
-def _compare(row: Row, access: Access, asked: Answers) -> list[Look]:
+def _compare(row: Row, access: Access, asked: Answers, scan: bool) -> list[Look]:
     """Compare the data of the voting members, and look again while that decides nothing. Returns the looks (``survey``)."""
     looks: list[Look] = []
     while True:
         voters = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS and not answer["learner"]]
         looks.append({url: _position(asked[url]) for url in voters})
-        _hash(row, access, asked, voters)
+        (_hash if scan else _kept_hash)(row, access, asked, voters)
         if len(looks) == LOOKS or not membership.is_open(asked, looks):
             return looks
         time.sleep(1)
@@ -156,14 +161,52 @@ def _hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> None:
     revision = min((asked[url]["revision"] for url in voters), default=0)
     if len(voters) < 2 or not revision:
         return
-    hashes = {
-        entry["Endpoint"]: entry["HashKV"] for entry in _query(row, access, voters, "endpoint", "hashkv", f"--rev={revision}")
-    }
+    hashes = _hashes(row, access, voters, revision)
     compacted = {entry.get("compact_revision", 0) for entry in hashes.values()}
     for url in voters:  # a member that has compacted further than another hashes less, or nothing
         asked[url]["hash"] = str(hashes[url]["hash"]) if url in hashes and len(compacted) == 1 else None
         further = url in hashes and hashes[url].get("compact_revision", 0) > min(compacted)
         asked[url]["compacted"] = further or url not in hashes and _has_compacted(row, access, url, revision)
+
+
+def _kept_hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> None:
+    """
+    Add ``hash`` to the answers if the members computed different ones in the compaction before the last.
+
+    A member keeps these in memory. Asked for one that it lacks, it scans its data, unless it has compacted beyond that revision:
+    so only such members are asked. One that has restarted since has no hash, which is no difference.
+    """
+    revision = _former_compaction(row, etcdctl.at(access, *voters)) if len(voters) > 1 else 0
+    if not revision:
+        return
+    hashes = _hashes(row, access, [url for url in voters if _has_compacted(row, access, url, revision)], revision)
+    starts = [entry.get("compact_revision", 0) for entry in hashes.values()]  # a member that missed a compaction hashes more
+    comparable = {
+        url: str(entry["hash"])
+        for url, entry in hashes.items()
+        if entry.get("compact_revision", 0) == max(starts, key=starts.count)
+    }
+    if len({*comparable.values()}) > 1:
+        for url, digest in comparable.items():
+            asked[url]["hash"] = digest
+
+
+def _former_compaction(row: Row, access: Access) -> int:
+    """Return the revision of the API servers' compaction before the last; 0 if it is not known."""
+
+    def compaction(as_of: int) -> int:
+        arguments = ["get", COMPACTION, f"--rev={as_of}", "--consistency=s", "--write-out=json"]
+        return int(base64.b64decode(json.loads(etcdctl.ask(row, arguments, access))["kvs"][0]["value"]))
+
+    with suppress(CommandExecutionError, KeyError, ValueError):
+        last = compaction(0)
+        return last and compaction(last)
+    return 0
+
+
+def _hashes(row: Row, access: Access, urls: list[str], revision: int) -> dict[str, dict[str, int]]:
+    entries = _query(row, access, urls, "endpoint", "hashkv", f"--rev={revision}") if urls else []
+    return {entry["Endpoint"]: entry["HashKV"] for entry in entries}
 
 
 def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:

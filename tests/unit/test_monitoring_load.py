@@ -1,0 +1,161 @@
+"""What the health check asks of etcd. On a schedule, nothing may cost more with more data."""
+
+import base64
+import json
+from dataclasses import dataclass, field
+
+import pytest
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.model.causes import Cause
+from k8s_core.node.component.endpoint import Answer
+from k8s_core.system.processes import Process
+
+URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
+LARGE, SMALL = 10**9, 10**6
+STUCK = "cacher (secrets): unexpected ListAndWatch error: failed to list *core.Secret: {}"
+
+
+@dataclass
+class Member:
+    compacted: int = 40
+    revision: int = 50
+    kept: dict = field(default_factory=lambda: {30: {"hash": 7, "compact_revision": 20}})
+
+
+@dataclass
+class Etcd:
+    """The API servers have compacted at the revisions 20, 30 and 40. ``scans`` has the requests that read all of some data."""
+
+    size: int = LARGE
+    members: dict = field(default_factory=lambda: {url: Member() for url in URLS})
+    compactions: dict = field(default_factory=lambda: {0: 40, 40: 30})  # compact_rev_key, by the revision at which it is read
+    scans: list = field(default_factory=list)
+
+    def ask(self, row, arguments, access, partly=False):
+        urls = access["ETCDCTL_ENDPOINTS"].split(",")
+        revision = next((int(word.removeprefix("--rev=")) for word in arguments if word.startswith("--rev=")), 0)
+        match arguments[:2]:
+            case ["member", "list"]:
+                members = [
+                    {"ID": number, "name": f"controller-{number}", "peerURLs": [url.replace("2379", "2380")], "clientURLs": [url]}
+                    for number, url in enumerate(URLS, 1)
+                ]
+                return json.dumps({"members": members})
+            case ["endpoint", "status"]:
+                return json.dumps([{"Endpoint": url, "Status": self.status(url)} for url in urls])
+            case ["endpoint", "hashkv"]:
+                return json.dumps([{"Endpoint": url, "HashKV": digest} for url in urls if (digest := self.hash(url, revision))])
+            case ["get", "compact_rev_key"] if revision in self.compactions:
+                return json.dumps({"kvs": [{"value": base64.b64encode(b"%d" % self.compactions[revision]).decode()}]})
+        if revision < self.members[urls[0]].compacted and revision:
+            raise CommandExecutionError("etcdserver: mvcc: required revision has been compacted")
+        return "{}"
+
+    def status(self, url):
+        header = {"cluster_id": 1, "member_id": URLS.index(url) + 1, "revision": self.members[url].revision}
+        return {"header": header, "leader": 1, "raftAppliedIndex": 90, "dbSize": self.size}
+
+    def hash(self, url, revision):
+        member = self.members[url]
+        if revision in member.kept or revision < member.compacted:
+            return member.kept.get(revision)
+        self.scans.append("hash")
+        return {"hash": 1, "compact_revision": member.compacted}
+
+    def range(self, *_):
+        self.scans.append("range")
+        return []
+
+
+@pytest.fixture
+def etcd():
+    return Etcd()
+
+
+@pytest.fixture
+def findings(node, resolve, etcd, monkeypatch):
+    """Return a function: what the health check of controller-1 finds, while some of its components fail."""
+    monkeypatch.setattr("time.sleep", lambda _: None)
+    checks = node.core.names("node.component.health")["CHECKS"]
+    for name in set(checks) - {"etcd's members", "the cluster's objects"}:
+        monkeypatch.delitem(checks, name)
+    for name, value in {
+        "node.etcd.etcdctl.environment": {"ETCDCTL_ENDPOINTS": URLS[0]},
+        "node.etcd.etcdctl.complaints": {},
+        "node.etcd.datadir.has_data": True,
+        "node.etcd.datadir.member": "1",
+        "node.generation.disk.links": {"live": "a", "good": "a"},
+        "node.component.endpoint.serves": True,
+        "node.component.space.full": "",
+        "node.diagnosis.cluster.missing_rbac": None,
+        "node.diagnosis.cluster.blocking_webhook": None,
+        "node.diagnosis.member.slow_disk": None,
+        "node.diagnosis.inherited.environment": {},
+        "system.processes.of_unit": Process("active", 1),
+        "system.processes.last_error": "",
+    }.items():
+        node.fake(name, return_value=value)
+    node.fake("node.etcd.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
+    node.fake("node.etcd.etcdctl.ask", side_effect=etcd.ask)
+    node.fake("node.encryption.stored._stored", side_effect=etcd.range)
+    node.fake("node.diagnosis.cluster._list_error", side_effect=lambda *_: etcd.range() or "")
+
+    def check(failing=(), log=(), **options):
+        node.fake("node.component.gate.probe", side_effect=lambda row: Answer(row["name"] not in failing, ""))
+        node.fake("system.processes.journal", return_value=[*log])
+        answers = node.core["node.component.health.answers"](resolve(), **options)
+        results = [answer.finding for answer in answers.values() if answer.finding]
+        assert [finding for finding in results if finding.cause == Cause.CHECK_FAILED] == []
+        return results
+
+    return check
+
+
+def causes(findings):
+    return {finding.cause for finding in findings}
+
+
+@pytest.mark.parametrize("failing", [(), ("etcd",), ("kube-apiserver",)])
+@pytest.mark.parametrize(("size", "options", "scans"), [(LARGE, {}, False), (SMALL, {}, True), (LARGE, {"scan_s": 9}, True)])
+def test_a_large_etcd_is_scanned_only_on_request(findings, etcd, failing, size, options, scans):
+    etcd.size = size
+    assert bool(findings(failing, [STUCK.format("conversion webhook failed")], **options)) is bool(failing)
+    assert set(etcd.scans) == ({"hash", "range"} if scans else set())
+
+
+@pytest.mark.parametrize(("url", "expected"), [(URLS[0], {Cause.MEMBER_DIVERGED}), (URLS[1], set())])
+def test_a_diverged_member_is_noticed_by_the_hash_of_a_compaction(findings, etcd, url, expected):
+    etcd.members[url].kept[30]["hash"] = 8
+    assert causes(findings()) == {Cause.MEMBERS_DIFFER, *expected}
+    assert etcd.scans == []
+
+
+def test_a_member_that_lost_a_write_is_noticed_by_its_revision(findings, etcd):
+    etcd.members[URLS[1]].revision -= 1
+    assert causes(findings()) == {Cause.MEMBERS_DIFFER}
+    assert etcd.scans == []
+
+
+@pytest.mark.parametrize(
+    "member",
+    [Member(kept={}), Member(compacted=30, kept={}), Member(kept={30: {"hash": 8, "compact_revision": 10}})],
+    ids=["restarted", "restarted, and yet to compact", "missed a compaction"],
+)
+def test_a_member_without_a_comparable_hash_is_neither_scanned_nor_blamed(findings, etcd, member):
+    etcd.members[URLS[0]] = member
+    assert (findings(), etcd.scans) == ([], [])
+    etcd.members[URLS[1]].kept[30]["hash"] = 9
+    assert (causes(findings()), etcd.scans) == ({Cause.MEMBERS_DIFFER}, [])
+
+
+@pytest.mark.parametrize("compactions", [{}, {0: 0}, {0: 40, 40: 0}, {0: 35}])
+def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, compactions):
+    etcd.compactions = compactions
+    assert (findings(), etcd.scans) == ([], [])
+
+
+def test_an_unreadable_object_is_noticed_in_the_log(findings, etcd):
+    (finding,) = findings(log=[STUCK.format("unable to transform or decode 1 objects: {")])
+    assert "cannot read an object of secrets" in finding.detail
+    assert (finding.problem("controller-1")["next"], etcd.scans) == ("salt-run k8s_rollout.status", [])
