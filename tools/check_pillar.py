@@ -19,7 +19,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.model.config import clusters, resolve
 from k8s_core.model.config.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.system import rendering
+from k8s_core.system import rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 
 DEFAULTS = Path(__file__).resolve().parents[1] / "kubernetes_controller/defaults.yaml"
@@ -180,6 +180,8 @@ def check(pillar: Mapping[str, Any], files: Sequence[Path], findings: Findings) 
 def _notes(defaults: dict[str, Any], declared: Any) -> Iterator[str]:
     """Yield the notes of each controller, taking its machine to be as the pillar says. Raises ConfigError."""
     cfg = resolve.resolve(defaults, declared)
+    if errors := schedules.errors(cfg):
+        raise ConfigError(errors)
     pins = [pin for pin in cfg["binaries"]["checksums"].values() if isinstance(pin, dict)]
     arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
     for minion, address in cfg["controllers"].items():

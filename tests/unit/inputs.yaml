@@ -163,3 +163,6 @@
 - {typed: "endpoint: {host: 'https://k8s.example.com'}", same: "endpoint: {host: k8s.example.com, port: 443}"}
 - {typed: "controllers: {controller-2: [10.8.0.102]}", same: "{}"}
 - {typed: "controllers: [{name: a, address: 10.8.0.1}]", error: ["controllers: expected a dictionary"]}
+# Backups that would not work.
+- {typed: 'backups: {schedule: "02:00,14:00"}', error: ["backups:schedule: ", '"02,14:00"']}
+- {typed: 'backups: {schedule: "02:00,14"}', note: ["backups:schedule: runs 2 times in the hour 02"]}

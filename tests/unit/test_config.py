@@ -750,7 +750,6 @@ def test_a_newer_formula_upgrades_nothing_by_itself(loaded, defaults, tmp_path, 
             {"scheduler": {"config": {"parallelism": 3}, "files": {"scheduler.yaml": {"config": None, "text": "own"}}}},
             "scheduler:config: has no effect",
         ),
-        ({**EXTERNAL, "backups": {"schedule": "daily"}}, "backups:schedule: has no effect"),
         ({"etcd": {**EXTERNAL["etcd"], "settings": {"v": 2}}}, "etcd:settings: has no effect, as"),
     ],
 )

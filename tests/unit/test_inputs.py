@@ -72,6 +72,7 @@ def test_value_without_effect_gets_a_note(row):
         "apiserver: {settings: {profiling: null}, unit: {Service: {ProtectHome: null}}}",
         "apiserver: {files: {authentication.yaml: {yaml: {anonymous: {enabled: false, conditions: null}}}}}",
         "apiserver: {files: {x: {text: 'echo ${{user}} ${HOME} {Name}'}}}",
+        "{etcd: {managed: false, servers: [10.8.0.9:2379]}, backups: {schedule: daily}}",
     ],
 )
 def test_intended_value_gets_no_note(typed):

@@ -13,7 +13,7 @@ from k8s_core.master.formula import Formula
 from k8s_core.model.config import clusters, normalise, resolve
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import with_overrides
-from k8s_core.system import pillar, rendering
+from k8s_core.system import pillar, rendering, schedules
 
 RECORD_DIR = "/var/log/kubernetes_controller"
 
@@ -53,7 +53,10 @@ class Declaration:
         if self.formula.defaults.get("version") != pillar.VERSION:
             raise ConfigError([f"This master has version {pillar.VERSION} of the modules. Run `salt-run saltutil.sync_all`."])
         with pillar.understood():
-            return resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
+            config = resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
+        if errors := schedules.errors(config):
+            raise ConfigError(errors)
+        return config
 
     def record_dir(self, cluster: str | None) -> str:
         """

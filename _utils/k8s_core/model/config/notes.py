@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import digests, messages, net
-from k8s_core.model.config import election, flags, placeholders
+from k8s_core.model.config import election, flags, oncalendar, placeholders
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
@@ -59,7 +59,14 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
             "renew every 6 hours."
         )
     warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg), *_variables(cfg), *_removed(cfg)]
+    warnings += _backups(cfg)
     return warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
+
+
+def _backups(cfg: Shared) -> Iterator[str]:
+    backups, here = cfg["backups"], f"{PILLAR}:backups"
+    if backups["schedule"]:
+        yield from (f"{here}:schedule: {remark}." for remark in oncalendar.remarks(backups["schedule"]))
 
 
 def _networks(cfg: Declared) -> Iterator[str]:
@@ -221,13 +228,11 @@ def _unused(cfg: Shared, pillar: Mapping[str, Any]) -> list[str]:
     unused = {
         "encryption": api["enabled"] and "encryption" in pillar and not encrypts,
         "scheduler:config": scheduler["enabled"] and pillar.get("scheduler", {}).get("config") and not configures,
-        "backups:schedule": cfg["backups"]["schedule"] and not cfg["etcd"]["managed"],
         **{f"etcd:{key}": etcd.get(key) and not cfg["etcd"]["managed"] for key in ("files", "settings", "unit")},
     }
     why = {
         "encryption": "as the API server gets no file with it. By default it does: take encryption-provider-config out of "
         f"{PILLAR}:apiserver:settings, and encryption.yaml out of {PILLAR}:apiserver:files",
         "scheduler:config": f"as no file has it. By default one does: take scheduler.yaml out of {PILLAR}:scheduler:files",
-        "backups:schedule": f"{external}: nobody makes these backups. Back up that etcd where it runs",
     }
     return [f"{PILLAR}:{key}: has no effect, {why.get(key, external)}." for key, is_unused in unused.items() if is_unused]

@@ -10,6 +10,7 @@ from dataclasses import replace
 from typing import Any
 
 from k8s_core.model import messages, net
+from k8s_core.model.config import oncalendar
 from k8s_core.model.config.kinds import EXPECTED, IS_NOT, OUTSIDE, Invalid, Json, Scalar, outline
 
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
@@ -226,33 +227,6 @@ def _destination(value: Any) -> str:
     return word
 
 
-DAYS = "(?:(?:Mon|Tues|Wednes|Thurs|Fri|Satur|Sun)day|Mon|Tue|Wed|Thu|Fri|Sat|Sun)"
-NUMBERS = r"(?:\*|[0-9][0-9,./]*)"
-CALENDAR = re.compile(  # systemd.time(7): a shorthand, or days of the week, date and time; then a time zone
-    r"(?:minutely|hourly|daily|weekly|monthly|yearly|an+ually|quarterly|(?:semi|bi)-?an+ually|@[0-9]+"
-    rf"|(?=.)(?:{DAYS}(?:(?:,|-|\.\.){DAYS})*,? *)?(?:{NUMBERS}(?:[-~]{NUMBERS}){{1,2}} *)?(?:{NUMBERS}(?::{NUMBERS}){{1,2}})?)"
-    r"(?: *(?<= )(?:UTC|[A-Za-z_]+/[\w/+-]+|(?![AP]M$|\w+ly$)(?-i:[A-Z][A-Za-z0-9+-]*)))?",
-    re.I,
-)
-
-
-def _calendar(value: Any) -> str:
-    if type(value) is int:
-        raise Invalid(f'expected a string, found {value}, which is how YAML reads a time of day. Quote it, as in "22:30"')
-    word = re.sub(r"^@+(?=[a-z]+$)", "", _word(value))  # cron's @daily
-    if len(word) > 500:
-        raise ValueError
-    if re.fullmatch(r"([0-9*,/-]+\s+){3}[\w*,/?-]+\s+[\w*,/?-]+", word):
-        minute, hour, *days = (field.replace("*/", "0/").replace("-", "..") for field in word.split())
-        own = f'. This one is "*-*-* {hour}:{minute}"' if days == ["*"] * 3 else ""
-        raise Invalid(f'is a line of cron, expected systemd\'s OnCalendar, such as "02:00" or "Mon *-*-* 00/6:00"{own}')
-    time = re.search(r"(?:^| )([0-9*,./]+):([0-9*,./]+)", word) or ("", "", "")
-    last_hour, last_minute = (max(map(int, re.findall(r"(?<![/0-9])[0-9]+", time[group])), default=0) for group in (1, 2))
-    if not CALENDAR.fullmatch(word) or last_hour > 23 or last_minute > 59:
-        raise ValueError
-    return word
-
-
 def _true(value: Any) -> bool:
     if not _boolean(value):
         raise ValueError
@@ -298,7 +272,7 @@ destination = Scalar(
     STRING,
     "expected {words}",  # a URL may have a password in it
 )
-calendar = Scalar('a time as systemd\'s OnCalendar has it, such as "02:00", daily or "*-*-* 00/6:00"', _calendar, STRING, IS_NOT)
+calendar = Scalar(oncalendar.EXPECTED, oncalendar.check, STRING, IS_NOT)
 file_name = matching("the name of a file", FILE_NAME, EXPECTED)
 generation_file = matching("a file name that a generation can have", rf"(?!start$|unit$){FILE_NAME}", "not {words}", _text)
 material = matching("the name of certificate material", r"[\w{][\w.{}-]*", EXPECTED)
