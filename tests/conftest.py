@@ -565,13 +565,22 @@ def https_server(tmp_path):
 
 @pytest.fixture
 def mirror():
-    """A real HTTP server on the loopback: ``files`` is what it has, ``asked`` what it was asked for."""
+    """A real HTTP server on the loopback: ``files`` is what it has (a str redirects), ``asked`` what it was asked for."""
     files, asked = {}, []
 
     class Handler(http.server.BaseHTTPRequestHandler):
+        def do_HEAD(self):
+            location = files.get(self.path)
+            self.send_response(302 if isinstance(location, str) else 501)
+            self.send_header("Location", location if isinstance(location, str) else "")
+            self.end_headers()
+
         def do_GET(self):
             asked.append(self.path)
             content = files.get(self.path)
+            if isinstance(content, str):
+                self.do_HEAD()
+                return
             if content is None:
                 self.send_error(404)
                 return

@@ -467,6 +467,33 @@ def test_nothing_is_fetched_by_plain_http_without_a_pin(minion, row, mirror, tes
         assert one.state("k8s_binary.installed", "kubectl", row={**row, "ignore": []}).result is True
 
 
+def test_the_check_of_a_mirror_follows_redirects(core, row, mirror):
+    mirror.files["/kubectl"] = "/asset?sig=SIGNATURE"
+    assert core["system.mirror.unreachable"](row) is None
+    mirror.files["/asset?sig=SIGNATURE"] = "http://127.0.0.1:1/asset?sig=SIGNATURE"
+    error = core["system.mirror.unreachable"](row)
+    assert "/kubectl (redirected to http://127.0.0.1:1): [Errno 111] Connection refused" in error
+    assert "SIGNATURE" not in error
+
+
+@pytest.mark.parametrize(
+    ("location", "expected"),
+    [
+        ("http://user:SIGNATURE@127.0.0.1:1/asset", "(redirected to http://127.0.0.1:1): [Errno 111]"),
+        ("ftp://127.0.0.1:1/asset", "(redirected to ftp://127.0.0.1:1): "),
+        ("http://[/asset", "redirects to an invalid URL"),
+        ("/missing", "): 404 "),
+        ("/broken", ") broke off"),
+    ],
+)
+def test_a_failure_after_a_redirect_names_the_host_without_the_signature(binary, row, mirror, location, expected):
+    mirror.files.update({"/kubectl": f"{location}?sig=SIGNATURE", "/broken?sig=SIGNATURE": ConnectionAbortedError})
+    with pytest.raises(CommandExecutionError) as error:
+        binary.install(row)
+    assert expected in str(error.value)
+    assert "SIGNATURE" not in str(error.value)
+
+
 def test_no_redirect_leads_from_https_to_plain_http(binary, row, mirror, https_server, authorities, tmp_path, monkeypatch):
     class Elsewhere(http.server.BaseHTTPRequestHandler):
         def do_GET(self):

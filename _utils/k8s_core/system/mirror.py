@@ -6,9 +6,13 @@ minion's user and a proxy from its environment, as ``requests`` has it.
 """
 
 import os
+import re
 import shutil
 import time
+import urllib.parse
 from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import Any
 
 import requests
 import salt.utils.http
@@ -32,6 +36,35 @@ WAYS = {  # what requests says, and what helps
     "401 ": "The mirror requires a login: put it into .netrc in the home of the minion's user on each node, mode 0600",
     "407 ": "The proxy requires a login: add it to HTTPS_PROXY in the environment of salt-minion",
 }
+
+
+@dataclass
+class Request:
+    """A request that follows redirects. Its text names the last server, but not the URL there, which may be signed."""
+
+    row: Download
+    url: str
+    redirect: str = ""
+
+    def send(self, method: str) -> requests.Response:
+        timeout_s, authority = self.row["timeout_s"], _trusted(self.row)
+        return requests.request(
+            method, self.url, stream=True, timeout=timeout_s, verify=authority, hooks={"response": self._follow}
+        )
+
+    def _follow(self, response: requests.Response, **_: Any) -> None:
+        if not response.is_redirect:
+            return
+        try:
+            target = urllib.parse.urlsplit(urllib.parse.urljoin(response.url, response.headers["Location"]))
+        except ValueError as exc:
+            raise FormulaError(f"{self.row['mirror_key']}: {self} redirects to an invalid URL.") from exc
+        if target.scheme == "http" and not self.url.lower().startswith(PLAIN):
+            raise FormulaError(f"{self.row['mirror_key']}: {self} redirects to plain http, which anybody could intercept.")
+        self.redirect = f"{target.scheme}://{target.netloc.rpartition('@')[2]}"
+
+    def __str__(self) -> str:
+        return f"{self.url} (redirected to {self.redirect})" if self.redirect else self.url
 
 
 def pin(row: Download) -> tuple[str, str]:
@@ -70,12 +103,13 @@ def unreachable(row: Download) -> str | None:
     """
     if row["source"].startswith(MASTER):
         return None
+    request = Request(row, row["source"])
     try:
-        requests.head(row["source"], timeout=row["timeout_s"], verify=_trusted(row))
+        request.send("HEAD").close()
     except requests.RequestException as exc:
         place = os.path.join(row["directory"], os.path.basename(row["source"]))
         return (
-            f"{_no_fetch(row, row['source'], exc)}. Without a mirror, serve the files from the master ({row['mirror_key']}: "
+            f"{_no_fetch(request, exc)}. Without a mirror, serve the files from the master ({row['mirror_key']}: "
             f"salt://PATH), or put each on the node, such as {place}, and pin it ({row['checksum_key']})."
         )
     return None
@@ -116,27 +150,25 @@ def _parts(row: Download, url: str, most_mib: int) -> Iterator[bytes]:
     if url.startswith(MASTER):
         yield from _of_master(row, url)
         return
-    until, size = time.monotonic() + WHOLE * row["timeout_s"], 0
+    request, until, size = Request(row, url), time.monotonic() + WHOLE * row["timeout_s"], 0
     try:
-        with requests.get(url, stream=True, timeout=row["timeout_s"], verify=_trusted(row)) as answer:
+        with request.send("GET") as answer:
             answer.raise_for_status()
-            if not url.lower().startswith(PLAIN) and any(hop.url.lower().startswith(PLAIN) for hop in (*answer.history, answer)):
-                raise FormulaError(f"{row['mirror_key']}: {url} redirects to plain http, which anybody could intercept.")
             read = getattr(answer.raw, "read1", answer.raw.read)  # Salt 3006 has an urllib3 without the first
             while part := read(PIECE, decode_content=True):
                 size += len(part)
                 if size > most_mib * MIB:
-                    raise FormulaError(f"{row['mirror_key']}: {url} is larger than {most_mib} MiB; it was not read on.")
+                    raise FormulaError(f"{row['mirror_key']}: {request} is larger than {most_mib} MiB; it was not read on.")
                 if time.monotonic() > until:
                     raise FormulaError(
-                        f"{row['mirror_key']}: {url} is too slow: {size / MIB:.1f} MiB came in {WHOLE * row['timeout_s']} s, "
-                        f"{WHOLE} times kubernetes_controller:binaries:timeout_s."
+                        f"{row['mirror_key']}: {request} is too slow: {size / MIB:.1f} MiB came in "
+                        f"{WHOLE * row['timeout_s']} s, {WHOLE} times kubernetes_controller:binaries:timeout_s."
                     )
                 yield part
     except requests.RequestException as exc:
-        raise FormulaError(_no_fetch(row, url, exc)) from exc
+        raise FormulaError(_no_fetch(request, exc)) from exc
     except urllib3.exceptions.HTTPError as exc:
-        raise FormulaError(f"{row['mirror_key']}: {url} broke off: {exc}") from exc
+        raise FormulaError(f"{row['mirror_key']}: {request} broke off: {exc}") from exc
 
 
 def _of_master(row: Download, url: str) -> Iterator[bytes]:
@@ -172,9 +204,10 @@ def _trusted(row: Download) -> str | bool:
     return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(__opts__.value()) or True
 
 
-def _no_fetch(row: Download, url: str, exc: requests.RequestException) -> str:
+def _no_fetch(request: Request, exc: requests.RequestException) -> str:
     """Return the sentence for a failed request, with the way out if it is known."""
-    message = str(exc.args[0]) if exc.args else type(exc).__name__
+    row, message = request.row, str(exc.args[0]) if exc.args else type(exc).__name__
+    message = re.sub(r" (for|with) url: \S+|\?\S+", "", message)
     way = next((f". {words}" for sign, words in WAYS.items() if sign in message), "")
     if row["ca"] and UNVERIFIED in message:
         way = (
@@ -182,4 +215,4 @@ def _no_fetch(row: Download, url: str, exc: requests.RequestException) -> str:
             "CA to that file on the nodes; /etc/ssl/certs/ca-certificates.crt has those of public servers"
         )
     reason = message.rsplit(": ", 1)[-1].strip("'\")>") if "Max retries" in message else message  # requests nests what it tells
-    return f"{row['mirror_key']}: cannot fetch {url}: {reason}{way}"
+    return f"{row['mirror_key']}: cannot fetch {request}: {reason}{way}"
