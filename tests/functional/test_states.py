@@ -625,7 +625,7 @@ def api(node):
     import json
 
     class Api:
-        objects, refuse, asked = {}, None, []
+        objects, refuse, asked, dry_run, convert = {}, None, [], None, dict
 
         def __call__(self, row, path, method="GET", body=None, content_type="application/json", session=None):
             self.asked.append((method, path))
@@ -634,11 +634,16 @@ def api(node):
             path, _, query = path.partition("?")
             if path in ("/api/v1", "/apis/rbac.authorization.k8s.io/v1"):
                 kinds = [("namespaces/status", "Namespace"), ("namespaces", "Namespace"), ("clusterroles", "ClusterRole")]
+                kinds += [("secrets", "Secret")]
                 return {"status": 200, "body": json.dumps({"resources": [{"name": n, "kind": k} for n, k in kinds]})}
             if method == "PATCH":
                 assert content_type == "application/apply-patch+yaml"
-                assert query == "fieldManager=kubernetes-controller-formula&force=true"
-                self.objects[path] = {**yaml.safe_load(body), "status": {"set": "by the server"}}
+                assert query.removesuffix("&dryRun=All") == "fieldManager=kubernetes-controller-formula&force=true"
+                stored = {**self.convert(yaml.safe_load(body)), "status": {"set": "by the server"}}
+                stored["metadata"] |= {"managedFields": [len(self.asked)]}
+                if query.endswith("&dryRun=All"):
+                    return self.dry_run or {"status": 200, "body": json.dumps(stored)}
+                self.objects[path] = stored
             found = self.objects.get(path)
             return {"status": 200, "body": json.dumps(found)} if found else {"status": 404, "body": "not found"}
 
@@ -669,6 +674,30 @@ def test_what_the_api_server_completes_in_a_list_is_no_difference(node, api):
     assert node.state("k8s_object.applied", "reader", api={}, document=ROLE).changes == {}
     api.objects[path]["rules"] += [{"verbs": ["list"]}]
     assert node.state("k8s_object.applied", "reader", api={}, document=ROLE).changes
+
+
+def test_what_the_api_server_stores_in_another_form_is_no_difference(node, apply, testmode, api):
+    secret = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "labels": {}}, "stringData": {"key": "old"}}
+    api.convert = lambda sent: {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a"}, "data": sent["stringData"]}
+    node.state("k8s_object.applied", "a", api={}, document=secret)
+    assert node.state("k8s_object.applied", "a", test=testmode, api={}, document=secret).changes == {}
+    ret = apply(testmode, node, "k8s_object.applied", "a", api={}, document={**secret, "stringData": {"key": "new"}})
+    assert ret.changes == {"stringData": "changed (secret, not shown)"}
+
+
+def test_the_rules_of_an_aggregated_role_are_left_to_its_controller(node, api):
+    role = {**ROLE, "aggregationRule": {"clusterRoleSelectors": [{"matchLabels": {"a": "b"}}]}, "rules": []}
+    node.state("k8s_object.applied", "reader", api={}, document=role)
+    (stored,) = api.objects.values()
+    stored["rules"] = ROLE["rules"]
+    assert node.state("k8s_object.applied", "reader", api={}, document=role).changes == {}
+
+
+def test_a_refused_dry_run_hides_no_difference(node, api):
+    node.state("k8s_object.applied", "reader", api={}, document=ROLE)
+    api.dry_run = {"status": 500, "body": "failed calling webhook"}
+    assert node.state("k8s_object.applied", "reader", test=True, api={}, document=ROLE).result is True
+    assert [*node.state("k8s_object.applied", "reader", test=True, api={}, document={**ROLE, "rules": []}).changes] == ["rules"]
 
 
 @pytest.mark.parametrize(

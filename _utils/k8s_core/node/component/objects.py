@@ -11,18 +11,25 @@ from k8s_core.model.formats import go_yaml
 from k8s_core.node.component import endpoint
 from k8s_core.system import https
 
+BOOKKEEPING = ("managedFields", "resourceVersion", "generation")
+
 
 def differences(api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
     """
     Return how the cluster's object differs from ``document``: a dictionary of field to old and new, {} when it does not. Fields
     that ``document`` does not name may have any value.
     """
+    document = _declared(document)
     with https.Session() as session:
-        answer = endpoint.api(api, _path(api, document, session), session=session)
+        answer = endpoint.api(api, path := _path(api, document, session), session=session)
     if answer["status"] == 404:
         return {"object": {"old": None, "new": _said(document)}}
     present = _parsed(answer, document)
     changed = [key for key, value in document.items() if not _covers(present.get(key), value)]
+    # The API server drops empty values, and rewrites others. It is asked only now, as a dry run passes the admission webhooks.
+    if changed and (trial := _patch(api, path, document, "&dryRun=All"))["status"] == 200:
+        result = _parsed(trial, document)
+        changed = [key for key in changed if _stored(result, key) != _stored(present, key)]
     if changed and document["kind"] == "Secret":
         return dict.fromkeys(changed, "changed (secret, not shown)")
     return {key: {"old": present.get(key), "new": document[key]} for key in changed}
@@ -30,11 +37,7 @@ def differences(api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
 
 def apply(api: ApiRow, document: dict[str, Any]) -> None:
     """Apply ``document`` by server-side apply (https://kubernetes.io/docs/reference/using-api/server-side-apply/)."""
-    path = f"{_path(api, document)}?fieldManager={schema.FORMULA}&force=true"
-    # Not JSON: the API server reads this as YAML, which refuses the surrogate pairs that JSON writes for an emoji.
-    body = go_yaml.dump(json.loads(json.dumps(document)))
-    answer = endpoint.api(api, path, method="PATCH", body=body, content_type="application/apply-patch+yaml")
-    _checked(answer, document)
+    _checked(_patch(api, _path(api, document), _declared(document)), document)
 
 
 def listed(api: ApiRow, path: str) -> list[dict[str, Any]]:
@@ -51,6 +54,26 @@ def listed(api: ApiRow, path: str) -> list[dict[str, Any]]:
         raise FormulaError(f"the API server said {answer['status']} to {path}")
     items: list[dict[str, Any]] = json.loads(answer["body"])["items"]
     return items
+
+
+def _declared(document: dict[str, Any]) -> dict[str, Any]:
+    """The rules of an aggregated role belong to the controller manager, although manifests usually have ``rules: []``."""
+    is_aggregated = document["kind"] == "ClusterRole" and document.get("aggregationRule")
+    return {key: value for key, value in document.items() if not (is_aggregated and key == "rules")}
+
+
+def _patch(api: ApiRow, path: str, document: dict[str, Any], options: str = "") -> https.Answer:
+    # Not JSON: the API server reads this as YAML, which refuses the surrogate pairs that JSON writes for an emoji.
+    body = go_yaml.dump(json.loads(json.dumps(document)))
+    path = f"{path}?fieldManager={schema.FORMULA}&force=true{options}"
+    return endpoint.api(api, path, method="PATCH", body=body, content_type="application/apply-patch+yaml")
+
+
+def _stored(document: dict[str, Any], field: str) -> object:
+    """Return what an object of the API server has for a declared field, without the record of who wrote it when."""
+    if field == "metadata":
+        return {key: value for key, value in document[field].items() if key not in BOOKKEEPING}
+    return document.get("data" if (document["kind"], field) == ("Secret", "stringData") else field)
 
 
 def _path(api: ApiRow, document: dict[str, Any], session: https.Session | None = None) -> str:
