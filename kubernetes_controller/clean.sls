@@ -41,6 +41,14 @@ No release is left on this node:
     - rows: {{ quoted(cfg.downloads) }}
     - require:
       - {{ last.requisite }}
+{% if salt["file.directory_exists"]("/etc/needrestart") %}
+
+needrestart has no exemption for the control plane:
+  file.absent:
+    - name: /etc/needrestart/conf.d/kubernetes_controller.conf
+    - require:
+      - k8s_binary: No release is left on this node
+{% endif %}
 {% if salt["file.file_exists"]("/etc/systemd/system/kubernetes-backup.timer") %}
 {{ no_backups(cfg, after="k8s_binary: No release is left on this node") }}
 {% endif %}

@@ -1,6 +1,6 @@
 #!jinja|yaml
-{# What the components need of this machine: accounts, the directory of their logs, and the distribution's packages for encrypted
-    backups and for an address that the controllers share. An account that is there is left as it is. #}
+{# What the components need of this machine: accounts, the directory of their logs, no restarts by needrestart, and the
+    distribution's packages for encrypted backups and for a shared address. An account that is there is left as it is. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -17,6 +17,23 @@ include:
     - require:
       - k8s_preflight: This node passes the preflight
 
+{% set before_packages = "k8s_preflight: This node passes the preflight" %}
+{% if salt["file.directory_exists"]("/etc/needrestart") %}
+{% set units = cfg.components | list + ["kubernetes-(haproxy|keepalived|backup|reboot|rehearsal-.+)"] %}
+
+needrestart leaves the control plane alone:
+  file.managed:
+    - name: /etc/needrestart/conf.d/kubernetes_controller.conf
+    - mode: "0644"
+    - makedirs: True
+    - contents: |
+        # Written by the formula kubernetes_controller. These units must not restart on several controllers at once.
+        $nrconf{override_rc}{qr/^({{ units | join("|") }})\.service$/} = 0;
+    - require:
+      - {{ before_packages }}
+{% set before_packages = "file: needrestart leaves the control plane alone" %}
+{% endif %}
+
 {% for program in ("haproxy", "keepalived") if cfg.endpoint.managed and cfg.rollout.mode == "automatic" %}
 {% if not salt["cmd.which"](program) %}
 
@@ -24,7 +41,7 @@ include:
   service.masked:
     - name: {{ program }}
     - require:
-      - k8s_preflight: This node passes the preflight
+      - {{ before_packages }}
 
 {{ program }} is installed here:
   pkg.installed:
@@ -41,7 +58,7 @@ include:
   pkg.installed:
     - name: {{ program }}
     - require:
-      - k8s_preflight: This node passes the preflight
+      - {{ before_packages }}
 {% endif %}
 {% endfor %}
 

@@ -143,6 +143,23 @@ def test_an_account_that_is_there_is_left_as_it_is_and_only_a_missing_one_is_mad
     assert len(accounts) == (1 if testmode else 4)
 
 
+@pytest.mark.parametrize("is_managed", [True, False])
+def test_needrestart_is_told_of_the_units_before_a_package_is_installed(rendering, is_managed):
+    external = {"etcd": {"managed": False, "servers": ["https://10.8.0.9:2379"]}}
+    pillar = {"endpoint": {"managed": True, "address": "10.8.0.100"}, "rollout": {"ignore": ["declared"]}}
+    minion = rendering(pillar if is_managed else pillar | external)
+    minion.fake("cmd.which", return_value=None)
+    minion.fake("file.directory_exists", return_value=True)
+    chunks = {chunk["__id__"]: chunk for chunk in minion.low("kubernetes_controller.prepare")[0]}
+    exemption = chunks["needrestart leaves the control plane alone"]
+    assert chunks["haproxy does not start as the distribution has it"]["require"] == [{"file": exemption["__id__"]}]
+    pattern = re.search(r"^\$nrconf\{override_rc\}\{qr/(.*)/\} = 0;$", exemption["contents"], re.M)[1]
+    ours = ["kube-apiserver", "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", *["etcd"] * is_managed]
+    assert {unit for unit in [*ours, "etcd", "haproxy", "kubelet"] if re.search(pattern, f"{unit}.service")} == {*ours}
+    removed = [chunk["name"] for chunk in minion.low("kubernetes_controller.clean")[0] if chunk["fun"] == "absent"]
+    assert exemption["name"] in removed
+
+
 def test_no_state_has_a_condition_that_makes_salt_load_every_state_module(rendering):
     chunks, _ = rendering().low("kubernetes_controller")
     assert [chunk["__id__"] for chunk in chunks if {"unless", "onlyif", "creates"} & set(chunk)] == []

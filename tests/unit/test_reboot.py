@@ -5,6 +5,7 @@ import json
 import subprocess
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 
@@ -126,6 +127,8 @@ def node(monkeypatch, tmp_path):
         (reboot, "BOOT_ID", str(tmp_path / "boot_id")),
         (reboot, "DRAINING", str(tmp_path / "lock")),
         (reboot, "REQUIRED", str(tmp_path / "required")),
+        (reboot, "KERNELS", str(tmp_path / "vmlinuz-*")),
+        (reboot, "CONTAINER", str(tmp_path / "container")),
         (reboot, "_answers_elsewhere", lambda *_: node.failing != "address"),
         (reboot, "HANDOVER_S", 0),
         (reboot.run, "program", node.program),
@@ -174,6 +177,53 @@ def test_is_required(node, monkeypatch, file, tool, required):
     monkeypatch.setattr(reboot.shutil, "which", lambda name: tool is not None)
     node.failing = tool and "needs-restarting"
     assert reboot.is_required() is required
+
+
+@pytest.fixture
+def boot(node, monkeypatch, tmp_path):
+    """Return a function that installs kernels, and boots one so many seconds later."""
+
+    def install(running, installed, after_s=60):
+        for release in installed:
+            (tmp_path / f"vmlinuz-{release}").touch()
+        monkeypatch.setattr(reboot.shutil, "which", lambda name: None)
+        monkeypatch.setattr(reboot.os, "uname", lambda: SimpleNamespace(release=running))
+        monkeypatch.setattr(reboot.time, "clock_gettime", lambda clock: -after_s)
+
+    return install
+
+
+@pytest.mark.parametrize(
+    ("older", "newer"),
+    [
+        ("6.1.0-9-amd64", "6.1.0-37-amd64"),
+        ("6.1.0-37-cloud-arm64", "6.12.43+deb12-cloud-arm64"),
+        ("6.12.9+deb13-amd64", "6.12.48+deb13-amd64"),
+        ("6.12.48+deb13-amd64", "6.12.48+deb13+1-amd64"),
+        ("6.1.0-0.deb11.17-amd64", "6.1.0-9-amd64"),
+        ("6.8.0-99-generic", "6.8.0-100-generic"),
+        ("5.14.0-427.el9.x86_64", "5.14.0-427.2.1.el9_4.x86_64"),
+    ],
+)
+def test_newer_kernel_requires_a_reboot(boot, older, newer):
+    boot(older, [older, newer])
+    assert reboot.is_required()
+    boot(newer, [])
+    assert not reboot.is_required()
+    boot(older, [])
+    Path(reboot.CONTAINER).touch()
+    assert not reboot.is_required()
+
+
+@pytest.mark.parametrize("installed", [[], ["6.1.0-59-rt-amd64"], ["6.1.0-59-amd64.dpkg-new"], ["0-rescue-0123abcd"], ["linux"]])
+def test_other_kernels_require_no_reboot(boot, installed):
+    boot("6.1.0-37-amd64", installed)
+    assert not reboot.is_required()
+
+
+def test_kernel_that_was_updated_in_place_requires_a_reboot(boot):
+    boot("6.1.0-37-amd64", ["6.1.0-37-amd64"], after_s=-60)
+    assert reboot.is_required()
 
 
 def test_overdue_backup_is_no_problem(monkeypatch):

@@ -2,8 +2,10 @@
 
 import contextlib
 import fcntl
+import glob
 import math
 import os
+import re
 import shutil
 import time
 from collections.abc import Mapping
@@ -19,6 +21,7 @@ from k8s_core.system import files, https, pillar, processes, run
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 REQUIRED = "/run/reboot-required"
+KERNELS, CONTAINER = "/boot/vmlinu[xz]-*", "/run/systemd/container"
 UNIT = "kubernetes-reboot"
 DRAINING = f"/run/{UNIT}.lock"  # locked by the job that drains this node, which outlives a master that is killed
 UP = ("initializing", "starting", "running", "degraded", "maintenance")  # late in a shutdown, systemd answers nothing
@@ -37,10 +40,27 @@ def status() -> BootStatus:
 
 
 def is_required() -> bool:
-    """Debian and Ubuntu leave a file. Red Hat's and SUSE's tool answers with its exit status."""
+    """Ubuntu leaves a file, Debian only with unattended-upgrades. Red Hat's and SUSE's tool answers with its exit status."""
     if os.path.exists(REQUIRED):
         return True
-    return bool(shutil.which("needs-restarting") and run.program(["needs-restarting", "-r"]).returncode)
+    if shutil.which("needs-restarting"):
+        return bool(run.program(["needs-restarting", "-r"]).returncode)
+    return not os.path.exists(CONTAINER) and _has_newer_kernel()
+
+
+def _has_newer_kernel() -> bool:
+    """Only the running flavour counts. Debian also updates a kernel under the same name."""
+    running, booted = os.uname().release, time.time() - time.clock_gettime(time.CLOCK_BOOTTIME)
+    images = {os.path.basename(path).partition("-")[2]: path for path in glob.glob(KERNELS) if os.path.isfile(path)}
+    flavour, version = _kernel(running)
+    is_superseded = any(other[0] == flavour and other[1] > version for other in map(_kernel, images))
+    return is_superseded or running in images and os.stat(images[running]).st_ctime > booted
+
+
+def _kernel(release: str) -> tuple[str, list[list[int]]]:
+    """Return flavour and sortable version of a release such as 6.1.0-37-cloud-amd64 or 6.12.48+deb13-amd64."""
+    version, *flavour = re.split(r"-(?!rc\d)(?=[a-z])", release, maxsplit=1)
+    return "".join(flavour), [[*map(int, re.findall(r"\d+", part))] for part in re.split(r"[a-z]+", version)]
 
 
 def problems(config: NodeConfig) -> list[str]:
