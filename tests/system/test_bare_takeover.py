@@ -1,5 +1,6 @@
 """
-Each release builds a cluster and leaves a CA rotation unfinished. Then the formula is updated as docs/upgrade.md says.
+Each release builds a cluster and leaves a CA rotation unfinished. From 1.0.0 on, it also leaves encrypted backups and an
+unfinished reboot. Then the formula is updated as docs/upgrade.md says.
 
 The tests of a release run in order on its cluster.
 """
@@ -9,12 +10,15 @@ import json
 import re
 import shutil
 import sys
+import time
 from pathlib import Path
 from types import SimpleNamespace
 
+import new_master
 import pytest
 import yaml
 from kclab import master as lab_master
+from kclab import packages
 from stored import last_set
 
 sys.path.append(str(Path(__file__).parents[1] / "contract"))
@@ -28,6 +32,7 @@ ANNOUNCED = {"0.1.0": {"unit", "flags", "files"}, "0.2.0": {"unit"}}
 PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", "/srv/release"
 OLD_KUBECONFIG = "root/old-kubeconfig"
 HOME = "/var/lib/kubernetes"
+IDENTITY, DESTINATION = "/root/backup.key", "/mnt/backups"
 
 
 def salt_run(cluster, *args, statuses=(0,)):
@@ -88,8 +93,66 @@ def install(lab, release, nodes):
 
 
 def forget_formula(lab):
-    for directory in (UNPACKED, RECORDS, "/var/cache/salt/master/extmods"):
+    for directory in (UNPACKED, RECORDS, DESTINATION, "/var/cache/salt/master/extmods"):
         shutil.rmtree(lab.master.root / directory[1:], ignore_errors=True)
+    (lab.master.root / IDENTITY[1:]).unlink(missing_ok=True)
+
+
+def declare_backups(cluster):
+    master = cluster.lab.master
+    packages.offer(cluster.lab, ["age", "rclone"])
+    new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install age rclone")
+    master.exec(["age-keygen", "-o", IDENTITY])
+    recipient = master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
+    for node in (master, *cluster.nodes):
+        node.exec(["mkdir", "-p", DESTINATION])
+    schedule = time.strftime("%H:%M", time.gmtime(time.time() + 12 * 3600))  # not during the test
+    cluster.pillar({"backups": {"schedule": schedule, "recipients": [recipient], "destination": DESTINATION}})
+
+
+def run_timer(cluster):
+    """Return the name of the backup that the timer's service made."""
+    node, master = cluster.nodes[0], cluster.lab.master
+    before = set((node.root / DESTINATION[1:]).glob("kubernetes-*.tar.age"))
+    process = node.exec(["systemctl", "start", "kubernetes-backup.service"], check=False)
+    assert process.returncode == 0, node.exec(["journalctl", "-u", "kubernetes-backup", "-n", "30"]).stdout
+    (path,) = set((node.root / DESTINATION[1:]).glob("kubernetes-*.tar.age")) - before
+    name = path.name.partition(".")[0]
+    for file in path.parent.glob(f"{name}.*"):  # the nodes of the lab share no mount
+        shutil.copy(file, master.root / DESTINATION[1:])
+    return name
+
+
+def list_backups(cluster):
+    """Return {(name, location): copy}."""
+    return {(copy["name"], copy["location"]): copy for copy in salt_run_json(cluster, "k8s_rollout.backups")["backups"]}
+
+
+def make_backups(old):
+    """Let the master and the timer make one each, and prove that of the master."""
+    cluster = old.cluster
+    with open(cluster.lab.master.root / IDENTITY[1:], "a") as identity:
+        print(re.search(r"# signer: [^\s`]+", salt_run(cluster, "k8s_rollout.backups"))[0], file=identity)
+    old.backup = salt_run_json(cluster, "k8s_rollout.backup")["backup"]
+    salt_run(cluster, "k8s_rollout.drill", f"identity={IDENTITY}")
+    old.scheduled = run_timer(cluster)
+
+
+def boot_id(node):
+    return node.exec(["cat", "/proc/sys/kernel/random/boot_id"]).stdout
+
+
+def interrupt_reboot(cluster):
+    """The first controller reboots, and the command gives up on it. Returns its new boot id."""
+    node = cluster.nodes[0]
+    before = boot_id(node)
+    node.exec(["systemctl", "disable", "salt-minion"])
+    salt_run(cluster, "k8s_rollout.reboot", f"nodes={node.name}", "timeout_s=1", "confirm=True", statuses=(1,))
+    cluster.wait_for("the API server", lambda: cluster.get(node, "/readyz")[0] == 200)
+    assert boot_id(node) != before
+    node.exec(["systemctl", "enable", "--now", "salt-minion"])
+    lab_master.wait_for_minions(cluster.lab.master, [node], 120)
+    return boot_id(node)
 
 
 @pytest.fixture(scope="module", params=CASES, ids=lambda case: "{}-{}".format(*case))
@@ -108,24 +171,32 @@ def old(request, bare_shared):
     try:
         install(lab, release, cluster.nodes)
         old = SimpleNamespace(cluster=cluster, target=f"controller-[1-{size}]", version=version, backup=None, metrics=set())
+        old.is_encrypted = "k8s_rollout.drill" in release["runners"]
+        if old.is_encrypted:
+            declare_backups(cluster)
         old.deploy = salt_run_json(cluster, "k8s_rollout.deploy")
         old.first_record = min((lab.master.root / RECORDS[1:]).glob("rollout-*.json")).stem
         shutil.copy(kubeconfig, lab.master.root / OLD_KUBECONFIG)
         cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
         old.token = cluster.token()
-        if "k8s_rollout.backup" in release["runners"]:
+        if old.is_encrypted:
+            make_backups(old)
+        elif "k8s_rollout.backup" in release["runners"]:
             salt_run(cluster, "k8s_rollout.backup")
             old.backup = last_set(cluster)
         if release["metrics"]:
             old.metrics = metric_labels(cluster)
         old.health = call(cluster, "k8s_health.status")
+        old.boot_id = interrupt_reboot(cluster) if "k8s_rollout.reboot" in release["runners"] else None
         old.rotation = salt_run_json(cluster, "k8s_rollout.rotate_ca", "front-proxy", "trust")
+        old.copies = list_backups(cluster) if old.is_encrypted else {}
         old.keys, old.processes = private_keys(cluster), cluster.processes()
         lab_master.link_formula(lab.master)
         yield old
     finally:
         lab_master.link_formula(lab.master)
         lab_master.write_pillar(lab.master, lab.nodes)
+        lab.pillar(None)
         forget_formula(lab)
 
 
@@ -178,9 +249,33 @@ def test_backup_passes_its_trial(old, deploy):
     backup = old.backup or call(old.cluster, "k8s_snapshot.save", "kube-apiserver", "/root/etcd.db")
     if not old.backup:
         shutil.copy(old.cluster.nodes[0].root / backup[1:], old.cluster.lab.master.root / backup[1:])
-    output = salt_run(old.cluster, "k8s_rollout.restore", backup)
+    output = salt_run(old.cluster, "k8s_rollout.restore", backup, *[f"identity={IDENTITY}"] * old.is_encrypted)
     assert "passed its rehearsal" in output
     assert "confirm=" in output
+
+
+def test_backups_are_listed_and_go_on(old, deploy):
+    if not old.is_encrypted:
+        pytest.skip("the release has no complete backups on a schedule")
+    assert {(old.scheduled, "controller-1"), (old.scheduled, "destination")} <= set(old.copies)
+    assert any(copy["proven"] for copy in old.copies.values())
+    name = run_timer(old.cluster)
+    copies = list_backups(old.cluster)
+    for place, copy in old.copies.items():
+        fields = set(copy) - {"made"}
+        assert {field: copies[place][field] for field in fields} == {field: copy[field] for field in fields}
+    assert [copies[name, location]["complete"] for location in ("controller-1", "destination")] == [True, True]
+
+    salt_run(old.cluster, "k8s_rollout.drill", old.scheduled, f"identity={IDENTITY}")
+    assert list_backups(old.cluster)[old.scheduled, "destination"]["proven"]
+
+
+def test_reboot_resumes(old, deploy):
+    if not old.boot_id:
+        pytest.skip("the release cannot reboot")
+    node = old.cluster.nodes[0]
+    salt_run(old.cluster, "k8s_rollout.reboot", f"nodes={node.name}", "confirm=True")
+    assert boot_id(node) == old.boot_id
 
 
 def test_rotation_resumes(old, deploy):
