@@ -154,6 +154,8 @@ def test_gitfs(site):
     assert served_version(site) == version
     site.run(site.blocks["gitfs: install"], release)
     finish_update(site)
+    shutil.rmtree(site.master.root / "var/cache/salt/master/extmods")  # as on a master that has never synced
+    site.run("salt-run state.orchestrate kubernetes_controller.orchestrate.deploy")
 
 
 def test_spm(site):

@@ -10,6 +10,7 @@ from typing import Any
 
 import salt.fileclient
 import salt.utils.hashutils
+import salt.utils.stringutils
 
 KINDS = ("utils", "modules", "states")
 CORE = "utils/k8s_core"
@@ -66,10 +67,12 @@ def is_stale(opts: Mapping[str, Any], saltenv: str) -> bool:
         for path in (path for kind in KINDS for path in client.file_list(saltenv, f"_{kind}/k8s_")):
             if path.endswith(".py") and not path.startswith(unneeded):
                 served = client.hash_file(f"salt://{path}", saltenv)  # empty for a removed file that the cached list still has
-                if served and _hash(f"{root}/{path.removeprefix('_')}", served["hash_type"]) != served["hsum"]:
+                if served and not _has_hash(f"{root}/{path.removeprefix('_')}", served):
                     return True
     return False
 
 
-def _hash(path: str, algorithm: str) -> str | None:
-    return salt.utils.hashutils.get_hash(path, algorithm) if os.path.isfile(path) else None
+def _has_hash(path: str, served: Mapping[str, Any]) -> bool:
+    # gitfs returns a cached hash as bytes. Only Salt's transport decodes it, which the master and salt-call --local do not use.
+    expected: str = salt.utils.stringutils.to_str(served["hsum"])
+    return os.path.isfile(path) and bool(salt.utils.hashutils.get_hash(path, served["hash_type"]) == expected)
