@@ -134,6 +134,27 @@ def test_bare_machine_in_another_environment(checkout, tmp_path, settings, cause
     assert (cause or marker) in comments(call("state.apply", SLS))
 
 
+@pytest.mark.parametrize(("own", "other"), [("base", "prod"), ("prod", "base")])
+def test_highstate_takes_the_modules_of_its_sls_and_keeps_the_others(checkout, tmp_path, own, other):
+    """The other environment has another version of one file. It comes later in the top file, so it wins Salt's own sync."""
+    marker, site = pull(checkout), tmp_path / "site"
+    files = {
+        "_modules/k8s_formula.py": "def stale(saltenv):\n    return True\n",
+        "top/top.sls": yaml.safe_dump({own: {"*": [SLS]}, other: {"*": ["nothing"]}, "dev": {"*": ["nothing"]}}, sort_keys=False),
+        "nothing.sls": "",
+        "dev/nothing.sls": "",
+        "dev/_modules/site.py": "",
+    }
+    for path, text in files.items():
+        (site / path).parent.mkdir(parents=True, exist_ok=True)
+        (site / path).write_text(text)
+    roots = {own: [str(checkout)], other: [str(site)], "dev": [f"{site}/dev"]}
+    roots["base"].append(f"{site}/top")
+    call = salt_call(tmp_path, {"file_roots": roots})
+    assert marker in comments(call("state.apply"))
+    assert (tmp_path / "var/cache/salt/minion/extmods/modules/site.py").exists()
+
+
 def test_orchestration_uses_the_updated_core(checkout, master):
     run = master.salt_run_cli(timeout=180).run
     for kind in ("utils", "modules", "states"):
