@@ -20,7 +20,7 @@ from k8s_core.master import signer
 from k8s_core.master.report import terminal
 from k8s_core.master.runner import Runner
 from k8s_core.master.transport import Transport
-from k8s_core.model.arguments import OptionalName, Switch
+from k8s_core.model.arguments import KnownName, OptionalName, Switch
 from k8s_core.system.loader import __context__, __opts__
 
 RUNNER = Runner("k8s_csr", __opts__, __context__)
@@ -28,7 +28,7 @@ RUNNER = Runner("k8s_csr", __opts__, __context__)
 
 @RUNNER.command()
 def sign(
-    cluster: OptionalName = None, test: Switch = False, saltenv: OptionalName = None, pillarenv: OptionalName = None
+    cluster: KnownName = None, test: Switch = False, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> dict[str, Any]:
     """
     Sign all approved CertificateSigningRequests with the signer key that stays on the master.

@@ -24,7 +24,7 @@ from k8s_core.master import pins
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.runner import Runner
 from k8s_core.master.transport import Transport
-from k8s_core.model.arguments import OptionalName, Switch
+from k8s_core.model.arguments import KnownName, OptionalName, Switch, output_file
 from k8s_core.model.config import schema, values
 from k8s_core.model.config.rows import Config
 from k8s_core.model.record import Record
@@ -38,10 +38,11 @@ _release = dataclasses.replace(values.release, expected="a release with three nu
 
 
 def _writable(value: object) -> str:
-    directory = os.path.dirname(os.path.abspath(str(value)))
-    if not isinstance(value, str) or os.path.isdir(value or ".") or not os.access(f"{directory}/", os.W_OK | os.X_OK):
+    path = output_file(value)
+    directory = os.path.dirname(os.path.abspath(path))
+    if os.path.isdir(path) or not os.access(f"{directory}/", os.W_OK | os.X_OK):
         raise ValueError(f"a file in a directory that the user {files.account()} can write to")
-    return value
+    return path
 
 
 @RUNNER.command()
@@ -49,7 +50,7 @@ def pin(
     release: Annotated[str | None, _release] = None,
     etcd: Annotated[str | None, _release] = None,
     path: Annotated[str | None, _writable] = None,
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     verify: Switch = True,
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,

@@ -23,16 +23,21 @@ from k8s_core.master.workflows import fleet as several
 from k8s_core.model import arguments, request
 from k8s_core.model.arguments import (
     Address,
-    Identity,
+    ExactName,
+    ExactNames,
+    KnownName,
     Name,
     Names,
     OptionalName,
     OptionalNames,
+    OutputFile,
+    OutputPath,
     Overrides,
     PastTime,
     Seconds,
     Switch,
     Test,
+    Token,
     Until,
     Url,
 )
@@ -45,8 +50,7 @@ from k8s_core.system.pki.kubeconfig import EMERGENCY
 
 RUNNER = Runner("k8s_rollout", __opts__, __context__)
 Count = Annotated[int, arguments.integer(1, 1000)]
-Days = Annotated[int, arguments.integer(1, 30)]  # nobody can revoke the certificate
-Token = Annotated[str | None, lambda value: None if value is False else arguments.text(value)]
+Days = Annotated[int, arguments.integer(1, 30, "days")]  # nobody can revoke the certificate
 
 
 def _no_test_run(value: object) -> bool:
@@ -57,7 +61,7 @@ def _no_test_run(value: object) -> bool:
 
 @RUNNER.command(former_order=("pillar", "test"))
 def deploy(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -127,7 +131,7 @@ def fleet(
 
 @RUNNER.command()
 def plan(
-    cluster: OptionalName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
+    cluster: KnownName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> Record:
     """
     Preview a rollout: what differs, why each component would reload or restart, and in what order. Changes nothing.
@@ -159,7 +163,7 @@ def plan(
 
 @RUNNER.command(former_order=("force", "pillar", "test"))
 def renew(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     force: Switch = False,
     pillar: Overrides = None,
     test: Test = None,
@@ -190,7 +194,7 @@ def rotate_ca(
     until: Until = None,
     overlap: Switch = True,
     confirm: Switch = False,
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     ignore_pods: Switch = False,
@@ -236,7 +240,7 @@ def rotate_ca(
 
 @RUNNER.command(former_order=("until", "pillar", "test"))
 def rotate_service_account(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     until: Until = None,
     overlap: Switch = True,
     confirm: Switch = False,
@@ -267,7 +271,7 @@ def rotate_service_account(
 
 @RUNNER.command()
 def rotate_issuer(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -294,7 +298,7 @@ def rotate_issuer(
 
 @RUNNER.command(former_order=("pillar", "test"))
 def rotate_encryption(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -317,7 +321,7 @@ def rotate_encryption(
 
 @RUNNER.command()
 def defragment(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -344,10 +348,10 @@ def defragment(
 
 @RUNNER.command()
 def evict(
-    minion: Name,
+    minion: ExactName,
     confirm: Switch = False,
     since: PastTime = "",
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -382,10 +386,10 @@ def evict(
 
 @RUNNER.command()
 def worker(
-    name: Name,
+    name: ExactName,
     address: Address,
     server: Url = "",
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -423,7 +427,7 @@ def worker(
 
 @RUNNER.command()
 def backup(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -451,7 +455,7 @@ def backup(
 
 @RUNNER.command()
 def backups(
-    cluster: OptionalName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
+    cluster: KnownName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> Record:
     """
     List the backups on the master, at the destination and on the controllers, with age, size, revision, release and last drill.
@@ -473,9 +477,9 @@ def backups(
 @RUNNER.command()
 def drill(
     file: OptionalName = None,
-    identity: Identity = "",
+    identity: Name = "",
     signer: Name = "",
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -506,8 +510,8 @@ def drill(
 @RUNNER.command()
 def unpack(
     file: Name,
-    directory: Name,
-    identity: Identity = "",
+    directory: Annotated[str, arguments.output_path],
+    identity: Name = "",
     signer: Name = "",
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
@@ -539,16 +543,16 @@ def unpack(
     return os.path.abspath(directory)
 
 
-@RUNNER.command(extra={"from": arguments.text, "test": _no_test_run})
+@RUNNER.command(extra={"from": KnownName, "test": Annotated[bool, _no_test_run]})
 def restore(
     file: OptionalName = None,
     confirm: Token = None,
     former: OptionalName = None,
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
-    identity: Identity = "",
+    identity: Name = "",
     signer: Name = "",
     **options: Any,
 ) -> Record:
@@ -594,7 +598,7 @@ def restore(
 
 @RUNNER.command()
 def status(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     timeout_s: Seconds = request.STATUS_S,
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
@@ -626,7 +630,7 @@ def status(
 @RUNNER.command()
 def repair(
     confirm: Switch = False,
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -661,7 +665,7 @@ def reboot(
     if_required: Switch = False,
     sls: OptionalNames = None,
     timeout_s: Seconds = 900,
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -698,7 +702,7 @@ def reboot(
 
 @RUNNER.command()
 def migrate(
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -721,14 +725,14 @@ def migrate(
 
 @RUNNER.command()
 def support(
-    path: OptionalName = None, cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
+    path: OutputPath = None, cluster: KnownName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
 ) -> Record:
     """
     Write a support archive for a bug report: status, recent records, versions, the configuration without secrets, and journal
     logs.
 
     path
-        Output file or directory (default: ``rollout:record_dir``).
+        Output file or directory; a new directory ends with a slash (default: ``rollout:record_dir``).
     cluster, saltenv, pillarenv
         See ``deploy``.
 
@@ -738,19 +742,18 @@ def support(
 
         salt-run k8s_rollout.support
     """
-    prepared = _prepare(
-        Workflow.SUPPORT, cluster, None, True, saltenv, pillarenv, path=os.path.abspath(path) if path else "", timeout_s=60
-    )
+    place = os.path.abspath(path) + "/" * arguments.is_directory(path) if path else ""
+    prepared = _prepare(Workflow.SUPPORT, cluster, None, True, saltenv, pillarenv, path=place, timeout_s=60)
     return RUNNER.answer(commands.query(*prepared))
 
 
 @RUNNER.command()
 def kubeconfig(
-    user: Name,
-    groups: OptionalNames = None,
+    user: ExactName,
+    groups: ExactNames = None,
     days: Days = 1,
-    path: OptionalName = None,
-    cluster: OptionalName = None,
+    path: OutputFile = None,
+    cluster: KnownName = None,
     pillar: Overrides = None,
     test: Test = None,
     saltenv: OptionalName = None,
@@ -782,9 +785,9 @@ def kubeconfig(
 
 @RUNNER.command()
 def emergency_kubeconfig(
-    path: OptionalName = None,
+    path: OutputFile = None,
     days: Days = 1,
-    cluster: OptionalName = None,
+    cluster: KnownName = None,
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
 ) -> str | Record:
@@ -819,7 +822,7 @@ def emergency_kubeconfig(
 
 
 @RUNNER.command()
-def last(cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None) -> Record:
+def last(cluster: KnownName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None) -> Record:
     """
     Show the summary of the last run that could change a controller, such as a rollout, renewal or rotation. If there is none,
     show the newest record, even of a dry run. A plain ``state.apply`` is never shown.
@@ -846,8 +849,8 @@ def last(cluster: OptionalName = None, saltenv: OptionalName = None, pillarenv: 
 @RUNNER.command()
 def report(
     record: Name = "last",
-    path: OptionalName = None,
-    cluster: OptionalName = None,
+    path: OutputFile = None,
+    cluster: KnownName = None,
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
 ) -> str | Record:
@@ -894,7 +897,7 @@ def _prepare(
     request.validate_overrides(overrides)
     wanted = Request(
         workflow,
-        cluster=cluster or overrides.get(clusters.CLUSTER),
+        cluster=cluster or request.parse_cluster(overrides.get(clusters.CLUSTER)),
         pillar=overrides,
         test=bool(__opts__.get("test") if test is None else test),
         overrule_test=test is False,

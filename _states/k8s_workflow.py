@@ -17,7 +17,7 @@ from k8s_core.master.declaration import Declaration
 from k8s_core.model import arguments, request
 from k8s_core.model.config import clusters
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.request import Request, Worker, Workflow
+from k8s_core.model.request import Request, Workflow
 from k8s_core.system import pillar
 from k8s_core.system.loader import __opts__, __pillar__
 
@@ -70,22 +70,21 @@ def _request(workflow: str, declaration: Declaration, positional: list[Any], typ
         arguments.parse({"pillar": arguments.overrides}, {"pillar": overrides})
         if not typed.get("pillar_enc"):  # with pillar_merge_lists, Salt has added its lists to the stored ones
             once = request.with_overrides(once, {key: overrides[key] for key in pillar.KEYS if key in overrides})
+    arguments.refuse_private_keys([once], {})
+    arguments.refuse_lost_names(runner.command_line(__opts__).keywords.get("pillar", ""))
     merged = {name: __pillar__.get(name) for name in request.ARGUMENTS if name in __pillar__}
     values = request.parse_arguments(request.passed(merged, declaration.stored, overrides) if merged else {})
     if restore := __pillar__.get("kubernetes_controller_restore"):
-        source = {
-            key: catalog.as_source(value) if key == "file" else str(value) for key, value in restore.get("source", {}).items()
-        }
-        values |= {"source": source, "token": restore.get("confirm") and str(restore["confirm"])}
-        parsers = {"identity": arguments.identity, "signer": arguments.text}
-        values |= arguments.parse(parsers, {name: restore[name] for name in parsers if restore.get(name)})
+        values |= request.parse_restore(restore)
+        if file := values["source"].get("file"):
+            values["source"]["file"] = catalog.as_source(file)
     if worker := __pillar__.get("kubernetes_controller_worker"):
-        values["worker"] = Worker(str(worker.get("name", "")), str(worker.get("address", "")), worker.get("server") or "")
+        values["worker"] = request.parse_worker(worker)
     if options := __pillar__.get("kubernetes_controller_reboot"):
         values["reboot"] = request.parse_reboot(options)
     return Request(
         Workflow(workflow),
-        cluster=__pillar__.get(clusters.CLUSTER),
+        cluster=request.parse_cluster(__pillar__.get(clusters.CLUSTER)),
         pillar=once,
         test=bool(__opts__["test"]),
         overrule_test=typed.get("test") is False,

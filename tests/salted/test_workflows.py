@@ -306,3 +306,26 @@ def test_synced_runner_is_updated_by_any_command_and_leaves_other_modules(salted
     process = synced_runner("k8s_rollout.last")
     assert (process.returncode, process.stdout) == (0, "edited last\n"), process
     assert other.exists()
+
+
+def test_name_on_the_command_line_is_no_number(salted):
+    assert salted.run("k8s_rollout.kubeconfig", "007", "groups=12:30").returncode == 0
+    (record,) = salted.records()
+    assert (record["kubeconfig"]["user"], record["kubeconfig"]["groups"]) == ("007", ["12:30"])
+    states, status = salted.orchestrate("kubernetes_controller.orchestrate.evict", "pillar={evict: 007}")
+    assert status == 1 and "Quote it" in json.dumps(states)
+
+
+@pytest.mark.parametrize(
+    "pillar",
+    [
+        "{kubernetes_controller_restore: {source: {file: a}, confirm: KEY}}",
+        "{kubernetes_controller_cluster: KEY}",
+        "{kubernetes_controller: {rollout: {replace: [KEY]}}}",
+    ],
+)
+def test_private_key_in_the_pillar_of_an_orchestration_is_not_repeated(salted, pillar):
+    pillar = pillar.replace("KEY", "AGE-SECRET-KEY-1" + "Q" * 58)
+    states, status = salted.orchestrate("kubernetes_controller.orchestrate.restore", f"pillar={pillar}")
+    assert (status, salted.records()) == (1, [])
+    assert "private key" in json.dumps(states) and "QQQQ" not in json.dumps(states)

@@ -1,5 +1,6 @@
 """The arguments of the runner: each is checked before anything begins, in the positional form of either release."""
 
+import base64
 import inspect
 import json
 import shlex
@@ -7,10 +8,13 @@ import shlex
 import pytest
 import salt.minion
 import salt.utils.args
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from k8s_core.errors import ConfigError
 from k8s_core.master import commands
-from k8s_core.model import arguments, request
+from k8s_core.master.report import plan
+from k8s_core.model import arguments, masking, request
 
 WITH_PILLAR = ("deploy", "renew", "rotate_service_account", "rotate_issuer", "rotate_encryption")
 
@@ -20,16 +24,17 @@ class Started(Exception):
 
 
 @pytest.fixture
-def salt_run(runner, monkeypatch):
-    """Call the runner as salt-run parses a command line. Returns its error, or the fields of its request."""
+def salt_run(runner, master_opts, monkeypatch):
+    """Call the runner as Salt parses a command line. Returns its error, or the fields of its request."""
 
     def start(wanted, declaration, what=None, answer=None):
         raise Started(vars(wanted))
 
     monkeypatch.setattr(commands, "run", start)
 
-    def call(line):
+    def call(line, is_typed=True):
         name, *words = shlex.split(line)
+        master_opts.update(fun=f"k8s_rollout.{name}" * is_typed, arg=words * is_typed)
         function = getattr(runner, name)
         positional, keywords = salt.minion.load_args_and_kwargs(function, salt.utils.args.parse_input(words))
         try:
@@ -70,12 +75,15 @@ def salt_run(runner, monkeypatch):
         ("kubeconfig", "user"),
         ("kubeconfig alice days=31", "days"),
         ("kubeconfig alice groups=a,,b", "groups"),
-        ("support path=True", "path"),
+        ("kubeconfig alice days=36h", "days"),
+        ("support path=~/support", "path"),
+        *((f"{name} path=new/", "path") for name in ("kubeconfig alice", "emergency_kubeconfig", "report")),
+        ("""deploy pillar='{kubernetes_controller_cluster: 007}'""", "pillar"),
+        ("""deploy pillar='{kubernetes_controller: {rollout: {replace: [1_000]}}}'""", "pillar"),
         ("status test=True", "test"),
         ("repair confirm=n", "confirm"),
         ("reboot confirm=n", "confirm"),
         ("migrate confirm=True", "confirm"),
-        ("report path=True", "path"),
         ("last klaster=a", "klaster"),
     ],
 )
@@ -107,6 +115,11 @@ PROD = {"cluster": "prod"}
         # 0.1.0
         (f"deploy {PILLAR} True", {**ADOPT, "test": True}),
         ("deploy None True", {"test": True}),
+        ("deploy null null True", {"cluster": None, "test": True}),
+        ("deploy cluster=None pillarenv=null", {"cluster": None, "pillarenv": None}),
+        ("kubeconfig alice days=7d", {"user": request.User("alice", (), 7)}),
+        ("reboot timeout_s=20m", {"reboot": request.Reboot(timeout_s=1200)}),
+        ("worker w1 1:2:3:4:5:6:7:8", {"worker": request.Worker("w1", "1:2:3:4:5:6:7:8")}),
         (f"renew True {PILLAR} True", {"force": True, **ADOPT, "test": True}),
         (f"rotate_ca etcd sign {PILLAR} True", {"until": "sign", "overlap": True, "confirm": False, **ADOPT, "test": True}),
         ("rotate_ca etcd None None True", {"overlap": True, "confirm": False, "test": True}),
@@ -166,9 +179,8 @@ def test_argument_in_the_pillar_is_not_dropped():
         request.parse_arguments({"until": "trust"}, until=None)
 
 
-def test_keywords_of_salt_api_are_refused_only_if_typed(salt_run, master_opts):
-    assert salt_run("deploy timeout=60 tgt=controller-1") == salt_run("deploy")
-    master_opts["fun"] = "k8s_rollout.deploy"
+def test_keywords_of_salt_api_are_refused_only_if_typed(salt_run):
+    assert salt_run("deploy timeout=60 tgt=controller-1", is_typed=False) == salt_run("deploy")
     assert salt_run("deploy tgt=controller-1")["retcode"] == 1
 
 
@@ -185,3 +197,85 @@ def test_every_command_takes_the_environments(runner):
     functions = [f for f in vars(runner).values() if inspect.isfunction(f) and "__signature__" in vars(f)]
     assert len(functions) > 10
     assert [f.__name__ for f in functions if not {"saltenv", "pillarenv"} <= {*inspect.signature(f).parameters}] == []
+
+
+@pytest.mark.parametrize("name", ["007", "7", "1e3", "1.10", "0x1F", "0b11", "1_000", "12:30", "no", "On", "null", "+1"])
+def test_name_is_taken_as_typed(salt_run, name):
+    assert salt_run(f"kubeconfig {name} groups={name}")["user"] == request.User(name, (name,))
+    assert salt_run(f"""kubeconfig "user='{name}'" 'groups=[{name}, b]'""")["user"] == request.User(name, (name, "b"))
+    assert salt_run(f"worker {name} 10.8.0.201")["worker"].name == name
+    assert salt_run(f"evict {name} cluster={name}").items() >= {"evict": name, "cluster": name}.items()
+    assert salt_run(f"reboot {name}")["reboot"].nodes == (name,)
+    assert salt_run(f"restore from={name}")["source"] == {"from": name}
+
+
+@pytest.mark.parametrize("line", ["kubeconfig 007", "kubeconfig alice groups=[12:30]", "worker no 10.8.0.201", "evict 0x1F"])
+def test_name_whose_spelling_is_unknown_needs_quotes(salt_run, line):
+    """A schedule, a reactor and salt-api pass only what YAML made of it."""
+    assert "in quotes" in salt_run(line, is_typed=False)["error"]
+
+
+def test_boolean_is_no_token(salt_run):
+    assert "a run without `confirm` prints" in salt_run("restore etcd.db confirm=True")["error"]
+
+
+def private_keys():
+    keys = {"rsa": rsa.generate_private_key(65537, 2048), "ec": ec.generate_private_key(ec.SECP256R1())}
+    keys |= {"p521": ec.generate_private_key(ec.SECP521R1()), "ed25519": ed25519.Ed25519PrivateKey.generate()}
+    for name, key in keys.items():
+        for form in ("PKCS8", "OpenSSH", *["TraditionalOpenSSL"] * (name != "ed25519")):
+            pem = key.private_bytes(
+                serialization.Encoding.PEM, getattr(serialization.PrivateFormat, form), serialization.NoEncryption()
+            )
+            yield pytest.param(pem.decode(), id=f"{name} {form}")
+            yield pytest.param("".join(pem.decode().splitlines()[1:-1]), id=f"{name} {form} body")
+            yield pytest.param(base64.b64encode(pem).decode(), id=f"{name} {form} base64")
+    yield from (AGE_KEY, AGE_KEY.lower(), f"# created: today\n{AGE_KEY}\n", "AGE-PLUGIN-YUBIKEY-1" + "Q" * 30)
+
+
+AGE_KEY = "AGE-SECRET-KEY-1" + "Q" * 58
+
+
+@pytest.mark.parametrize("key", [*private_keys()])
+def test_private_key_is_recognised(key):
+    assert masking.without_private_key(f"got {key}").endswith(" (a private key)") or key.startswith("#")
+    assert masking.has_private_key({"a": [key]})
+
+
+@pytest.mark.parametrize("value", ["/root/age-secret-key.txt", "age1" + "q" * 58, "MIIDxzCCAq+gAwIBAgIQ" + "A" * 44])
+def test_path_or_public_key_is_no_private_key(value):
+    assert not masking.has_private_key(value)
+
+
+def test_private_key_in_any_argument_is_refused_unseen(runner, capsys):
+    for function in [f for f in vars(runner).values() if inspect.isfunction(f) and "__signature__" in vars(f)]:
+        results = [function("a", AGE_KEY), function(**{AGE_KEY: 1}), function(pillar={"site": [AGE_KEY]})]
+        results += [function(**{name: AGE_KEY}) for name in inspect.signature(function).parameters]
+        results.append(function("-----BEGIN", "EC", "PRIVATE", "KEY-----", "QQQQ"))
+        assert all("contains a private key" in result["error"] for result in results)
+        assert "QQQQ" not in f"{results}{capsys.readouterr()}"
+
+
+def test_key_of_a_remote_passes_and_is_not_printed(salt_run):
+    pillar = {"kubernetes_controller": {"backups": {"remotes": {"offsite": {"type": "sftp", "key_pem": AGE_KEY}}}}}
+    assert salt_run(f"backup pillar='{json.dumps(pillar)}'")["pillar"] == pillar
+    assert "QQQQ" not in plan.command(request.Request(request.Workflow.DEPLOY, pillar=pillar))
+
+
+@pytest.mark.parametrize(
+    ("parse", "options", "words"),
+    [
+        (request.parse_restore, {"source": {"file": "a"}, "confirm": AGE_KEY}, "private key"),
+        (request.parse_restore, {"source": {"former": AGE_KEY}}, "private key"),
+        (request.parse_restore, {"source": "etcd.db"}, "expected a dictionary"),
+        (request.parse_restore, {"confirm": True}, "token"),
+        (request.parse_worker, {"name": 7, "address": "10.8.0.201"}, "in quotes"),
+        (request.parse_worker, {"name": "w1", "server": AGE_KEY}, "private key"),
+        (request.parse_reboot, {"nodes": [AGE_KEY]}, "private key"),
+        (request.parse_cluster, False, "a name"),
+    ],
+)
+def test_pillar_of_an_orchestration_is_checked_like_arguments(parse, options, words):
+    with pytest.raises(ConfigError, match=words) as raised:
+        parse(options)
+    assert "QQQQ" not in str(raised.value)

@@ -237,3 +237,30 @@ def test_file_saved_otherwise_is_read_alike_or_the_cause_is_named(check, stored,
 def test_byte_order_mark_before_the_renderer_line_is_refused(stored):
     with pytest.raises(ConfigError, match="p.sls, line 1: a byte order mark"):
         stored({"p.sls": f"\ufeff#!yaml|gpg\n{GOOD}"})
+
+
+@pytest.mark.parametrize(
+    ("lines", "place"),
+    [
+        ("  backups: {remotes: {a: {type: s3, region: 00451234}}}", "backups:remotes:a:region"),
+        ("  backups: {remotes: {a: {type: s3, region: 12:30}}}", "backups:remotes:a:region"),
+        ("  objects:\n    0x1F: {apiVersion: v1, kind: Namespace, metadata: {name: a}}", "objects"),
+        ("  scheduler: {files: {a: {yaml: {defaultMode: 0400}}}}", "scheduler:files:a:yaml:defaultMode"),
+    ],
+)
+def test_spelling_that_yaml_loses_gets_a_note(check, lines, place):
+    status, output = check({"p.sls": f"{GOOD}{lines}\n"})
+    assert status == 0 and f"p.sls, line {4 + lines.count(chr(10))}: {KEY}:{place}: " in output
+    assert "451234" not in output
+
+
+def test_minion_id_that_yaml_changes_gets_a_note(check):
+    assert "Quote it" in check({"p.sls": GOOD.replace("c1", "007")})[1]
+    assert "no notes" in check({"p.sls": GOOD.replace("c1", "'007'")})[1]
+    assert "no notes" in check({"p.sls": GOOD.replace("c1", "7") + "other: {007: 0400}\n"})[1]
+
+
+@pytest.mark.parametrize("schedule", ["02:00 Europe/Berln", "2020-01-01"])
+def test_schedule_is_checked_on_this_machine(check, schedule):
+    status, output = check({"p.sls": f"{GOOD}  backups: {{schedule: '{schedule}'}}\n"})
+    assert status == 1 and f"error: {KEY}:backups:schedule: " in output

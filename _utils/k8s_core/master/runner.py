@@ -8,6 +8,7 @@ from collections.abc import Callable, Mapping, MutableMapping, Sequence
 from typing import Any
 
 import salt.loader
+import salt.utils.args
 import salt.version
 from salt.exceptions import CommandExecutionError
 
@@ -37,15 +38,13 @@ class Runner:
         for logger in ("salt.runner", "salt.minion"):  # salt-run ends each command with a warning on its own unclosed resources
             logging.getLogger(logger).addFilter(_is_shown)
 
-    def command(
-        self, former_order: Sequence[str] = (), extra: Mapping[str, arguments.Parser] | None = None
-    ) -> Callable[[Command], Command]:
+    def command(self, former_order: Sequence[str] = (), extra: Mapping[str, Any] | None = None) -> Callable[[Command], Command]:
         """
         Decorate a runner function whose arguments have the types of ``model.arguments``. A wrong one ends it with exit status 1
         before it begins, and so does a CommandExecutionError. Salt itself would print the usage and exit with 0.
 
         ``former_order`` has the positional arguments of an earlier release. They count if the values fit their types. ``extra``
-        has the parsers of what ``**options`` takes.
+        has the types of what ``**options`` takes.
         """
 
         def decorate(function: Command) -> Command:
@@ -59,8 +58,10 @@ class Runner:
                 if not self._is_typed:
                     keywords = {name: value for name, value in keywords.items() if name not in CLIENT_KEYWORDS}
                 try:
+                    arguments.refuse_private_keys(positional, keywords)
                     self._refresh(keywords.get("saltenv"))
-                    return function(**_bind(function, positional, keywords, former_order, extra))
+                    typed = self._command_line(function.__name__, positional, keywords)
+                    return function(**_bind(function, positional, keywords, former_order, extra, typed))
                 except _Outdated as outdated:
                     return self._restart(function.__name__, positional, keywords, str(outdated))
                 except ConfigError as exc:
@@ -110,6 +111,12 @@ class Runner:
         """Whether salt-run started this, and not a schedule, a reactor or salt-api."""
         return bool(self._opts.get("fun"))
 
+    def _command_line(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any]) -> arguments.Typed | None:
+        """Return the arguments of this call as they were typed; None unless it is the one that salt-run was given."""
+        typed = command_line(self._opts)
+        is_same = len(typed.positional) == len(positional) and typed.keywords.keys() <= keywords.keys()
+        return typed if is_same and self._opts.get("fun") == f"{self._name}.{function}" else None
+
     @property
     def _is_synced(self) -> bool:
         """Whether this code is Salt's synced copy, and not the formula's own files in ``runner_dirs``."""
@@ -145,6 +152,14 @@ def sync_runners(declaration: Declaration) -> None:
         sync(declaration, ["runners"])
 
 
+def command_line(opts: Mapping[str, Any]) -> arguments.Typed:
+    """Return the arguments that salt-run was given, as texts."""
+    words = [word for word in opts.get("arg") or [] if isinstance(word, str)]
+    pairs = [*map(salt.utils.args.parse_kwarg, words)]
+    positional = [word for word, (name, _) in zip(words, pairs, strict=True) if not name]
+    return arguments.Typed(positional, {name: value for name, value in pairs if name})
+
+
 def _is_shown(record: logging.LogRecord) -> bool:
     return not str(record.msg).startswith("unclosed ")
 
@@ -154,9 +169,10 @@ def _bind(
     positional: Sequence[Any],
     keywords: Mapping[str, Any],
     former_order: Sequence[str],
-    extra: Mapping[str, arguments.Parser] | None,
+    extra: Mapping[str, Any] | None,
+    typed: arguments.Typed | None,
 ) -> dict[str, Any]:
     if former_order and positional and type(positional[0]) is not int:  # a number is the name of a cluster
         with suppress(ConfigError):
-            return arguments.bind(function, positional, keywords, former_order, extra)
-    return arguments.bind(function, positional, keywords, extra=extra)
+            return arguments.bind(function, positional, keywords, former_order, extra, typed)
+    return arguments.bind(function, positional, keywords, extra=extra, typed=typed)

@@ -11,11 +11,15 @@ import re
 import urllib.parse
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
-from typing import Annotated, Any
+from typing import Annotated, Any, NamedTuple, get_args
+
+import yaml
 
 from k8s_core.errors import ConfigError, suppress
+from k8s_core.model import masking
+from k8s_core.model.config import spellings
 from k8s_core.model.config import values as kinds
-from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.config.sections import Declared
 
 Parser = Callable[[Any], Any]
@@ -30,32 +34,66 @@ boolean: Parser = replace(kinds.switch, expected="True or False")
 
 
 def text(value: object) -> str:
-    """Salt reads ``7`` as a number, which has one spelling; it reads ``1.10`` and ``yes`` so that the spelling is lost."""
+    """A whole number passes: this is for what is looked up, where a wrong spelling finds nothing."""
     if isinstance(value, bool) or not isinstance(value, (str, int)) or value == "":
         raise ValueError("a name or path")
     return str(value)
 
 
-def identity(value: object) -> str:
-    if "AGE-SECRET-KEY" in str(value).upper() or "PRIVATE KEY" in str(value):
-        raise ValueError("the path of a file, not the key itself")
+def known_name(value: object) -> str:
+    """The name of something that the pillar declares. Unlike a ``text``, it may be the word null."""
     return text(value)
 
 
-def names(value: object) -> list[str]:
-    try:
-        return [text(name) for name in (value if isinstance(value, list) and value else re.split(r"\s*,\s*", text(value)))]
-    except ValueError:
-        raise ValueError("a name, or a list of names") from None
+def exact_name(value: object) -> str:
+    """A name that nothing verifies. A number is refused, because YAML makes 7 of 007 and 750 of 12:30."""
+    if isinstance(value, (int, float)):
+        raise ValueError("a name in quotes, because YAML reads this one as a number or boolean")
+    return text(value)
 
 
-def integer(least: int, most: int) -> Parser:
-    def parse(value: object) -> int:
-        if not re.fullmatch(r"[0-9]{1,9}", str(value)) or not least <= int(str(value)) <= most:
-            raise ValueError(f"a whole number from {least} to {most}")
-        return int(str(value))
+def output_path(value: object) -> str:
+    if (path := exact_name(value)).startswith("~"):
+        raise ValueError("a path without ~, which only a shell expands")
+    return path
+
+
+def output_file(value: object) -> str:
+    if is_directory(path := output_path(value)):
+        raise ValueError("the path of a file, not of a directory")
+    return path
+
+
+def is_directory(path: str) -> bool:
+    """Tell whether a path can only mean a directory."""
+    return path.rpartition("/")[2] in ("", ".", "..")
+
+
+def token(value: object) -> str | None:
+    """The ``confirm`` of a restore. Other commands take a boolean there."""
+    is_on = kinds.BOOLEANS.get(str(value).lower())
+    if is_on:
+        raise ValueError("the token that a run without `confirm` prints")
+    return text(value) if is_on is None else None
+
+
+def _list_of(parser: Parser) -> Parser:
+    def parse(value: object) -> list[str]:
+        items = re.split(r"\s*,\s*", value) if isinstance(value, str) else listed(value)
+        if not items or not all(isinstance(item, (str, int, float)) and item != "" for item in items):
+            raise ValueError("a name, or a list of names")
+        return [*map(parser, items)]
 
     return parse
+
+
+names, exact_names = _list_of(known_name), _list_of(exact_name)
+NAMING = (known_name, exact_name, names, exact_names)
+
+
+def integer(least: int, most: int, unit: str = "") -> Parser:
+    """With a ``unit``, it takes the suffixes that the pillar takes."""
+    return replace(kinds.number(unit, least, most), expected=f"a whole number{f' of {unit}' * bool(unit)} from {least} to {most}")
 
 
 def until(value: object) -> str:
@@ -102,12 +140,17 @@ def overrides(value: object) -> dict[str, Any]:
     return value
 
 
-SECONDS = integer(1, 86400)
+SECONDS = integer(1, 86400, "seconds")
 Switch = Annotated[bool, boolean]
 Test = Annotated[bool | None, boolean]
 Name = Annotated[str, text]
 OptionalName = Annotated[str | None, text]
-Identity = Annotated[str, identity]
+KnownName = Annotated[str | None, known_name]
+ExactName = Annotated[str, exact_name]
+ExactNames = Annotated[list[str] | None, exact_names]
+OutputPath = Annotated[str | None, output_path]
+OutputFile = Annotated[str | None, output_file]
+Token = Annotated[str | None, token]
 Names = Annotated[str | list[str], names]
 OptionalNames = Annotated[list[str] | None, names]
 Seconds = Annotated[int, SECONDS]
@@ -118,8 +161,41 @@ Until = Annotated[str | None, until]
 Overrides = Annotated[dict[str, Any] | None, overrides]
 
 
+class Typed(NamedTuple):
+    """The arguments of a command line, before Salt read them as YAML."""
+
+    positional: Sequence[str]
+    keywords: Mapping[str, str]
+
+
+def refuse_private_keys(positional: Sequence[Any], keywords: Mapping[str, Any]) -> None:
+    """Raise ConfigError, without the key, if an argument has one. Only the options of rclone's remotes may."""
+    values = [*map(_without_remotes, positional), *((name, _without_remotes(value)) for name, value in keywords.items())]
+    # A shell splits an unquoted PEM file into words.
+    if masking.has_private_key([values, " ".join(value for value in positional if isinstance(value, str))]):
+        raise ConfigError([
+            "An argument contains a private key. Pass the path of a file, not the key itself, as in identity=PATH. Salt sends "
+            "the arguments of a job as events and keeps them in its job cache, so replace this key."
+        ])  # fmt: skip
+
+
+def _without_remotes(value: Any, path: tuple[str, ...] = (PILLAR, "backups", "remotes")) -> Any:
+    if not isinstance(value, Mapping):
+        return value
+    if not path:
+        return {name: [*options] if isinstance(options, Mapping) else options for name, options in value.items()}
+    return {key: _without_remotes(item, path[1:]) if key == path[0] else item for key, item in value.items()}
+
+
+def refuse_lost_names(pillar: str) -> None:
+    """Raise ConfigError if YAML changes a name in the text of ``pillar={...}``."""
+    if errors := [f"pillar: {loss.message}" for loss in spellings.losses(pillar) if loss.is_name]:
+        raise ConfigError([*map(masking.without_private_key, errors)])
+
+
 def parse(parsers: Mapping[str, Parser], values: Mapping[str, Any]) -> dict[str, Any]:
     """Return the values in their one form. Raises ConfigError with a sentence for each that is wrong or unknown."""
+    refuse_private_keys((), values)
     parsed, errors = {}, []
     for name, value in values.items():
         if name not in parsers:
@@ -141,7 +217,8 @@ def bind(
     positional: Sequence[Any],
     keywords: Mapping[str, Any],
     order: Sequence[str] = (),
-    extra: Mapping[str, Parser] | None = None,
+    extra: Mapping[str, Any] | None = None,
+    typed: Typed | None = None,
 ) -> dict[str, Any]:
     """
     Return the parsed arguments of a call by their names, without those that have their default. Raises ConfigError.
@@ -149,14 +226,17 @@ def bind(
     order
         The names of the positional arguments, if they are not in the order of the signature.
     extra
-        Parsers of the arguments that ``**options`` takes.
+        Types of the arguments that ``**options`` takes.
+    typed
+        The same arguments as texts, if they come from a command line. Names and paths are taken from there. ``None`` leaves
+        out an optional argument, and so does ``null`` before another positional one.
     """
     parameters = {
         name: parameter
         for name, parameter in inspect.signature(function).parameters.items()
         if parameter.kind is not parameter.VAR_KEYWORD
     }
-    parsers = {name: parameter.annotation.__metadata__[0] for name, parameter in parameters.items()}
+    annotations = {name: parameter.annotation for name, parameter in parameters.items()} | dict(extra or {})
     values = dict(zip(order or parameters, positional, strict=False))
     if len(values) < len(positional):
         raise ConfigError([f"Too many arguments ({len(positional)}). The arguments are: {', '.join(parameters) or 'none'}."])
@@ -165,10 +245,29 @@ def bind(
     # Salt adds keywords of its own, such as __pub_jid, and some of its clients pass all defaults.
     values |= {name: value for name, value in keywords.items() if not name.startswith("__")}
     defaults = {name: parameter.default for name, parameter in parameters.items()}
+    required = [name for name, default in defaults.items() if default is inspect.Parameter.empty]
+    if typed:
+        words = dict(zip(order or parameters, typed.positional, strict=False))
+        for name, word in {**words, **typed.keywords}.items():
+            is_left_out = values.get(name) is None and name not in required and (word == "None" or name in [*words][:-1])
+            if name in annotations and not is_left_out:
+                values[name] = _as_typed(values.get(name), word, annotations[name])
     values = {name: value for name, value in values.items() if name not in defaults or not _is_unset(value, defaults[name])}
-    if missing := [name for name, default in defaults.items() if default is inspect.Parameter.empty and name not in values]:
+    if missing := [name for name in required if name not in values]:
         raise ConfigError([f"{name}: this argument is required." for name in missing])
-    return parse({**parsers, **(extra or {})}, values)
+    return parse({name: annotation.__metadata__[0] for name, annotation in annotations.items()}, values)
+
+
+def _as_typed(value: Any, word: str, annotation: Any) -> Any:
+    """Return an argument that takes text as it was typed, if Salt has read it as something else."""
+    base, parser = get_args(annotation)
+    if parser is overrides and isinstance(value, dict):
+        refuse_lost_names(word)
+    if not {str, list[str]} & {base, *get_args(base)}:
+        return value
+    if isinstance(value, list):
+        return yaml.load(word, yaml.BaseLoader)  # noqa: S506 (it makes only strings, lists and dictionaries)
+    return word if isinstance(value, (int, float)) or value is None and parser in NAMING else value
 
 
 def _is_unset(value: object, default: object) -> bool:

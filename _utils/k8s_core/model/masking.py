@@ -46,6 +46,13 @@ PATTERNS = [
         r"(?:[A-Za-z0-9+/]{40,}=*|[A-Za-z0-9+/]{22,}==)",
     )
 ]
+# The start of a private key: of age or its plugins, of PuTTY, a PEM frame, OpenSSH's body, PEM in base64, and a body in DER.
+PRIVATE_KEY = re.compile(
+    r"AGE-(?:SECRET-KEY|PLUGIN)-|(?i:age-secret-key-(?:pq-)?1[a-z0-9]{8})|PuTTY-User-Key-File-"
+    r"|(?:BEGIN|END) [A-Z0-9 ]{0,30}PRIVATE KEY|b3BlbnNzaC1rZXktdjE"
+    r"|LS0tLS1CRUdJTiB(?:QUklWQVRF|SU0EgUFJJVkFUR|FQyBQUklWQVRF|PUEVOU1NI|FTkNSWVBURUQg)"
+    r"|(?<![A-Za-z0-9+/])(?:MII..[AQgw]IBA[A-D]|MI[GH].AgE[AB]|M[A-H].CAQ[A-H])[A-Za-z0-9+/]{40}"
+)
 SHORTEST = 6  # a shorter value would match all over a text, and so give itself away
 
 
@@ -93,6 +100,20 @@ def redact(value: Any, known: Collection[str]) -> Any:
         for pattern in PATTERNS[1:]:
             value = pattern.sub(rf"\1{MASK}", value)
     return value
+
+
+def has_private_key(value: Any) -> bool:
+    """Tell whether a text, or any key or value of a document, contains a private key."""
+    if isinstance(value, Mapping):
+        return any(map(has_private_key, value.items()))
+    if isinstance(value, (list, tuple, set)):
+        return any(map(has_private_key, value))
+    return isinstance(value, (str, bytes)) and bool(PRIVATE_KEY.search(str(value)))
+
+
+def without_private_key(text: str) -> str:
+    """Return a text up to its first private key. Where a key ends is not certain, so the rest goes too."""
+    return f"{text[: match.start()].rstrip('-')}(a private key)" if (match := PRIVATE_KEY.search(text)) else text
 
 
 def without_diffs(document: Any) -> Any:

@@ -7,7 +7,9 @@ from typing import Any
 
 from k8s_core.errors import ConfigError
 from k8s_core.model import arguments
+from k8s_core.model.config.clusters import CLUSTER
 from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.values import address
 
 # What an orchestration takes from the top of ``pillar={...}``.
 ARGUMENTS: dict[str, arguments.Parser] = {
@@ -17,7 +19,7 @@ ARGUMENTS: dict[str, arguments.Parser] = {
     "until": arguments.until,
     "overlap": arguments.boolean,
     "confirm": arguments.boolean,
-    "evict": arguments.text,
+    "evict": arguments.exact_name,
     "ignore_pods": arguments.boolean,
 }
 # The sections that one run may override: these reach the controllers, or only the master reads them.
@@ -149,11 +151,36 @@ def parse_arguments(pillar: Mapping[str, Any], **explicit: Any) -> dict[str, Any
     return values | explicit
 
 
-def parse_reboot(options: Mapping[str, Any]) -> Reboot:
+def parse_reboot(options: object) -> Reboot:
     """Raises ConfigError."""
     parsers = {"nodes": arguments.names, "if_required": arguments.boolean, "sls": arguments.names, "timeout_s": arguments.SECONDS}
-    values = arguments.parse(parsers, {name: value for name, value in options.items() if value is not None})
+    values = _parse_options("reboot", parsers, options)
     return Reboot(**values | {name: tuple(values.get(name, ())) for name in ("nodes", "sls")})
+
+
+def parse_restore(options: object) -> dict[str, Any]:
+    """Return the fields of a request for the pillar key ``kubernetes_controller_restore``. Raises ConfigError."""
+    parsers = {"source": lambda value: value, "confirm": arguments.token, "identity": arguments.text, "signer": arguments.text}
+    values = _parse_options("restore", parsers, options)
+    source = _parse_options("restore:source", dict.fromkeys(("file", "from", "former"), arguments.text), values.get("source", {}))
+    return {"token": values.pop("confirm", None), **values, "source": source}
+
+
+def parse_worker(options: object) -> Worker:
+    """Raises ConfigError. What is missing is left to the workflow."""
+    parsers: dict[str, arguments.Parser] = {"name": arguments.exact_name, "address": address, "server": arguments.https_url}
+    return Worker(**{"name": "", "address": "", **_parse_options("worker", parsers, options)})
+
+
+def parse_cluster(name: object) -> str | None:
+    """Return the cluster that the pillar of a run names. Raises ConfigError."""
+    return None if name in (None, "") else str(arguments.parse({CLUSTER: arguments.known_name}, {CLUSTER: name})[CLUSTER])
+
+
+def _parse_options(key: str, parsers: Mapping[str, arguments.Parser], options: object) -> dict[str, Any]:
+    if not isinstance(options, Mapping):
+        raise ConfigError([f"{PILLAR}_{key}: expected a dictionary of {', '.join(parsers)}."])
+    return arguments.parse(parsers, {name: value for name, value in options.items() if value not in (None, "")})
 
 
 def passed(merged: Mapping[str, Any], stored: Mapping[str, Any], typed: Mapping[str, Any]) -> dict[str, Any]:

@@ -20,7 +20,8 @@ import salt.pillar
 import yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model.config import limits
+from k8s_core.model import masking
+from k8s_core.model.config import limits, spellings
 from k8s_core.model.config.clusters import CLUSTERS
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.encoding import BOM
@@ -33,6 +34,7 @@ LIMITED = (PILLAR, CLUSTERS)
 DECLARATION = rf"""({PILLAR}(?:{CLUSTERS.removeprefix(PILLAR)})?)["']?[ \t]*:"""  # a literal start is searched fast
 TAG = re.compile(r"\{[{%#].{0,1000}?[}%#]\}", re.S)  # of Jinja
 LARGE = 1 << 19
+SHOWN = 20  # warnings of one file
 TYPOS = {  # of a line, for which YAML names no cause
     r" *\t": "a tab, where YAML allows only spaces",
     r"[\w ./-]*:?\xa0": "a no-break space (U+00A0), where YAML needs a plain one",
@@ -155,6 +157,9 @@ class _Guard:
                 if document != self.checked:
                     limits.check_yaml(document, path, None if is_nested else LIMITED)
                 self.checked = document
+            if is_ours and name in ("yaml", "yamlex"):
+                for loss in spellings.losses(text, f"{PILLAR}:" * is_nested)[:SHOWN]:
+                    log.warning("%s, line %s: %s", path, loss.line, masking.without_private_key(loss.message))
             result = renderer(source, saltenv, sls, **kwargs)
             if isinstance(result, Mapping):
                 for key in LIMITED:

@@ -48,6 +48,7 @@ def errors(cfg: Shared) -> list[str]:
 def _exists(zone: str) -> bool:
     try:
         zoneinfo.ZoneInfo(zone)
-    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
+    except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError) as exc:
+        log_ignored(exc)
         return False
     return True

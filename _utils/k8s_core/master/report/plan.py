@@ -5,6 +5,7 @@ import shlex
 from collections.abc import Iterable
 
 from k8s_core.master.report import changes, summary
+from k8s_core.model import masking
 from k8s_core.model.record import UNKNOWN, Record, TableRow
 from k8s_core.model.request import Request
 
@@ -26,7 +27,7 @@ def status(record: Record) -> int:
 
 def command(request: Request) -> str:
     """Return the command that rolls out what the plan of this request shows."""
-    pillar = json.dumps(request.pillar) if request.pillar else None
+    pillar = masking.without_private_key(json.dumps(request.pillar)) if request.pillar else None  # rclone's key_pem
     values = {"cluster": request.cluster, "pillar": pillar, "saltenv": request.saltenv, "pillarenv": request.pillarenv}
     return " ".join([DEPLOY, *(f"{name}={shlex.quote(value)}" for name, value in values.items() if value)])
 

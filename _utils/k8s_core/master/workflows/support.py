@@ -40,7 +40,8 @@ class WriteArchive(Step):
         declaration, cluster = run.declaration, run.request.cluster
         directory, name = declaration.record_dir(cluster), time.strftime("support-%Y%m%dT%H%M%SZ", time.gmtime())
         place = run.request.path or directory
-        path = f"{place}/{name}.tar.gz" if not run.request.path or os.path.isdir(place) else place
+        is_directory = not run.request.path or place.endswith("/") or os.path.isdir(place)
+        path = os.path.join(place, f"{name}.tar.gz") if is_directory else place
         if os.path.lexists(path):
             raise FormulaError(f"{path} exists. Remove it, or use another path=.")
         declared, defaults, missing = declaration.declared(cluster), declaration.formula.defaults, list[str]()

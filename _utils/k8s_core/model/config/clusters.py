@@ -10,6 +10,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.errors import ConfigError
+from k8s_core.model import masking
 from k8s_core.model.config import normalise
 from k8s_core.model.config.schema import PILLAR, PREFIX, listed
 
@@ -53,7 +54,7 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
     if not named and (not name or "_errors" in pillar):  # Salt itself refuses to go on with an SLS that does not render
         return once
     if name not in named:
-        raise ConfigError([_unknown(name, list(named))])
+        raise ConfigError([_unknown(masking.without_private_key(name), list(named))])
     if once and (not isinstance(once, dict) or once.get("controllers")):
         raise ConfigError([
             f"The master's pillar has {PILLAR}:controllers beside {CLUSTERS}, so their cluster is not known. In top.sls, give "
@@ -77,7 +78,8 @@ def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
         raise ConfigError([f"{CLUSTERS}: expected a dictionary of clusters by their names."])
     for name, own in ((str(name), own) for name, own in given.items()):
         if not NAME.fullmatch(name):
-            raise ConfigError([f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."])
+            error = f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."
+            raise ConfigError([masking.without_private_key(error)])
         places = {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
         declaration = normalise.form(own.get(PILLAR)) if isinstance(own, dict) else None
         clusters[name] = _merged(places, declaration) if isinstance(declaration, dict) else {}

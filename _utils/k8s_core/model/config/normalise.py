@@ -5,6 +5,7 @@ import re
 from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
+from k8s_core.model import masking
 from k8s_core.model.config import limits
 from k8s_core.model.config.kinds import Error, Many, Path, Place
 from k8s_core.model.config.schema import PILLAR
@@ -56,7 +57,8 @@ def sentences(errors: Sequence[Error], incomplete: Sequence[Error] = (), later: 
 
     shown = [*errors, *(error for error in incomplete if error.meant not in unread)]
     own = [f"{':'.join((PILLAR, *error.path))}: {error.sentence}" for error in shown]
-    return [*dict.fromkeys([*own, *(sentence for sentence in later if not follows(sentence))])]
+    later = (sentence for sentence in later if not follows(sentence))
+    return [*dict.fromkeys(map(masking.without_private_key, [*own, *later]))]
 
 
 def _parents(paths: Iterable[Path]) -> set[Path]:

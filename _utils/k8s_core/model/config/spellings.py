@@ -1,0 +1,77 @@
+"""Find what YAML reads as a number or a boolean although it is a name. Only the source text shows it: 007 is 7 afterwards."""
+
+import dataclasses
+import re
+from collections.abc import Iterator
+from typing import Any, NamedTuple
+
+import yaml
+
+from k8s_core.errors import suppress
+from k8s_core.model.config.clusters import CLUSTER, CLUSTERS
+from k8s_core.model.config.limits import PARSER
+from k8s_core.model.config.schema import PILLAR
+
+RESOLVER = yaml.resolver.Resolver()
+READINGS = {"int": "a number", "float": "a number", "bool": "true or false", "null": "null"}
+# Where values are names, as paths of keys that end with a colon.
+NAMES = re.compile(
+    rf"(?:evict|{CLUSTER}|{PILLAR}_(?:worker:name|reboot:(?:nodes|sls)|restore:source:\w+)"
+    rf"|{PILLAR}:(?:rollout:replace|backups:remotes:[^:]+:\w+)):"
+)
+# Where keys are names. Below other keys, the table of the pillar refuses a boolean by itself.
+NAMED = re.compile(rf"(?:{CLUSTERS}|{PILLAR}:(?:controllers|backups:remotes|objects|pki:certificates)):")
+CLUSTER_PREFIX = re.compile(rf"^{CLUSTERS}:[^:]+:")
+
+
+class Loss(NamedTuple):
+    line: int
+    is_name: bool
+    message: str  # without the value, which may be a credential
+
+
+@dataclasses.dataclass(slots=True)
+class _Parent:
+    path: str
+    is_mapping: bool
+    key: str | None = None  # of the value that comes next
+
+
+def losses(text: str, prefix: str = "") -> list[Loss]:
+    """Return the scalars of the formula's keys whose spelling Salt loses. Syntax errors are left to whoever loads the text."""
+    results = []
+    with suppress(yaml.YAMLError, UnicodeError):
+        for path, is_key, event in _plain_scalars(text, prefix):
+            place, line = CLUSTER_PREFIX.sub("", path), event.start_mark.line + 1
+            if (NAMED if is_key else NAMES).fullmatch(place):
+                if reading := _reading(event.value, is_key, ":remotes:" in place):
+                    results.append(Loss(line, True, f"{path} YAML reads a name here as {reading}, not as written. Quote it."))
+            elif not is_key and place.startswith(f"{PILLAR}:") and re.fullmatch(r"0[0-7]*[1-7][0-7]+", event.value):
+                message = f"{path} Salt drops a leading zero and reads a decimal number. Quote it, or write it in decimal."
+                results.append(Loss(line, False, message))
+    return results
+
+
+def _reading(value: str, is_key: bool, is_option: bool) -> str:
+    """Return what YAML makes of a plain scalar; "" if that is what it says."""
+    tag = RESOLVER.resolve(yaml.ScalarNode, value, (True, False)).rpartition(":")[2]  # type: ignore[no-untyped-call]
+    is_meant = not is_key and (tag == "null" or is_option and (tag == "bool" or tag == "float" and value[-1] != "0"))
+    return "" if is_meant or re.fullmatch(r"0|-?[1-9][0-9]*", value) else READINGS.get(tag, "")
+
+
+def _plain_scalars(text: str, prefix: str) -> Iterator[tuple[str, bool, Any]]:
+    """Yield (path, whether it is a key, event) for each scalar without quotes or tag. A key has the path of its dictionary."""
+    parser, stack = PARSER(text), [_Parent(prefix, False)]
+    event: Any
+    while event := parser.get_event():
+        parent = stack[-1]
+        if isinstance(event, yaml.CollectionEndEvent):
+            stack.pop()
+        elif isinstance(event, yaml.NodeEvent):
+            is_key = parent.is_mapping and parent.key is None
+            path = parent.path if parent.key is None else f"{parent.path}{parent.key[:100]}:"[:1000]
+            parent.key = getattr(event, "value", "") if is_key else None
+            if isinstance(event, yaml.CollectionStartEvent):
+                stack.append(_Parent(path, isinstance(event, yaml.MappingStartEvent)))
+            elif isinstance(event, yaml.ScalarEvent) and event.implicit[0] and not event.tag:
+                yield path, is_key, event
