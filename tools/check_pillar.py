@@ -13,17 +13,20 @@ from pathlib import Path
 from typing import Any
 
 import salt.config
+import salt.utils.data
 import salt.utils.yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.model.config import clusters, resolve
+from k8s_core.model.config import clusters, consistency, predictions, resolve
 from k8s_core.model.config.clusters import CLUSTERS
-from k8s_core.model.config.schema import PILLAR
-from k8s_core.system import rendering, schedules
+from k8s_core.model.config.rows import Config
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
+from k8s_core.system import mirror, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 
 DEFAULTS = Path(__file__).resolve().parents[1] / "kubernetes_controller/defaults.yaml"
 TOP = "top.sls"
+FILE_ROOTS = ("/srv/salt", "/srv/spm/salt")  # Salt's defaults
 SLS_PATH = re.compile(r"[\w-]+(/[\w-]+)*")  # without its suffix
 
 
@@ -172,21 +175,36 @@ def check(pillar: Mapping[str, Any], files: Sequence[Path], findings: Findings) 
         prefix = f"cluster {name}: " if name else ""
         try:
             with understood():
-                findings.notes += [prefix + note for note in _notes(defaults, clusters.declared(pillar, name))]
+                cluster = _check_cluster(defaults, clusters.declared(pillar, name), clusters.pillar_of(pillar, name))
         except ConfigError as exc:
-            findings.errors += [prefix + error for error in exc.errors]
+            cluster = Findings(exc.errors)
+        findings.errors += [prefix + error for error in cluster.errors]
+        findings.notes += [prefix + note for note in cluster.notes]
 
 
-def _notes(defaults: dict[str, Any], declared: Any) -> Iterator[str]:
-    """Yield the notes of each controller, taking its machine to be as the pillar says. Raises ConfigError."""
+def _check_cluster(defaults: dict[str, Any], declared: Any, pillar: Mapping[str, Any]) -> Findings:
+    """Check the master, with Salt's default settings, and each controller as a new machine. Raises ConfigError."""
     cfg = resolve.resolve(defaults, declared)
-    if errors := schedules.errors(cfg):
-        raise ConfigError(errors)
+    findings = Findings(schedules.errors(cfg) + consistency.served(cfg, FILE_ROOTS), [*_absent_keys(cfg, pillar)])
     pins = [pin for pin in cfg["binaries"]["checksums"].values() if isinstance(pin, dict)]
     arch = next((arch for pin in pins[:1] for arch in pin if all(arch in other for other in pins)), "amd64")
     for minion, address in cfg["controllers"].items():
         node = {"id": minion, "arch": arch, "interfaces": {cfg["interface"]: [address]}}
-        yield from resolve.resolve(defaults, declared, node)["notes"]
+        own = resolve.resolve(defaults, declared, node)
+        mirrors = {row["mirror_key"]: error for row in own["downloads"] if (error := mirror.untrusted(row))}
+        findings.errors += [*predictions.errors(own), *mirrors.values()]
+        findings.notes += [*own["notes"], *predictions.notes(own)]
+    return findings
+
+
+def _absent_keys(cfg: Config, pillar: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a note for each file whose source is a pillar key that these files lack. An external pillar may have it."""
+    for key in CONTROL_PLANE:
+        for name, row in cfg[key]["files"].items():
+            source = row.get("pillar", "")
+            is_elsewhere = not source or "{" in source or source.startswith(f"{cfg['pki']['pillar']}:")
+            if not is_elsewhere and salt.utils.data.traverse_dict_and_list(pillar, source) is None:
+                yield f"{PILLAR}:{key}:files:{name}:pillar: these files have no such key. Each controller's pillar needs it."
 
 
 def _misspellings(pillar: Mapping[str, Any], files: Sequence[Path]) -> Iterator[str]:

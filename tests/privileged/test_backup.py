@@ -19,7 +19,7 @@ from k8s_core.node.backup import objects, scheduled
 from k8s_core.node.component import metrics
 
 NAME, HOUR = "20261217T201500Z", 3600
-RECIPIENT = "age1" + "q" * 58
+RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 REMOTES = {"store": {"type": "s3", "secret_access_key": "hunter2", "env_auth": False, "pem": "a\nb\n", "region": None}}
 
 

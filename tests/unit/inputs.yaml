@@ -166,3 +166,85 @@
 # Backups that would not work.
 - {typed: 'backups: {schedule: "02:00,14:00"}', error: ["backups:schedule: ", '"02,14:00"']}
 - {typed: 'backups: {schedule: "02:00,14"}', note: ["backups:schedule: runs 2 times in the hour 02"]}
+- typed: "backups: {schedule: weekly, max_age_h: 26}"
+  note: ["max_age_h: 26", "168 hours"]
+- typed: "backups: {schedule: 'Mon..Fri 02,14:00', max_age_h: 2d}"
+  note: ["60 hours"]
+- typed: "backups: {command: 'true'}"
+  note: ["command: has no effect"]
+- typed: "backups: {remotes: {a: {type: s3}}}"
+  note: ["nothing is uploaded", "a:PATH"]
+- typed: "backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8}"
+  error: ["cut off or mistyped"]
+- typed: "backups: {recipients: age1q3lz7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p}"
+  error: ["cut off or mistyped"]
+- typed: "backups: {recipients: ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIuB+64zLxY46PSA9q1NTG3uEZSSJH4/Bab6vvlu}"
+  error: ["cut off or mistyped"]
+- typed: "backups: {recipients: AGE-SECRET-KEY-1QQQQ}"
+  error: ["is a private key", "age-keygen -y"]
+- typed: "backups: {recipients: age1yubikey1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqjrljxx}"
+  note: ["age-plugin-yubikey"]
+- typed: >-
+    backups: {recipients: "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p,
+    age1tsynd0p36yuxnuwpxqp9qgyred9adp7aj66p6h84fu7hk2zutp6sufc8n9"}
+  same: >-
+    backups: {recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p,
+    age1tsynd0p36yuxnuwpxqp9qgyred9adp7aj66p6h84fu7hk2zutp6sufc8n9]}
+- typed: >-
+    backups: {recipients: "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIuB+64zLxY46PSA9q1NTG3uEZSSJH4/Bab6vvlu9TzS a,b
+    age1tsynd0p36yuxnuwpxqp9qgyred9adp7aj66p6h84fu7hk2zutp6sufc8n9"}
+  same: >-
+    backups: {recipients: ["ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAIIuB+64zLxY46PSA9q1NTG3uEZSSJH4/Bab6vvlu9TzS a,b",
+    age1tsynd0p36yuxnuwpxqp9qgyred9adp7aj66p6h84fu7hk2zutp6sufc8n9]}
+- typed: >-
+    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
+    remotes: {a: {type: sftp, pass: hunter2}}}
+  note: ["a:pass: ", "rclone obscure"]
+- typed: >-
+    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
+    remotes: {a: {type: sftp, key_file_pass: correct-horse-battery-staple-again}}}
+  note: ["rclone obscure"]
+- typed: >-
+    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
+    remotes: {a: {type: sftp, pass: r1GXnXe8nb1a2LvmQj2mp2FmcVhKcF0, user: 007}}}
+  note: ["a:user: ", "Quote it"]
+- typed: >-
+    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
+    remotes: {a: {type: s3, access_key_id: 00451234, no_check_bucket: true}}}
+  note: ["a:access_key_id: ", "Quote it"]
+- typed: >-
+    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
+    remotes: {a: {type: s3, secret_access_key: no}}}
+  note: ["Quote it"]
+- typed: >-
+    backups: {recipients: age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p, destination: "a:b",
+    remotes: {a: {type: crypt, remote: 'b:c'}}}
+  note: ["a:remote: ", "not declared"]
+# Files that would not be what was written.
+- typed: "apiserver: {files: {audit-policy.yaml: {yaml: {apiVersion: audit.k8s.io/v1, kind: Policy, rules: []}}}}"
+  note: ["also gets omitStages, omitManagedFields"]
+- typed: "scheduler: {config: {apiVersion: kubescheduler.config.k8s.io/v1, kind: KubeSchedulerConfiguration, clientConnection: {}}}"
+  note: ["clientConnection:kubeconfig, enableProfiling, leaderElection"]
+- typed: "apiserver: {files: {a: {yaml: {plugins: [{path: '{live}/limits.yaml'}]}}}}"
+  note: ["files:a: names limits.yaml"]
+- typed: "apiserver: {files: {a: {text: '{kind: AdmissionConfiguration, plugins: [{path: limits.yaml}]}'}}}"
+  note: ["names limits.yaml"]
+- typed: "scheduler: {config: {clientConnection: {kubeconfig: '{live}/kubecfg'}}}"
+  note: ["(nearest: kubeconfig)"]
+- typed: "apiserver: {unit: {Service: {Environment: {SSL_CERT_FILE: '{live}/own.pem'}}}}"
+  note: ["apiserver:unit: names own.pem"]
+- typed: "apiserver: {files: {a: {text: '-----BEGIN PRIVATE KEY-----'}}}"
+  note: ["contains a private key"]
+- typed: "scheduler: {config: {parallelism: '8', leaderElection: {leaderElect: 'true'}, clientConnection: {qps: '1.5'}}}"
+  same: "scheduler: {config: {parallelism: 8, clientConnection: {qps: 1.5}}}"
+- typed: "worker: {files: {kubelet.yaml: {apiVersion: kubelet.config.k8s.io/v1beta1, maxPods: '50'}}}"
+  note: ["maxPods: ", "Remove the quotes"]
+# Names of certificates.
+- typed: "pki: {certificates: {apiserver: {sans: [k8s.example.com]}}}"
+  note: ["lacks {address}, {service_ip}, kubernetes.default.svc", "extra_sans"]
+- typed: "pki: {certificates: {etcd-peer: {sans: [10.8.0.101]}}}"
+  note: ["etcd-peer:sans: ", "lacks {address}"]
+- typed: "pki: {authorities: {kubernetes: {managed: false}}, certificates: {apiserver: {extra_sans: a}}}"
+  note: ["has no effect"]
+- typed: "apiserver: {certSANs: [k8s.example.com]}"
+  error: ["pki:certificates:apiserver:extra_sans"]

@@ -5,6 +5,7 @@ import os
 import runpy
 import subprocess
 import sys
+import types
 from pathlib import Path
 
 import pytest
@@ -264,3 +265,41 @@ def test_minion_id_that_yaml_changes_gets_a_note(check):
 def test_schedule_is_checked_on_this_machine(check, schedule):
     status, output = check({"p.sls": f"{GOOD}  backups: {{schedule: '{schedule}'}}\n"})
     assert status == 1 and f"error: {KEY}:backups:schedule: " in output
+
+
+@pytest.mark.parametrize(
+    ("line", "message"),
+    [
+        ("release: 1.32.8", "error: KEY:release: 1.32.8 is not supported"),
+        ("binaries: {mirror: 'http://mirror.example'}", "error: KEY:binaries:mirror: "),
+        ("backups: {sets: /srv/salt}", "error: KEY:backups:sets: Salt serves"),
+        ("pki: {directory: /srv/salt/pki}", "error: KEY:pki:directory: Salt serves"),
+        ("admin: {kubeconfig: /srv/salt/admin.conf}", "error: KEY:admin:kubeconfig: Salt serves"),
+        ("apiserver: {settings: {authorization-config: /etc/a.yaml}}", "error: KEY:apiserver:settings:authorization-mode: "),
+        (
+            "apiserver: {settings: {audit-log-path: /var/log/kubernetes/audit/a.log}}",
+            "note: KEY:apiserver:settings:audit-log-path: ",
+        ),
+        (
+            "apiserver: {settings: {audit-policy-file: /etc/kubernetes/a.yaml}}",
+            "note: KEY:apiserver:settings:audit-policy-file: ",
+        ),
+        ("scheduler: {config: {clientConnection: {kubeconfig: /root/a}}}", "note: KEY:scheduler:files:scheduler.yaml: "),
+        ("apiserver: {port: 443}", "note: KEY:apiserver:port: "),
+        ("apiserver: {files: {a: {pillar: 'secrets:a'}}}", "note: KEY:apiserver:files:a:pillar: "),
+    ],
+)
+def test_what_a_node_or_the_master_would_refuse_is_reported(check, line, message):
+    status, output = check({"p.sls": f"{GOOD}  {line}\n"})
+    assert (status, len(output.splitlines())) == (message.startswith("error"), 2), output
+    assert output.startswith(message.replace("KEY", KEY))
+
+
+def test_master_refuses_a_place_that_it_serves(tmp_path, defaults):
+    (tmp_path / "link").symlink_to(tmp_path / "states")
+    declaration = Declaration({"id": "salt_master", "file_roots": {"other": [f"{tmp_path}/states/"]}})
+    declaration.formula = types.SimpleNamespace(defaults=defaults)
+    declared = {"controllers": {"c1": "10.8.0.101"}, "etcd": {"managed": True}}
+    assert declaration.resolve({**declared, "backups": {"sets": "/srv/salt/backups"}})
+    with pytest.raises(ConfigError, match="backups:sets: Salt serves"):
+        declaration.resolve({**declared, "backups": {"sets": f"{tmp_path}/link/backups"}})

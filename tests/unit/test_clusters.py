@@ -135,6 +135,28 @@ def test_two_clusters_with_one_place_are_refused(place):
     assert said.endswith(": a and b have the same /x; each needs its own.")
 
 
+S3, SFTP = {"type": "s3", "endpoint": "s3.example.com"}, {"type": "sftp", "host": "nas", "user": "a"}
+
+
+@pytest.mark.parametrize(
+    ("first", "second", "is_same"),
+    [
+        *((("a:bucket/k8s", S3), (place, S3), True) for place in ("a:bucket/k8s/", "a:/bucket//k8s", "b:bucket/./k8s")),
+        (("a:bucket", S3), ("b:bucket", {**S3, "endpoint": "https://S3.example.com/", "access_key_id": "other"}), True),
+        (("a:/k8s", SFTP), ("b:/k8s/", {**SFTP, "user": "b", "port": 22}), True),
+        (("/mnt/k8s", {}), ("b:k8s", {"type": "alias", "remote": "/mnt"}), True),
+        (("a:bucket", S3), ("b:bucket", {**S3, "endpoint": "other.example.com"}), False),
+        (("a:k8s", SFTP), ("b:k8s", {**SFTP, "user": "b"}), False),
+        (("a:k8s", SFTP), ("a:/k8s", SFTP), False),
+        (("a:bucket/eu", S3), ("a:bucket/us", S3), False),
+    ],
+)
+def test_destinations_are_compared_by_what_they_mean(first, second, is_same):
+    backups = [{"destination": place, "remotes": {place[0]: remote} if remote else {}} for place, remote in (first, second)]
+    pillar = {KEY: {"a": of("a-1", backups=backups[0]), "b": of("b-1", backups=backups[1])}}
+    assert "backups:destination: a and b have the same" in refused(pillar, "a") if is_same else clusters.declared(pillar, "a")
+
+
 def on(*servers, prefix=None, **etcd):
     settings = {"etcd-prefix": prefix} if prefix else {}
     return {"etcd": {"servers": [f"https://{one}:2379" for one in servers], **etcd}, "apiserver": {"settings": settings}}

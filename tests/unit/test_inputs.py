@@ -2,6 +2,7 @@
 
 import functools
 import json
+import re
 import tempfile
 from pathlib import Path
 
@@ -79,6 +80,15 @@ def test_intended_value_gets_no_note(typed):
     assert load(typed)["notes"] == []
 
 
+def test_extra_name_keeps_the_default_names():
+    def names(typed):
+        return next(row["sans"] for row in load(typed, None)["pki"]["certificates"] if row["name"] == "apiserver")
+
+    typed = "pki: {certificates: {apiserver: {extra_sans: [k8s.example.com, 10.8.0.9, localhost]}}}"
+    assert names(typed) == [*names("{}"), "DNS:k8s.example.com", "IP:10.8.0.9"]
+    assert "extra_sans: 'https://a' is neither" in errors_of(typed.replace("localhost", "'https://a'"), None)[0]
+
+
 def test_variables_as_a_dictionary_are_one_line_each():
     cfg = load("unit: {Service: {Environment: {GOGC: 50, GOMAXPROCS: 4, NO_PROXY: [a, b], URL: a%40b%H, NAME: 'a \"b\"'}}}")
     lines = ["GOGC=50", "GOMAXPROCS=4", '"NAME=a \\"b\\""', "NO_PROXY=a,b", "URL=a%%40b%H"]
@@ -101,8 +111,8 @@ def test_mistake_is_reported_without_its_secret(typed):
         messages = load(typed)["notes"]
     except ConfigError as exc:
         messages = exc.errors
-    assert len(messages) == 1
-    assert "hunter2" not in messages[0]
+    assert messages
+    assert "hunter2" not in str(messages)
 
 
 def test_overrides_merge_with_any_spelling():
@@ -147,7 +157,14 @@ def test_schema_accepts_the_defaults_and_the_pillars_that_work():
     pillars += [fault["pillar"] for fault in FAULTS if fault.get("ok")]
     pillars += [normalise.form(salt.utils.yaml.safe_load(row["typed"])) for row in ROWS if "same" in row]
     pillars += [{"release": "v1.37.2", "apiserver": {"port": "6443", "settings": ["--v=2"]}, "scheduler": None}]
+    pillars += [{"pki": {"algorithm": spelling}} for spelling in ("ecdsa", "RSA")]
     assert [error.message for pillar in pillars for error in SCHEMA.iter_errors({"kubernetes_controller": pillar})] == []
+
+
+def test_schema_has_only_escapes_that_javascript_takes():
+    patterns = re.findall(r'"pattern": (".*")', json.dumps(SCHEMA.schema, indent=1))
+    escapes = {escape for pattern in patterns for escape in re.findall(r"(?s)\\(.)", json.loads(pattern))}
+    assert escapes <= {*"^$\\.*+?()[]{}|/-dDsSwWbn"}
 
 
 @pytest.mark.parametrize(

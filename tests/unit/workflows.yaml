@@ -22,7 +22,7 @@ parts:
   - &upgrade {release: 1.37.3, etcd: {settings: {snapshot-count: 5000}}}
   - &flag {apiserver: {settings: {v: 3}}}
   - &endpoint {endpoint: {managed: true, address: 10.8.0.100}}
-  - &scheduled {backups: {schedule: daily, recipients: [age1qqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqqq]}}
+  - &scheduled {backups: {schedule: daily, recipients: [age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p]}}
   - &external {etcd: {managed: false, servers: ["https://10.8.0.9:2379"]}}
 
 deploy:

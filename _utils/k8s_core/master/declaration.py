@@ -1,6 +1,7 @@
 """What the master's pillar declares, for one command."""
 
 import functools
+import os
 from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Any
@@ -10,7 +11,7 @@ import salt.utils.minions
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.formula import Formula
-from k8s_core.model.config import clusters, normalise, resolve
+from k8s_core.model.config import clusters, consistency, normalise, resolve
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import with_overrides
 from k8s_core.system import pillar, rendering, schedules
@@ -54,7 +55,8 @@ class Declaration:
             raise ConfigError([f"This master has version {pillar.VERSION} of the modules. Run `salt-run saltutil.sync_all`."])
         with pillar.understood():
             config = resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
-        if errors := schedules.errors(config):
+        roots = [root for roots in (self.opts.get("file_roots") or {}).values() for root in roots]
+        if errors := schedules.errors(config) + consistency.served(config, roots, os.path.realpath):
             raise ConfigError(errors)
         return config
 

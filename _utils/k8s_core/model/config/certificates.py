@@ -7,7 +7,7 @@ the merged configuration everywhere.
 
 import posixpath
 import re
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import messages, net
@@ -125,6 +125,10 @@ def made(cfg: Declared) -> dict[str, DeclaredCertificate]:
     }
 
 
+def declared_sans(row: DeclaredCertificate) -> list[str]:
+    return [*row.get("sans", []), *row.get("extra_sans", [])]
+
+
 def rows(cfg: Declared) -> list[Certificate]:
     """Return a row for each certificate that the master makes: those of each controller, and its own (``minion`` is None)."""
     pki, result, certificates = cfg["pki"], [], made(cfg)
@@ -135,8 +139,8 @@ def rows(cfg: Declared) -> list[Certificate]:
         for name, row in certificates.items():
             if (row.get("for") == "master") != (minion is None):
                 continue
-            filled = placeholders.fill({key: value for key, value in row.items() if key != "for"}, words)
-            sans = dict.fromkeys(filled.get("sans", []))
+            filled = placeholders.fill({key: value for key, value in row.items() if key not in ("for", "extra_sans")}, words)
+            sans = dict.fromkeys(placeholders.fill(declared_sans(row), words))
             own = {
                 "name": name,
                 "minion": minion,
@@ -248,7 +252,7 @@ def misnamed(cfg: Declared) -> list[str]:
     ]
 
 
-def faults(pki: Pki) -> list[str]:
+def faults(pki: Pki, declared: Mapping[str, DeclaredCertificate]) -> list[str]:
     """Find each CA and certificate that cannot be made as it is named."""
     errors: list[str] = []
     paths: dict[str, str] = {}
@@ -256,20 +260,21 @@ def faults(pki: Pki) -> list[str]:
         here, other = f"{PILLAR}:pki:certificates:{row['name']}", paths.setdefault(row["path"], row["name"])
         if other != row["name"]:
             errors.append(f"{here}: is the same file as {other}, by {PILLAR}:pki:files; each needs its own.")
-        errors += _subject(row, here)
+        errors += _subject(row, here, declared[row["name"]].get("extra_sans", []))
     for name, authority in pki["authorities"].items():
         errors += _subject(authority, f"{PILLAR}:pki:authorities:{name}")
     return list(dict.fromkeys(errors))  # what is wrong with a row is wrong on each node
 
 
-def _subject(row: Mapping[str, Any], here: str) -> Iterator[str]:
+def _subject(row: Mapping[str, Any], here: str, extra_sans: Collection[str] = ()) -> Iterator[str]:
     """Check that the names in a certificate have a valid length and valid characters."""
     for key in ("common_name", "organization"):
         if key in row and not 0 < len(row[key]) <= LONGEST_NAME:
             yield f"{here}:{key}: {len(row[key])} characters, expected 1 to {LONGEST_NAME}."
     for san in row.get("sans", []):
         name = san.partition(":")[2]
+        key = "extra_sans" if name in extra_sans else "sans"
         if not san.isascii():
-            yield f"{here}:sans: {name!r} is not in ASCII; write its DNS form (xn--)."
+            yield f"{here}:{key}: {name!r} is not in ASCII; write its DNS form (xn--)."
         elif san.startswith("DNS:") and not (len(name) < 1000 and NAME.fullmatch(name)):
-            yield f"{here}:sans: {name!r} is neither a name nor an address. Leave out a scheme or port."
+            yield f"{here}:{key}: {name!r} is neither a name nor an address. Leave out a scheme or port."

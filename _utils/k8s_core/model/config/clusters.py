@@ -6,12 +6,12 @@ All else has the configuration of one cluster, and knows of no other.
 
 import copy
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.errors import ConfigError
 from k8s_core.model import masking
-from k8s_core.model.config import normalise
+from k8s_core.model.config import normalise, remotes
 from k8s_core.model.config.schema import PILLAR, PREFIX, listed
 
 LOCAL = re.compile(r"https?://(localhost|127\.|\[::1\])")  # another etcd on each machine
@@ -24,7 +24,8 @@ PLACES = {  # of a cluster with a name, if its pillar says nothing else
     "backups": {"sets": "/srv/kubernetes_controller/clusters/{name}/backups"},
     "rollout": {"record_dir": "/var/log/kubernetes_controller/{name}"},
 }
-OWN = (("pki", "directory"), ("backups", "sets"), ("backups", "destination"), ("rollout", "record_dir"), ("admin", "kubeconfig"))
+BACKUPS = (("backups", "sets"), ("backups", "destination"))
+OWN = (("pki", "directory"), *BACKUPS, ("rollout", "record_dir"), ("admin", "kubeconfig"))
 
 
 def names(pillar: Mapping[str, Any]) -> list[str]:
@@ -117,7 +118,8 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
                 yield f"{minion} is a controller of {name} and of {other}. A minion belongs to one cluster: take it out of one."
         for section, key in OWN:
             place = _section(mine, section).get(key)
-            if place and "{" not in str(place) and place == _section(theirs, section).get(key):
+            rivals = BACKUPS if (section, key) in BACKUPS else [(section, key)]
+            if place and "{" not in str(place) and _locations(mine, [(section, key)]) & _locations(theirs, rivals):
                 yield f"{PILLAR}:{section}:{key}: {name} and {other} have the same {place}; each needs its own."
         if places := sorted(_keyspace(mine) & _keyspace(theirs)):
             server, prefix = places[0]
@@ -128,13 +130,21 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
             )
 
 
+def _locations(declared: dict[str, Any], keys: Iterable[tuple[str, str]]) -> set[object]:
+    """Return the places that these keys name: as they are written, and in a form that does not depend on that."""
+    places = [str(place) for section, key in keys if (place := _section(declared, section).get(key))]
+    return {*places, *(remotes.location(place, _section(_section(declared, "backups"), "remotes")) for place in places)}
+
+
 def _keyspace(declared: dict[str, Any]) -> set[tuple[str, str]]:
     """Return where a cluster has its objects in an external etcd, as (server, prefix), if no placeholder says it."""
     etcd, settings = _section(declared, "etcd"), _section(_section(declared, "apiserver"), "settings")
     servers = [] if etcd.get("managed") is True else listed(etcd.get("servers") or [])
     prefix = "/" + str(settings.get("etcd-prefix") or PREFIX).strip("/")
     return {
-        (str(server).rstrip("/"), prefix) for server in servers if "{" not in f"{server}{prefix}" and not LOCAL.match(str(server))
+        (str(server).lower().rstrip("/"), prefix)
+        for server in servers
+        if "{" not in f"{server}{prefix}" and not LOCAL.match(str(server))
     }
 
 

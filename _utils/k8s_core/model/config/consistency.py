@@ -7,12 +7,12 @@ Every function returns a sentence for each fault, with its pillar key and the wa
 
 import ipaddress
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model import messages, net, paths
 from k8s_core.model.config import downloads, flags, schema, values
-from k8s_core.model.config.rows import Components, Settings
+from k8s_core.model.config.rows import Components, Config, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
@@ -240,6 +240,22 @@ def _pins(cfg: Declared) -> Iterator[str]:
                 yield f"{PILLAR}:{section}:checksums:{name}: no download has this name{messages.nearest(name, names)}."
 
 
+def served(cfg: Config, file_roots: Iterable[str], resolve_links: Callable[[str], str] = str) -> list[str]:
+    """Return an error for each place of the master that holds keys, and from which Salt would serve them to minions."""
+    pki = cfg["pki"]
+    places = {"pki:directory": pki["directory"], "pki:file_tree": pki["file_tree"], "backups:sets": cfg["backups"]["sets"]}
+    places |= {"rollout:record_dir": cfg["rollout"]["record_dir"], "admin:kubeconfig": cfg["admin"]["kubeconfig"]}
+    roots = {resolve_links(root).rstrip("/"): root for root in file_roots}
+    return [
+        f"{PILLAR}:{key}: Salt serves {root} to every minion (file_roots), and {place} holds keys of the cluster. Name a place "
+        "outside of it, and move what is there."
+        for key, place in places.items()
+        if place and not (key == "admin:kubeconfig" and paths.holds(pki["directory"], place))
+        for real, root in roots.items()
+        if paths.holds(real, resolve_links(place))
+    ]
+
+
 # -- the pillar with the node -----------------------------------------------------------------------------------------
 
 
@@ -338,7 +354,7 @@ def _authentication(key: str, settings: Settings, files: Mapping[str, Any]) -> I
     if oidc_flags := [flag for flag in settings if flag.startswith("oidc-")]:
         yield (
             f"{here}:{oidc_flags[0]}: kube-apiserver takes no oidc-* flags beside authentication-config. Write the issuer as "
-            f"an entry of {content}:jwt (https://kubernetes.io/docs/reference/access-authn-authz/authentication/), and leave "
+            f"an entry of {content}:jwt (docs/access.md has the field for each flag), and leave "
             f"{', '.join(oidc_flags)} out."
         )
     if "anonymous-auth" in settings and isinstance(document, dict) and "anonymous" in document:
@@ -398,12 +414,15 @@ def _of_etcd(settings: Settings, address: str) -> Iterator[str]:
         )
 
 
+def generation_files(files: Mapping[str, Any]) -> set[str]:
+    """Return the names of all files that a generation with these ``files`` has."""
+    kubeconfigs = [name for name, row in files.items() if not row.get("kubeconfig", {}).get("embed", True)]
+    return {"start", "unit", *files, *(f"{name}.{part}" for name in kubeconfigs for part in ("authority", "certificate", "key"))}
+
+
 def _dangling(key: str, settings: Settings, files: Mapping[str, Any], live: str) -> Iterator[str]:
     """Check that each file of the generation that a flag names is declared."""
-    known = {"start", "unit", *files}
-    for name, row in files.items():
-        if not row.get("kubeconfig", {}).get("embed", True):
-            known |= {f"{name}.{part}" for part in ("authority", "certificate", "key")}
+    known = generation_files(files)
     for flag, value in settings.items():
         for name in re.findall(re.escape(f"{live}/") + r"([\w.-]+)", "\n".join(listed(value))):
             if name not in known:

@@ -26,6 +26,11 @@ IS_NOT = "{found} is not {words}"
 COMMA = "Between braces a comma ends a value: write a list, such as [a, b], or quote the value"
 # Keys of other installers.
 FOREIGN = {"extraArgs": "settings", "extra_args": "settings", "args": "settings", "flags": "settings", "version": "release"}
+ELSEWHERE = {
+    "certSANs": "Write these names as pki:certificates:apiserver:extra_sans",
+    "extraVolumes": "Write a file as an entry of `files`, and a place to write to in `directories`",
+    "extraEnvs": "Write variables as unit:Service:Environment",
+}
 
 
 class Invalid(ValueError):
@@ -209,7 +214,7 @@ class Many(Kind):
 
     def json(self) -> Json:
         item = self.item.json()
-        joined = [{"type": "string", "pattern": re.escape(self.separator)}] * bool(self.separator)
+        joined = [{"type": "string", "pattern": self.separator}] * bool(self.separator)
         return {"anyOf": [{"type": "array", "items": item}, item, *joined, *[{"type": "null"}] * self.optional]}
 
 
@@ -250,6 +255,9 @@ class Section(Kind):
     def _entry(self, key: str, value: Any, place: Place) -> Any:
         if key in self.keys:
             return self.keys[key].read(value, place / key)
+        if key in ELSEWHERE:
+            (place / key).fail(f"no such key. {ELSEWHERE[key]}")
+            return value
         spelling = FOREIGN[key] if FOREIGN.get(key) in self.keys else key
         meant = (*place.path, closest) if (closest := messages.closest(spelling, self.keys)) else ()
         (place / key).fail(f"no such key{messages.nearest(spelling, self.keys)}. {self.advice}".strip(), meant)

@@ -7,7 +7,7 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import digests, messages, net
-from k8s_core.model.config import election, flags, oncalendar, placeholders
+from k8s_core.model.config import certificates, documents, election, flags, oncalendar, placeholders, recipients, remotes
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
@@ -59,7 +59,8 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> list[str]:
             "renew every 6 hours."
         )
     warnings += [*_networks(cfg), *_anonymous(cfg), *_texts(cfg, pillar), *_pins(cfg), *_variables(cfg), *_removed(cfg)]
-    warnings += _backups(cfg)
+    warnings += [*_backups(cfg), *remotes.notes(pillar.get("backups", {}).get("remotes", {}))]
+    warnings += [*documents.notes(cfg, pillar), *_missing_names(cfg)]
     return warnings + _even(cfg) + _for_one_run(cfg) + _replaced(cfg) + _killed(cfg) + _unused(cfg, pillar)
 
 
@@ -67,6 +68,48 @@ def _backups(cfg: Shared) -> Iterator[str]:
     backups, here = cfg["backups"], f"{PILLAR}:backups"
     if backups["schedule"]:
         yield from (f"{here}:schedule: {remark}." for remark in oncalendar.remarks(backups["schedule"]))
+        if backups["max_age_h"] and backups["max_age_h"] <= (gap_h := oncalendar.longest_gap_h(backups["schedule"])):
+            yield (
+                f"{here}:max_age_h: {backups['max_age_h']}, but the schedule leaves up to {gap_h:g} hours between backups, so "
+                "health would fail before each. Remove it: the age then follows from the schedule."
+            )
+    elif backups["command"]:
+        yield f"{here}:command: has no effect, as it runs only after scheduled backups. Set {here}:schedule."
+    if backups["remotes"] and not backups["command"] and not remotes.REMOTE.fullmatch(backups["destination"]):
+        name = next(iter(backups["remotes"]))
+        yield f'{here}:remotes: nothing is uploaded to a remote. Set {here}:destination, such as "{name}:PATH".'
+    for plugin in dict.fromkeys(filter(None, map(recipients.plugin, backups["recipients"]))):
+        yield (
+            f"{here}:recipients: a key that begins with age1{plugin}1 needs age 1.1 or newer and age-plugin-{plugin}, or an age "
+            "that knows it, on the master and on every controller. The formula does not install that. Without it, backups fail."
+        )
+
+
+def _missing_names(cfg: Declared) -> Iterator[str]:
+    """Yield a note for each certificate whose ``sans`` replace the default ones, and lack a name that clients use."""
+    made, common = certificates.made(cfg), placeholders.values(cfg, None)
+    for name in (name for name, row in cfg["pki"]["certificates"].items() if row.get("extra_sans") and name not in made):
+        yield f"{PILLAR}:pki:certificates:{name}:extra_sans: has no effect, as the master does not make this certificate."
+    in_cluster = {"apiserver": ["{service_ip}", "kubernetes.default.svc"]}  # as pods ask
+    for key in (key for key in CONTROL_PLANE if certificates.runs(cfg, key)):
+        for file, pair in cfg[key]["pairs"].items():
+            name = next(iter(cfg[key]["files"].get(file, {}).get("pki", [])), "").removesuffix(".crt")
+            if name not in made or not (sans := certificates.declared_sans(made[name])):
+                continue
+            needed = [san for san in (*pair.get("sans", []), *in_cluster.get(name, [])) if san not in sans]
+            lacking = {}
+            for minion in cfg["controllers"] if needed else ():
+                words = common | placeholders.of_node(cfg, minion)
+                present = [pattern.lower() for pattern in placeholders.fill(sans, words)]
+                for san in needed:
+                    value = placeholders.fill(san, words).lower()
+                    if value and value not in present and f"*.{value.partition('.')[2]}" not in present:
+                        lacking[san] = True
+            if lacking:
+                yield (
+                    f"{PILLAR}:pki:certificates:{name}:sans: replaces the default names and lacks {', '.join(lacking)}, so "
+                    "clients would refuse this certificate. To add names to the default ones, write them as extra_sans instead."
+                )
 
 
 def _networks(cfg: Declared) -> Iterator[str]:
@@ -85,7 +128,7 @@ def _networks(cfg: Declared) -> Iterator[str]:
                 f"{PILLAR}:cluster:{key} instead, and leave out this flag."
             )
     for name, row in cfg["pki"]["certificates"].items():
-        for san in (san for san in row.get("sans", []) if re.fullmatch(r"[0-9.]+", san) and not net.is_ip(san)):
+        for san in (san for san in certificates.declared_sans(row) if re.fullmatch(r"[0-9.]+", san) and not net.is_ip(san)):
             yield f"{PILLAR}:pki:certificates:{name}:sans: {san} is not an IP address, so it is taken as a DNS name."
 
 
@@ -146,7 +189,7 @@ def _removed(cfg: Declared) -> Iterator[str]:
         if cfg[key]["enabled"] and not cfg[key]["settings"].get("bind-address"):
             yield f"{PILLAR}:{key}:settings:bind-address: is empty, so it listens on all addresses. If intended, write 0.0.0.0."
     for name, row in cfg["pki"]["certificates"].items():
-        if "serverAuth" in row["usage"] and not row.get("sans"):
+        if "serverAuth" in row["usage"] and not certificates.declared_sans(row):
             yield f"{PILLAR}:pki:certificates:{name}:sans: is empty, so no client accepts this server. List its names."
 
 

@@ -6,6 +6,7 @@ Only a machine knows which time zones exist: ``system.schedules`` adds that.
 
 import calendar
 import datetime
+import itertools
 import re
 from collections.abc import Iterator
 from typing import Any, NamedTuple
@@ -180,3 +181,13 @@ def remarks(schedule: str) -> Iterator[str]:
         yield f'leaves out months that have no day {min(event.days)}. The last day of each month is "*-*~1"'
     elif len(event.weekdays) < len(WEEKDAYS) and len(event.days) < len(WEEKDAYS):
         yield "runs only if both the day of the week and the date match, which may take months"
+
+
+def longest_gap_h(schedule: str) -> float:
+    """Return the longest time between two runs within a few years, without regard to daylight saving time; 0 for a single run."""
+    event = parse(schedule)
+    minutes = sorted(hour * 60 + minute for hour in event.hours for minute in event.minutes)
+    days = [date.toordinal() for date in itertools.islice(event.dates(), 1500)]
+    gaps = [later - earlier for earlier, later in itertools.pairwise(minutes)]
+    gaps += [(later - earlier) * 24 * 60 + minutes[0] - minutes[-1] for earlier, later in itertools.pairwise(days)]
+    return max(gaps, default=0) / 60

@@ -68,7 +68,7 @@ def resolve(
     cluster = None if node or not minion else _of_cluster(cfg)
     later += row_errors
     if cluster and all(map(consistency.MINION.fullmatch, cfg["controllers"])):  # certificates are named after them
-        later += certificates.faults(cluster["pki"])
+        later += certificates.faults(cluster["pki"], cfg["pki"]["certificates"])
     if sentences := normalise.sentences(errors, incomplete, later):
         raise ConfigError(sentences)
     if node:

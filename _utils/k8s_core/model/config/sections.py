@@ -234,6 +234,7 @@ DeclaredCertificate = TypedDict(  # ``for`` is a keyword
         "common_name": str,
         "organization": str,
         "sans": list[str],
+        "extra_sans": list[str],
         "for": Literal["master"],
         "days_valid": int,
     },

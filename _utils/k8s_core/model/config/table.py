@@ -9,8 +9,10 @@ from typing import get_args
 
 from k8s_core.model.config import compounds, kinds, values
 from k8s_core.model.config.compounds import Endpoint, UnitOption
+from k8s_core.model.config.documents import SchedulerConfig
 from k8s_core.model.config.flags import Flags
 from k8s_core.model.config.kinds import Entry, Kind, Many, Section, Table
+from k8s_core.model.config.recipients import recipients
 from k8s_core.model.config.schema import SECTIONS
 from k8s_core.model.config.sections import Mode, Override, Usage
 from k8s_core.model.config.values import choice, directory, number, optional, port, switch, text, word
@@ -70,6 +72,7 @@ CERTIFICATE = Entry(
         "common_name": text.about("The user, for a client."),
         "organization": text.about("The group, for a client."),
         "sans": sans.about("Names and addresses. Your list replaces the default one."),
+        "extra_sans": sans.about("Names and addresses in addition to `sans`, like kubeadm's `certSANs`."),
         "for": choice("master").about("`master`: one certificate on the master, not one for each controller."),
         "days_valid": values.days.about("Default: `pki:days_valid`."),
     },
@@ -207,7 +210,7 @@ BACKUPS = {
     "schedule": optional(values.calendar).about("When a controller takes a backup, as systemd's `OnCalendar`. Empty: never."),
     "directory": directory.about("On the controller that takes it. Created with mode 0700 if missing."),
     "keep": number(least=1).about("Backups in each place. The last complete one and the last proven one stay, too."),
-    "recipients": Many(values.recipient, separator="\n", optional=True).about(
+    "recipients": recipients.about(
         "Public keys to encrypt to; the master needs `age`. Without any, scheduled backups are plain snapshots without keys."
     ),
     "command": optional(text).about("Runs as root with each scheduled backup as `$1`. If it fails, the next controller tries."),
@@ -272,7 +275,7 @@ WORKER_FILES = Table(
     values.matching("the name of a file", values.FILE_NAME, kinds.EXPECTED, text),
     doc="They go to `/etc/kubernetes` at each run of it. `{id}` and `{address}` are the worker's; `{server}` is the API.",
 )
-SCHEDULER_CONFIG = Table(kinds.ANY, doc=f"The KubeSchedulerConfiguration. {RESTART}")
+SCHEDULER_CONFIG = SchedulerConfig(kinds.ANY, doc=f"The KubeSchedulerConfiguration. {RESTART}")
 
 TABLE = Section(
     {

@@ -62,7 +62,10 @@ def choice(*names: str, noun: str = "") -> Scalar:
         return _text(name)
 
     words = f"the name of an {noun}" if noun else f"one of {', '.join(names)}" if len(names) > 2 else " or ".join(names)
-    return Scalar(words, parse, {"type": "string", "enum": [*names]}, OUTSIDE)
+    spellings = [*names, *(synonym for synonym, name in SYNONYMS.items() if name in names)]
+    pattern = re.sub("[A-Za-z]", lambda letter: f"[{letter[0].lower()}{letter[0].upper()}]", "|".join(spellings))
+    # An editor completes the enum.
+    return Scalar(words, parse, {"type": "string", "anyOf": [{"enum": [*names]}, {"pattern": f"^({pattern})$"}]}, OUTSIDE)
 
 
 def _boolean(value: Any) -> bool:
@@ -286,6 +289,3 @@ etcd_key = matching("a key such as /kubernetes_controller/turn", r"/?[\w.-]+(/[\
 probe_path = matching("a path such as /readyz", r"/\S*")
 lease = matching("a lease: NAME, NAMESPACE/NAME, or empty for none", r"(\{lease\}|([a-z0-9.-]+/)?[a-z0-9.-]+)?")
 remote_name = matching("the name of a remote: letters, digits, _ and -", r"\w[\w-]*", clean=_text)
-recipient = matching(
-    "a public key of age (age1…), ssh-ed25519 or ssh-rsa", r"age1[0-9a-z]{20,}|ssh-(ed25519|rsa) [A-Za-z0-9+/=]{20,}( .*)?"
-)

@@ -26,7 +26,7 @@ RANGES = "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"
 NODES = "/api/v1/nodes?limit=500"
 PORT = "6443"  # of kube-apiserver, if --secure-port says nothing else
 NAMES = "kubernetes_controller:pki:certificates:apiserver:sans (kube-apiserver, tls.crt)"
-NAMES_WAY = "Add them to this list, which replaces the formula's, or to a certificate of your own."
+NAMES_WAY = "Add them to this list, which replaces the formula's, to extra_sans beside it, or to a certificate of your own."
 SOME = 4  # of the names that it lacks
 # Flags that name CAs, and what fails if one of these CAs is no longer trusted.
 TRUSTS = {

@@ -5,17 +5,12 @@ import re
 
 from k8s_core.errors import log_ignored
 from k8s_core.model import messages
-from k8s_core.model.config import consistency, schema
+from k8s_core.model.config import predictions
 from k8s_core.model.config.rows import Components, Row
-from k8s_core.model.paths import holds
 from k8s_core.node.generation import script
 from k8s_core.system import processes, run
 
 FOR_ALL = "service.d"  # drop-ins of every service: a rehearsal's has them, too
-WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file or directory to write to
-# With ProtectSystem=strict these can be written to, as can ReadWritePaths, and places that options with such names make.
-WRITABLE = ("/dev", "/proc", "/tmp", "/var/tmp")  # noqa: S108 (each unit has its own)
-MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
 
 
 def refusals(components: Components) -> list[str]:
@@ -71,21 +66,7 @@ def misread(row: Row, directory: str) -> list[str]:
 
 def unwritable(row: Row) -> list[str]:
     """Return a sentence for each flag by which a component would write to a place that its unit makes read-only."""
-    service, errors = row["unit"]["Service"], []
-    if service.get("ProtectSystem") != "strict" or any(map(MORE.fullmatch, service)):
-        return []
-    places = [*WRITABLE, *(str(path).lstrip("-+") for path in schema.listed(service.get("ReadWritePaths", [])))]
-    for flag in WRITTEN:
-        path = str(row["settings"].get(flag, ""))
-        if not path.startswith("/") or any(holds(place, path) for place in places) or _is_open(path):
-            continue
-        above = path if flag.endswith("-dir") else os.path.dirname(path)
-        own = f"{above}/{row['name']}" if consistency.SHARED.fullmatch(above) else above
-        errors.append(
-            f"kubernetes_controller:{row['key']}:settings:{flag}: {row['name']} may not write to {path}. Let it write to a "
-            f'directory of its own, and name that in kubernetes_controller:{row["key"]}:directories, such as `{own}: "0750"`.'
-        )
-    return errors
+    return [message for path, message in predictions.unwritable(row).items() if not _is_open(path)]
 
 
 def _is_open(path: str) -> bool:

@@ -1,0 +1,103 @@
+"""The configuration files that the pillar has as YAML, and that Kubernetes reads by their types."""
+
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any
+
+from k8s_core.model import masking, messages
+from k8s_core.model.config import consistency, election
+from k8s_core.model.config.kinds import Place, Table
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
+from k8s_core.model.config.sections import Declared
+
+# Fields of the components' configuration files that take no string.
+NUMBERS = (
+    *("bindTimeoutSeconds", "burst", "hardPodAffinityWeight", "maxSkew", "minCandidateNodesAbsolute"),
+    *("minCandidateNodesPercentage", "minDomains", "parallelism", "percentageOfNodesToScore", "podInitialBackoffSeconds"),
+    *("podMaxBackoffSeconds", "qps", "score", "utilization", "weight", "cacheSize", "samplingRatePerMillion", "maxPods"),
+)
+BOOLEANS = (
+    *("delayCacheUntilActive", "enableContentionProfiling", "enableHTTPS", "enableProfiling", "ignorable", "ignoredByScheduler"),
+    *("ignorePreferredTermsOfExistingPods", "insecure", "leaderElect", "nodeCacheCapable", "enabled", "omitManagedFields"),
+)
+# The scheduler's own plugins that have arguments. Those of others may have any type.
+PLUGINS = (
+    *("DefaultPreemption", "InterPodAffinity", "NodeResourcesBalancedAllocation", "NodeResourcesFit", "PodTopologySpread"),
+    "VolumeBinding",
+)
+
+
+@dataclass(frozen=True)
+class SchedulerConfig(Table):
+    """A quoted number or boolean is read as the scheduler needs it."""
+
+    def parse(self, value: Any, place: Place) -> Any:
+        return _unquoted(super().parse(value, place))
+
+
+def _unquoted(value: Any, field: str = "") -> Any:
+    if isinstance(value, list):
+        return [*map(_unquoted, value)]
+    if isinstance(value, dict) and field != "matchLabels" and ("args" not in value or value.get("name") in PLUGINS):
+        return {key: _unquoted(item, key) for key, item in value.items()}
+    if isinstance(value, str) and field in NUMBERS and re.fullmatch(r"-?[0-9]{1,10}(\.[0-9]{1,10})?", value):
+        return float(value) if "." in value else int(value)
+    if isinstance(value, str) and field in BOOLEANS and value.lower() in ("true", "false"):
+        return value.lower() == "true"
+    return value
+
+
+def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
+    """Yield a note for each file that will not be, or not work, as it was written. ``pillar`` is the normalised one."""
+    yield from _additions("scheduler:config", pillar.get("scheduler", {}).get("config"), cfg["scheduler"]["config"])
+    for name, document in pillar.get("worker", {}).get("files", {}).items():
+        yield from _additions(f"worker:files:{name}", document, cfg["worker"]["files"].get(name))
+        yield from _quoted(f"worker:files:{name}", document)
+    for key in CONTROL_PLANE:
+        declared, files = pillar.get(key, {}), cfg[key]["files"]
+        for name, row in ((name, row) for name, row in declared.get("files", {}).items() if name in files):
+            place, content = f"{key}:files:{name}", row.get("yaml") or row.get("text")
+            yield from _additions(f"{place}:yaml", row.get("yaml"), files[name].get("yaml"))
+            yield from _quoted(f"{place}:yaml", files[name].get("yaml"))
+            yield from _undeclared(place, content, key, files)
+            if masking.has_private_key(content):
+                yield f"{PILLAR}:{place}: contains a private key, which reaches logs from here. Use the source `pillar` or `pki`."
+        for part in ("config", "unit"):
+            yield from _undeclared(f"{key}:{part}", declared.get(part), key, files)
+
+
+def _additions(place: str, document: Any, merged: Any) -> Iterator[str]:
+    """A document with its own apiVersion and kind looks complete, but is merged over the default like any other."""
+    is_complete = isinstance(document, dict) and document.get("apiVersion") and document.get("kind")
+    if is_complete and (keys := [*_missing(document, merged)]):
+        yield (
+            f"{PILLAR}:{place}: is merged over the default, from which it also gets {messages.some(keys, 8)}. Write these keys "
+            "yourself, with null for one that you do not want."
+        )
+
+
+def _missing(document: Any, merged: Any, prefix: str = "") -> Iterator[str]:
+    for key, value in merged.items() if isinstance(document, dict) and isinstance(merged, dict) else ():
+        yield from _missing(document[key], value, f"{prefix}{key}:") if key in document else [f"{prefix}{key}"]
+
+
+def _quoted(place: str, document: Any) -> Iterator[str]:
+    if isinstance(document, dict) and ".k8s.io/" in str(document.get("apiVersion")):
+        for key in [key for key, value in _unquoted(document).items() if value != document[key]]:
+            yield f"{PILLAR}:{place}:{key}: has a number or boolean in quotes, where Kubernetes takes no text. Remove the quotes."
+
+
+def _undeclared(place: str, content: Any, key: str, files: Mapping[str, Any]) -> Iterator[str]:
+    names = re.findall(r"(?<!\{)\{live\}/([\w.-]+)", json.dumps(content))
+    is_admission = "AdmissionConfiguration" in str(content) and isinstance(document := election.parsed(content), dict)
+    if is_admission and isinstance(plugins := document.get("plugins"), list):  # a relative path is beside the file
+        paths = [str(plugin.get("path") or "") for plugin in plugins if isinstance(plugin, dict)]
+        names += [match[1] for path in paths if (match := re.fullmatch(r"(?:\./)?([\w.-]+)", path))]
+    known = consistency.generation_files(files)
+    for name in [name for name in dict.fromkeys(names) if name not in known][:5]:
+        yield (
+            f"{PILLAR}:{place}: names {name}, which is not a file of the generation{messages.hint(name, files)}. "
+            f"Add {PILLAR}:{key}:files:{name}."
+        )

@@ -1,0 +1,69 @@
+"""What the options of rclone's remotes mean. No function here shows a value: most are credentials."""
+
+import base64
+import posixpath
+import re
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+
+from k8s_core.model.config.schema import PILLAR
+
+Remotes = Mapping[str, Any]
+
+# Options that rclone reads only in obscured form: those with IsPassword in `rclone config providers`.
+PASSWORD = re.compile(r"pass|password2?|key_file_pass|library_key|(api|file|folder|mailbox|plex)_password")
+OBSCURING_KEY = bytes.fromhex("9c935b48730a554d6bfd7c63c886a92bd390198eb8128afbf4de162b8b95f638")  # the same in every rclone
+CREDENTIAL = re.compile(r"(.*_)?(key|key_id|pass|password2?|secret|token|user|username|account|tenant|id)")
+WRAPPERS = ("alias", "cache", "chunker", "compress", "crypt", "hasher")  # their option `remote` names another place
+FILE_SERVERS = {"ftp": 21, "sftp": 22}  # with their ports; a path without a slash begins in the user's home
+LOCATION = ("endpoint", "host", "url", "account", "auth", "tenant", "namespace", "drive_id", "team_drive", "root_folder_id")
+REMOTE = re.compile(r"(\w[\w-]*):(.*)", re.S)
+
+
+def notes(remotes: Remotes) -> Iterator[str]:
+    """Yield a note for each option that rclone would not read as it was meant."""
+    for name, options in remotes.items():
+        for option, value in (options or {}).items():
+            here = f"{PILLAR}:backups:remotes:{name}:{option}"
+            is_password = PASSWORD.fullmatch(option) or (options["type"], option) == ("netstorage", "secret")
+            if is_password and value not in (None, "") and not _is_obscured(str(value)):
+                yield f"{here}: rclone takes no password in plain text. Write what `rclone obscure -` prints when you type it."
+            elif isinstance(value, (int, float)) and CREDENTIAL.fullmatch(option) and not re.match(r"(use|ask|no)_", option):
+                yield f"{here}: YAML reads this as a number or boolean, and may have changed it, as 007 to 7. Quote it."
+            elif option == "remote" and (match := REMOTE.fullmatch(str(value))) and not remotes.get(match[1]):
+                yield f"{here}: names a remote that is not declared. Add it to {PILLAR}:backups:remotes."
+
+
+def _is_obscured(text: str) -> bool:
+    """An obscured password is an IV and AES-CTR in base64. Any other text of that alphabet decrypts to noise."""
+    if "-----BEGIN PGP MESSAGE" in text or text.startswith("NACL["):  # only the master can tell
+        return True
+    if not re.fullmatch(r"[A-Za-z0-9_-]{22,}", text) or len(text) % 4 == 1:
+        return False
+    data = base64.urlsafe_b64decode(f"{text}==")
+    password = Cipher(algorithms.AES(OBSCURING_KEY), modes.CTR(data[:16])).decryptor().update(data[16:]).decode(errors="replace")
+    return bool(password) and password.isprintable() and "\ufffd" not in password
+
+
+def location(destination: str, remotes: Remotes) -> tuple[str, ...]:
+    """Return what is equal for two destinations that are the same place, whatever their remotes are called."""
+    for _ in range(len(remotes) + 1):  # wrappers may form a circle
+        match = REMOTE.fullmatch(destination)
+        if not match:
+            return (posixpath.normpath(f"/{destination.lstrip('/')}"),)
+        name, path = match.groups()
+        options = remotes[name] if isinstance(remotes.get(name), Mapping) else {"type": name}
+        kind = str(options.get("type"))
+        if kind not in ("alias", "local"):
+            break
+        destination = f"{options.get('remote', '')}/{path}"
+    server = [re.sub(r"^https?://", "", str(options.get(option) or "").lower()).rstrip("/") for option in LOCATION]
+    if kind in FILE_SERVERS:
+        server += [str(options.get("port") or FILE_SERVERS[kind]), "/" if path.startswith("/") else str(options.get("user"))]
+    elif kind in WRAPPERS:
+        server += [*location(str(options.get("remote")), {}), str(options.get("password"))]
+    elif kind not in ("s3", "b2", "google cloud storage", "gcs"):  # a bucket's name does not depend on who asks
+        server += [str(options.get(option)) for option in ("user", "username", "token", "sas_url")]
+    return (kind, *server, posixpath.normpath(f"/{path.lstrip('/')}"))
