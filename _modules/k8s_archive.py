@@ -14,6 +14,7 @@ k8s_core.renew(__file__)
 from k8s_core.master import cluster
 from k8s_core.master.pki import archive
 from k8s_core.master.transport import Transport
+from k8s_core.model import arguments
 from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki import fingerprints
 
@@ -33,6 +34,7 @@ def listed(directory: str, name: str = "**") -> list[str]:
 
         salt-run salt.cmd k8s_archive.listed /srv/kubernetes_controller/pki authorities/kubernetes-ca.key
     """
+    _check(directory=directory, name=name)
     return archive.listed(directory, name)
 
 
@@ -58,6 +60,7 @@ def restore(directory: str, name: str, source: str | None = None) -> str | dict[
         salt-run salt.cmd k8s_archive.restore /srv/kubernetes_controller/pki shared/encryption-key1 /backup/key1
     """
     if __opts__.get("__role") != "master":
+        _check(directory=directory, name=name, source=source)
         return archive.restore(directory, name, source)
 
     def live(text: str) -> bool | None:
@@ -68,7 +71,15 @@ def restore(directory: str, name: str, source: str | None = None) -> str | dict[
         return fingerprints.of_secret(text) in used if used else None
 
     try:
+        _check(directory=directory, name=name, source=source)
         return archive.restore(directory, name, source, live)
     except (CommandExecutionError, SaltInvocationError) as exc:  # salt-run would print a traceback
         __context__["retcode"] = 1
         return {"error": str(exc), "retcode": 1}  # salt-run takes its exit status only from the returned value
+
+
+def _check(**paths: object) -> None:
+    """Raise ConfigError for a number, or for a key in the place of its path."""
+    arguments.parse(
+        dict.fromkeys(paths, arguments.exact_name), {name: path for name, path in paths.items() if path not in (None, "")}
+    )

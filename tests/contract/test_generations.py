@@ -24,6 +24,7 @@ HERE, ROOT = Path(__file__).parent, interface.ROOT
 # 0.1.0 has no core to import.
 RELEASES = {version: release for version, release in interface.releases().items() if version != "0.1.0"}
 KEY, DEFAULTS = "kubernetes_controller", "kubernetes_controller/defaults.yaml"
+RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
 SPELLINGS = {
     f"{kind}: {json.dumps(pillar)}": pillar
     for kind, pillars in salt.utils.yaml.safe_load((HERE / "spellings.yaml").read_text()).items()
@@ -50,7 +51,7 @@ def documented(root):
         for number, block in enumerate(re.findall(r"^ *```yaml[^\n]*\n(.*?)^ *```", path.read_text(), re.S | re.M), 1):
             try:
                 text = jinja2.Template(textwrap.dedent(block)).render()
-                document = salt.utils.yaml.safe_load(text.replace("age1…", "age1" + "q" * 58))
+                document = salt.utils.yaml.safe_load(text.replace("age1…", RECIPIENT))
             except (jinja2.TemplateError, yaml.YAMLError):  # needs Salt's functions, or is several documents
                 continue
             if isinstance(document, dict) and (KEY in document or set(document) <= sections):

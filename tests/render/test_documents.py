@@ -21,7 +21,7 @@ DOCUMENTS = sorted(path for path in ROOT.rglob("*.md") if not path.relative_to(R
 EACH = pytest.mark.parametrize("document", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
 PLACE = re.compile(r"((?:docs|tests|lab)/[\w/-]+\.(?:md|yaml))(?:,? \(?[\"']([^\"']+)[\"'])?")
 FUNCTION = re.compile(r"(?:^|[\s`])(k8s_\w+\.\w+)([^\n|#>;]*)")
-AGE = "age1" + "q" * 58  # in the place of a reader's own key
+AGE = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"  # in the place of a reader's own key
 ANYTHING = "…"  # for what a message fills in
 
 

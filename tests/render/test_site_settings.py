@@ -13,7 +13,7 @@ EVERYTHING = {
     "endpoint": {"managed": True, "address": "10.8.0.100"},
     "backups": {
         "schedule": "hourly",
-        "recipients": ["age1" + "q" * 58],
+        "recipients": ["age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"],
         "destination": "offsite:backups",
         "remotes": {"offsite": {"type": "local"}},
     },
