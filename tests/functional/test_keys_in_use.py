@@ -221,6 +221,7 @@ def test_controllers_decide_which_key_is_restored(cluster, minion, tmp_path):
     (cluster.root / "cluster.json").write_text(json.dumps({"state": "founded", "nodes": {"controller-1": "10.8.0.101"}}))
     master = minion(master=True)
     assert master.modules["k8s_archive.restore"](str(cluster.root), name, str(wrong))["retcode"] == 1
+    assert "in quotes" in master.modules["k8s_archive.restore"](str(cluster.root), 7)["error"]
     master.modules["k8s_archive.restore"](str(cluster.root), name, str(right))
     assert (cluster.root / name).read_text() == right.read_text()
 

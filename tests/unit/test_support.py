@@ -227,3 +227,4 @@ def test_path(site, runner, tmp_path):
     before = path.read_bytes()
     assert (runner.support(str(path))["retcode"], path.read_bytes()) == (1, before)
     assert Path(runner.support(str(tmp_path))["archive"]).parent == tmp_path
+    assert Path(runner.support(f"{tmp_path}/new/")["archive"]).parent == tmp_path / "new"
