@@ -20,6 +20,7 @@ from k8s_core.master.report import page, store, summary
 from k8s_core.master.report import plan as planned
 from k8s_core.master.runner import Runner
 from k8s_core.master.workflows import fleet as several
+from k8s_core.master.workflows import scheduled as unattended
 from k8s_core.model import arguments, request
 from k8s_core.model.arguments import (
     Address,
@@ -51,6 +52,15 @@ from k8s_core.system.pki.kubeconfig import EMERGENCY
 RUNNER = Runner("k8s_rollout", __opts__, __context__)
 Count = Annotated[int, arguments.integer(1, 1000)]
 Days = Annotated[int, arguments.integer(1, 30, "days")]  # nobody can revoke the certificate
+
+
+def _task(value: object) -> str:
+    if value not in ("renewal", "drill"):
+        raise ValueError("renewal or drill")
+    return str(value)
+
+
+Task = Annotated[str | None, _task]
 
 
 def _no_test_run(value: object) -> bool:
@@ -877,6 +887,36 @@ def report(
     """
     source = store.path_of(_record_dir(cluster, saltenv, pillarenv), record)
     return page.write(source, store.load(source), path)
+
+
+@RUNNER.command()
+def scheduled(
+    task: Task = None,
+    cluster: OptionalName = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Run a scheduled task now, as the timers of ``tools/configure-master`` do (docs/schedule.md).
+
+    task
+        ``renewal`` or ``drill`` (default: each task whose time has passed since it last succeeded).
+    cluster
+        Cluster name (default: all clusters, one after another).
+    test, saltenv, pillarenv
+        See ``deploy``.
+
+    Unlike ``renew``, it honours ``rollout:mode: manual``, never bootstraps a cluster, and waits for minions to reconnect. Status
+    and metrics report a failure until a later run succeeds. Exits with 1 if a run fails.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.scheduled renewal
+    """
+    return RUNNER.answer(unattended.run(task, *_prepare(Workflow.RENEW, cluster, None, test, saltenv, pillarenv)))
 
 
 def _run(workflow: Workflow, *common: Any, **values: Any) -> Record:

@@ -1,5 +1,6 @@
 """
-The members of etcd follow the declared controllers. ``k8s_component.running`` lets a member join.
+The members of etcd follow the declared controllers. ``k8s_component.running`` lets a member join. Its data are backed up
+on schedule.
 """
 
 from typing import Any
@@ -10,9 +11,12 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model.config.rows import Row
+from k8s_core.model.formats import rclone
+from k8s_core.node.backup import program
 from k8s_core.node.component import process
 from k8s_core.node.etcd import quota
 from k8s_core.node.rollout import defragmentation, departure
+from k8s_core.system import pillar, processes
 from k8s_core.system.loader import __opts__
 
 
@@ -162,3 +166,39 @@ def left(name: str, component: Row) -> dict[str, Any]:
     if change is None:
         return ret
     return ret | {"result": None if __opts__["test"] else True, "changes": {change.member: str(change)}, "comment": str(change)}
+
+
+def backup_program(name: str, recipients: list[str], destination: str = "") -> dict[str, Any]:
+    """
+    Ensure that kubernetes-backup.service has its program, that systemd has read the unit, and that age and rclone are usable.
+
+    name
+        The configuration's ``conf_dir``.
+    recipients, destination
+        As in the configuration's ``backups``.
+
+    .. code-block:: yaml
+
+        The program of scheduled backups is installed:
+          k8s_etcd.backup_program:
+            - name: /var/lib/kubernetes
+            - recipients: {{ cfg.backups.recipients | json }}
+    """
+    ret: dict[str, Any] = {"name": name, "result": True, "changes": {}, "comment": "The program of backups is up to date."}
+    try:
+        contents, reload = program.outdated(name, __opts__.get("file_client") == "local"), program.needs_reload()
+        changes = {**dict.fromkeys(contents, "written"), **({program.SERVICE: "reloaded"} if reload else {})}
+        if __opts__["test"]:  # the packages may not be installed yet
+            return (
+                ret | {"result": None, "changes": changes, "comment": "The program of backups would be updated."}
+                if changes
+                else ret
+            )
+        program.check_tools(recipients, destination, rclone.config(pillar.remotes()))
+        if contents:
+            program.install(name, contents)
+        if reload:
+            processes.systemctl("daemon-reload")
+    except (CommandExecutionError, OSError) as exc:
+        return ret | {"result": False, "comment": str(exc)}
+    return ret | {"changes": changes, "comment": "The program of backups was updated."} if changes else ret

@@ -1,5 +1,5 @@
 #!jinja|yaml
-{# The scheduled backups of this node: a script and a timer of systemd, which need neither master nor minion. #}
+{# The scheduled backups of this node: a program and a timer of systemd, which need neither master nor minion. #}
 {% from "kubernetes_controller/map.jinja" import cfg, quoted, unready with context %}
 {% if not cfg %}
 {{ unready }}
@@ -22,25 +22,30 @@ include:
     - makedirs: True
     - show_changes: False
     - contents: {{ quoted(text) }}
+    - require_in:
+      - k8s_etcd: The program of scheduled backups is installed
+{% if path.endswith(timer) %}
     - watch_in:
       - service: Backups are taken on schedule
+{% endif %}
 {% endfor %}
 
-{{ quoted(cfg.conf_dir ~ "/backup.sh is the formula's") }}:
-  file.managed:
-    - name: {{ quoted(cfg.conf_dir ~ "/backup.sh") }}
-    - source: salt://kubernetes_controller/files/backup.sh
-    - mode: "0600"
-    - makedirs: True
-    - require_in:
-      - service: Backups are taken on schedule
+The program of scheduled backups is installed:
+  k8s_etcd.backup_program:
+    - name: {{ quoted(cfg.conf_dir) }}
+    - recipients: {{ quoted(cfg.backups.recipients) }}
+    - destination: {{ quoted(cfg.backups.destination) }}
+{% if lacks_package %}
+    - require:
+      - sls: kubernetes_controller.prepare
+{% endif %}
 
 {% if cfg.backups.destination %}
 The destination of backups is configured:
   k8s_rclone.configured:
     - name: {{ quoted(cfg.conf_dir ~ "/backup-rclone.conf") }}
     - require:
-      - file: {{ quoted(cfg.conf_dir ~ "/backup.sh is the formula's") }}
+      - file: {{ quoted(cfg.conf_dir ~ "/backup.json is as declared") }}
     - require_in:
       - service: Backups are taken on schedule
 {% else %}
@@ -53,10 +58,8 @@ Backups are taken on schedule:
   service.running:
     - name: {{ timer }}
     - enable: True
-{% if lacks_package %}
     - require:
-      - sls: kubernetes_controller.prepare
-{% endif %}
+      - k8s_etcd: The program of scheduled backups is installed
 {% elif salt["file.file_exists"]("/etc/systemd/system/" ~ timer) %}
 {% from "kubernetes_controller/macros.jinja" import no_backups %}
 {{ no_backups(cfg) }}

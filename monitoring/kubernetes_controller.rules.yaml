@@ -5,7 +5,7 @@ groups:
   - name: kubernetes_controller
     rules:
       - alert: ControllerCheckFails
-        expr: kubernetes_controller_healthy{check!~"certificates of .*"} == 0
+        expr: kubernetes_controller_healthy{check!~"certificates of .*|last (renewal|upload|drill|.* attempt)"} == 0
         for: 3m
         labels: {severity: page}
         annotations:
@@ -85,6 +85,22 @@ groups:
         annotations:
           summary: no backup of the last nine days has passed a drill
           run: salt-run k8s_rollout.drill identity=FILE
+
+      - alert: ControllerTaskOverdue
+        expr: time() > kubernetes_controller_task_due_timestamp_seconds
+        for: 5m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }}: the scheduled {{ $labels.task }} is overdue"
+          run: salt-run k8s_rollout.status
+
+      - alert: ControllerTaskFailed
+        expr: kubernetes_controller_task_failed == 1
+        for: 20m # another controller repeats a backup after 15 minutes
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.instance }}: the last scheduled {{ $labels.task }} failed or timed out"
+          run: salt-run k8s_rollout.status
 
       - alert: ControllerDiskFillsUp
         expr: kubernetes_controller_free_bytes < 2 ^ 30

@@ -1,16 +1,22 @@
-"""Add the formula to a salt-master: one file in master.d, and the formula's directories. The master keeps its own settings."""
+"""
+Add the formula to a salt-master: one file in master.d, and the formula's directories. The master keeps its own settings.
+On request, it also schedules renewals and drills.
+"""
 
 import argparse
 import copy
 import fnmatch
 import glob
+import importlib
 import logging
 import os
 import pwd
+import re
+import shutil
 import subprocess
 import sys
 import tempfile
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from pathlib import Path
 from typing import Any
 
@@ -24,6 +30,7 @@ TRANSFERS = f"{HOME}/.transfers"  # a file root that the master can write to, fo
 DIRECTORIES = (HOME, f"{HOME}/pki", f"{HOME}/backups", TRANSFERS, "/var/log/kubernetes_controller")
 FILE = "zz_kubernetes_controller.conf"  # sorts last, so that the master's own entries come first
 DEFAULTS = "kubernetes_controller/defaults.yaml"
+SYSTEMD = "/run/systemd/system"
 HEADER = """\
 # Written by tools/configure-master of kubernetes_controller, which replaces this file when it runs again.
 # Salt joins the lists of all files in this directory, but they hide those of its main file and its defaults. So this file
@@ -42,6 +49,8 @@ class Master:
 
     def __init__(self, directory: Path) -> None:
         self.main = directory / "master"
+        if not directory.is_dir():
+            raise Refused(f"--config-dir: no salt-master is configured in {directory}: there is no such directory.")
         self._main_settings = salt.config.load_config(str(self.main), env_var="", default_path="")
         self._pattern = f"{directory / str(self._main_settings.get('default_include', 'master.d/*.conf'))}"
         self.file = Path(self._pattern).with_name(FILE)
@@ -159,12 +168,7 @@ def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool)
     for key in ("file_roots", "pillar_roots"):
         if not isinstance(site.get(key) or {}, Mapping):
             raise Refused(f"{key}: the master's setting must be a dictionary of environments, such as base.")
-    try:
-        user = pwd.getpwnam(site.get("user", "root"))
-    except KeyError:
-        raise Refused(f"user: the master's user, {site['user']}, does not exist.") from None
-    if os.geteuid() and not dry_run:
-        raise Refused("Run this as root.")
+    user = account(site, dry_run)
     defaults = formula_root() / DEFAULTS
     if not gitfs and not os.geteuid() and not can_read(user, defaults):
         raise Refused(f"The user {user.pw_name} cannot read {defaults}. Run `chmod -R a+rX {formula_root()}`, or move it.")
@@ -190,6 +194,54 @@ def configure(master: Master, gitfs: str | None, ref: str | None, dry_run: bool)
         print("Restart the master: systemctl restart salt-master")
 
 
+def account(site: Settings, dry_run: bool) -> pwd.struct_passwd:
+    """Return the master's user, if this process may configure its master."""
+    name = site.get("user", "root")
+    if not name or not isinstance(name, str):
+        raise Refused("user: the master's setting must be the name of an account, such as salt. Set it, or remove the line.")
+    try:
+        user = pwd.getpwnam(name)
+    except KeyError:
+        raise Refused(f"user: the master's user, {name}, does not exist.") from None
+    if os.geteuid() and not dry_run:
+        raise Refused("Run this as root.")
+    return user
+
+
+def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
+    """Check the options now, and return an iterator that sets up the timers and yields what it does."""
+    sys.path.insert(0, str(formula_root() / "_utils"))
+    timers, schedules = (importlib.import_module(f"k8s_core.{name}") for name in ("master.timers", "system.schedules"))
+    site, wanted = master.settings({}), {"renewal": options.renewal, "drill": options.drill}
+    user = account(site, options.dry_run)
+    for name, value in wanted.items():
+        try:
+            wanted[name] = value if value in (None, timers.OFF) else schedules.check(value)
+        except ValueError as exc:
+            raise Refused(f"--{name}: {exc}.") from None
+    if options.identity and (not os.path.isfile(options.identity) or not os.geteuid() and not can_read(user, options.identity)):
+        raise Refused(f"--identity: expected the path of a file that the user {user.pw_name} can read.")  # it may be the key
+    if options.timeout is not None and options.timeout < 1:
+        raise Refused("--timeout: expected a number of seconds, at least 1.")
+    identity = options.identity and os.path.abspath(options.identity)
+    declared = timers.settings(str(master.main.parent), wanted, identity, options.timeout)
+    if "drill" in declared and "identity" not in declared:
+        raise Refused("--drill needs --identity FILE, the private key of the backups.")
+    if not (salt_run := shutil.which("salt-run")) or not os.path.isdir(SYSTEMD):
+        raise Refused("Scheduled tasks need salt-run in PATH, and a master that systemd runs.")
+
+    def lines() -> Iterator[str]:
+        yield from timers.install(str(master.main.parent), declared, salt_run, options.dry_run)
+        for name in wanted:
+            yield f"The {name} is scheduled: {declared[name]['schedule']}" if name in declared else f"No {name} is scheduled."
+        yield "The controllers' metrics know of this after the next `salt-run k8s_rollout.deploy`, renewal or drill."
+        for name, job in (site.get("schedule") or {}).items():
+            if re.search(r"k8s_rollout\.(drill|renew)|orchestrate\.(drill|renew)", str(job)):
+                yield f"Remove {name!r} from the master's own schedule. With `days` or `hours`, Salt never starts it."
+
+    return lines()
+
+
 def can_read(user: pwd.struct_passwd, path: Path) -> bool:
     groups = os.getgrouplist(user.pw_name, user.pw_gid)
     test = subprocess.run(["/usr/bin/test", "-r", path], user=user.pw_uid, group=user.pw_gid, extra_groups=groups, check=False)  # noqa: S603
@@ -213,12 +265,25 @@ def main() -> int:
     parser.add_argument("--ref", help="with --gitfs: the tag or commit to serve")
     parser.add_argument("--dry-run", action="store_true", help="only show what would change")
     parser.add_argument("--config-dir", type=Path, default=Path("/etc/salt"), help="default: %(default)s")
+    group = parser.add_argument_group("scheduled tasks", "An option that is left out keeps its value. See docs/schedule.md.")
+    group.add_argument(
+        "--renewal", metavar="WHEN", help="renew certificates then, as systemd's OnCalendar, such as 03:00; or off"
+    )
+    group.add_argument("--drill", metavar="WHEN", help="prove the newest backup then; or off")
+    group.add_argument("--identity", metavar="FILE", help="with --drill: the file with the private key of the backups")
+    group.add_argument("--timeout", metavar="SECONDS", type=int, help="stop a task that takes longer (at first: 7200)")
     options = parser.parse_args()
     if bool(options.gitfs) != bool(options.ref):
         parser.error("give both --gitfs and --ref, or neither")
     try:
-        configure(Master(options.config_dir.absolute()), options.gitfs, options.ref, options.dry_run)
-    except (Refused, OSError, salt.exceptions.SaltConfigurationError) as exc:
+        master = Master(options.config_dir.absolute())
+        is_scheduling = any(value is not None for value in (options.renewal, options.drill, options.identity, options.timeout))
+        scheduling = schedule(master, options) if is_scheduling else ()
+        if not (is_scheduling and master.file.exists()) or options.gitfs:  # or a schedule would end the use of gitfs
+            configure(master, options.gitfs, options.ref, options.dry_run)
+        for line in scheduling:
+            print(line)
+    except (Refused, OSError, salt.exceptions.SaltException) as exc:
         print(f"configure-master: {exc}", file=sys.stderr)
         return 1
     return 0

@@ -13,9 +13,10 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import ConfigError
 from k8s_core.master.backup import restoring
 from k8s_core.master.step import Run, Stopped
+from k8s_core.model.causes import Cause
 from k8s_core.model.config import schedule
 from k8s_core.model.request import Request, Workflow
-from k8s_core.node.backup import objects, scheduled
+from k8s_core.node.backup import objects, records, scheduled
 from k8s_core.node.component import metrics
 
 NAME, HOUR = "20261217T201500Z", 3600
@@ -29,29 +30,6 @@ REMOTES = {"store": {"type": "s3", "secret_access_key": "hunter2", "env_auth": F
 def test_a_recipient_that_is_no_public_key_is_refused(resolve):
     with pytest.raises(Exception, match="backups:recipients: .* is not a public key of age"):
         resolve({"backups": {"recipients": ["operator@example.org"]}})
-
-
-@pytest.mark.parametrize(
-    ("age_h", "scheduled_h", "ok"), [(2, 500, True), (27, 500, False), (None, 3, True), (None, 27, False), (27, 3, True)]
-)
-def test_health_knows_the_age_of_the_last_backup(age_h, scheduled_h, ok):
-    now = time.time()
-    found = {} if age_h is None else {"at": now - age_h * HOUR, "node": "controller-2", "file": "/b/etcd.db.gz"}
-    good, said = scheduled.assess(found, now - scheduled_h * HOUR, now, 26)
-    assert good is ok
-    assert said.startswith("none was taken yet" if age_h is None else f"{age_h}.0 h old: /b/etcd.db.gz on controller-2")
-    assert ("max_age_h" in said) is not ok
-
-
-@pytest.mark.parametrize("scheduled_h", [3, 27])
-def test_a_backup_of_a_wrong_clock_is_none(scheduled_h):
-    now = time.time()
-    found = {"at": now + 72 * HOUR, "node": "controller-2", "file": "/b/etcd.db.gz"}
-    good, said = scheduled.assess(found, now - scheduled_h * HOUR, now, 26)
-    assert good is (scheduled_h < 26)
-    assert "Check the clock of controller-2" in said
-    assert scheduled.assess({**found, "at": now + 2}, now - scheduled_h * HOUR, now, 26)[0]
-    assert not scheduled.assess({}, now + 72 * HOUR, now, 26)[0]
 
 
 @pytest.mark.parametrize(
@@ -88,6 +66,7 @@ def test_config_has_no_credentials(resolve, minion):
 def test_rclone_configured(node, declared, apply, testmode, tmp_path, before):
     node.reset({"kubernetes_controller": {**declared, "backups": {"remotes": REMOTES}}})
     path, text = tmp_path / "rclone.conf", "[store]\ntype = s3\nsecret_access_key = hunter2\nenv_auth = false\npem = a\\nb\n"
+    text += "no_check_bucket = true\n"
     if before:
         path.write_text(text if before == "readable" else "[old]\n")
         path.chmod(0o644 if before == "readable" else 0o600)
@@ -106,71 +85,143 @@ def test_rclone_config_cannot_be_written(node, declared, tmp_path):
 
 @pytest.fixture
 def controller(node, resolve, disk, tmp_path, monkeypatch):
-    """A controller whose schedule is 100 hours old. ``values`` is its etcd."""
+    """A controller whose daily schedule is 100 hours old. ``values`` is its etcd, by what follows the prefix of a key."""
     monkeypatch.setattr(schedule, "UNIT", str(tmp_path / "backup"))
-    (tmp_path / "backup.timer").touch()
-    os.utime(tmp_path / "backup.timer", (time.time() - 100 * HOUR,) * 2)
-    values = {}
-    get = node.fake("node.etcd.etcdctl.get", return_value=values)
-    node.fake("node.etcd.etcdctl.put", side_effect=lambda _, key, value: values.update({key: value}))
+    monkeypatch.setattr(scheduled, "__opts__", {"file_client": "remote"})
+    (tmp_path / "lib/kubernetes").mkdir(parents=True)
+    for path in (tmp_path / "backup.timer", tmp_path / "lib/kubernetes" / schedule.SETTINGS):
+        path.touch()
+        os.utime(path, (time.time() - 100 * HOUR,) * 2)
+    values, prefix = {}, "/kubernetes_controller/backup"
+
+    def ask(row, arguments, servers=()):
+        if arguments[0] == "put":
+            values[arguments[1].removeprefix(prefix)] = arguments[2]
+        pairs = [[base64.b64encode(text.encode()).decode() for text in (prefix + key, value)] for key, value in values.items()]
+        return json.dumps({"kvs": [{"key": key, "value": value} for key, value in pairs]})
 
     def configure(**settings):
-        return resolve(disk, {"backups": {"schedule": "02:00", "directory": str(tmp_path), **settings}})
+        return resolve(disk, {"backups": {"schedule": "02:00", "directory": str(tmp_path / "kept"), **settings}})
 
-    return SimpleNamespace(config=configure, values=values, get=get, key=schedule.key(configure()["rollout"]["turn"]["key"]))
+    def record(key, age_h, file=f"/b/kubernetes-{NAME}.tar.age", **fields):
+        values[key] = json.dumps({"at": time.time() - age_h * HOUR, "node": "controller-2", "file": file, **fields})
+
+    def causes(**settings):
+        return {name: check.finding and check.finding.cause for name, check in scheduled.checks(configure(**settings)).items()}
+
+    fake = node.fake("node.backup.records._ask", side_effect=ask)
+    return SimpleNamespace(config=configure, values=values, ask=fake, record=record, causes=causes)
+
+
+@pytest.mark.parametrize(
+    ("age_h", "scheduled_h", "settings", "ok"),
+    [
+        (1, 500, {}, True),
+        (27, 500, {}, False),
+        (None, 1, {}, True),
+        (None, 27, {}, False),
+        (27, 1, {}, True),
+        (3, 500, {"schedule": "hourly"}, False),
+        (100, 500, {"schedule": "2099-01-01"}, True),
+        (100, 500, {"max_age_h": 101}, True),
+        (3, 500, {"schedule": "2099-01-01", "max_age_h": 2}, False),
+        (-72, 1, {}, True),  # a wrong clock
+        (-72, 27, {}, False),
+        (None, -72, {}, False),
+    ],
+)
+def test_health_knows_the_age_of_the_last_backup(controller, tmp_path, age_h, scheduled_h, settings, ok):
+    os.utime(tmp_path / "backup.timer", (time.time() - scheduled_h * HOUR,) * 2)
+    if age_h:
+        controller.record(records.TAKEN, age_h)
+    message, finding = scheduled.checks(controller.config(**settings))["last backup"]
+    assert (finding and finding.cause) == (None if ok else Cause.BACKUP)
+    assert ("none was taken yet" if not age_h else "clock of controller-2" if age_h < 0 else f"{age_h}.0 h old: /b/") in message
 
 
 @pytest.mark.parametrize(("proven_h", "limit_h", "ok"), [(None, 0, True), (None, 50, False), (49, 50, True), (51, 50, False)])
 def test_health_of_proven_backup(controller, proven_h, limit_h, ok):
-    config = controller.config(recipients=[RECIPIENT], max_proven_age_h=limit_h)
-    controller.values[controller.key] = json.dumps({"at": time.time(), "file": f"/b/kubernetes-{NAME}.tar.age"})
+    controller.record(records.TAKEN, 0)
     if proven_h:
-        scheduled.record_proof(config, f"kubernetes-{NAME}.tar.age", time.time() - proven_h * HOUR, "now")
-    checks = scheduled.checks(config)
-    assert (checks["last backup"][0], checks["last proven backup"][0]) == (True, ok)
-    assert "no keys" not in checks["last backup"][1]
-    assert ("max_proven_age_h" in checks["last proven backup"][1]) is not ok
+        scheduled.record_proof(controller.config(), f"kubernetes-{NAME}.tar.age", time.time() - proven_h * HOUR, "now")
+    causes = controller.causes(recipients=[RECIPIENT], max_proven_age_h=limit_h)
+    assert causes == {"last backup": None, "last proven backup": None if ok else Cause.BACKUP_UNPROVEN}
 
 
-def test_health_lines(controller):
-    controller.values[controller.key] = json.dumps({"at": time.time(), "file": f"/b/etcd-{NAME}.db.gz.age"})
-    assert scheduled.checks(controller.config(schedule="")) == {}
-    assert [*scheduled.checks(controller.config())] == ["last backup"]
-    assert "no keys" in scheduled.checks(controller.config(recipients=[RECIPIENT]))["last backup"][1]
-    for garbage in ("{", "[]", '{"at": "now"}'):
-        controller.values[controller.key] = garbage
-        assert not scheduled.checks(controller.config())["last backup"][0]
-    controller.get.side_effect = CommandExecutionError("timeout")
-    assert not scheduled.checks(controller.config())["last backup"][0]
+def test_backup_without_keys_is_unhealthy_with_recipients(controller):
+    controller.record(records.TAKEN, 0, f"/b/etcd-{NAME}.db.gz.age")
+    assert controller.causes() == {"last backup": None}
+    assert controller.causes(recipients=[RECIPIENT])["last backup"] == Cause.BACKUP_FAILED
+
+
+def test_garbage_or_silence_of_etcd_is_no_backup(controller):
+    assert controller.causes(schedule="") == {}
+    for garbage in ("{", "[]", '{"at": "now"}', '{"at": 1e99}', '{"renewal": {"due": "x", "schedule": 1}, "drill": 1}'):
+        controller.values |= dict.fromkeys([records.TAKEN, records.FAILED, records.MASTER], garbage)
+        assert controller.causes() == {"last backup": Cause.BACKUP}
+    controller.ask.side_effect = CommandExecutionError("timeout")
+    assert (controller.causes(), controller.causes(schedule="")) == ({"last backup": Cause.BACKUP}, {})
+
+
+def test_failure_shows_until_a_backup_succeeds(controller):
+    controller.record(records.TAKEN, 1)
+    controller.record(records.FAILED, 0.5, node="controller-3", error="Timed out.")
+    problem = scheduled.checks(controller.config())["last backup attempt"].finding.problem("controller-1")
+    assert (problem["cause"], problem["next"].split()[1]) == (Cause.BACKUP_FAILED, "controller-3")
+    assert problem["message"].endswith("Timed out.")
+    controller.record(records.TAKEN, 0)
+    assert controller.causes() == {"last backup": None}
+
+
+@pytest.mark.parametrize(("age_h", "place", "cause"), [(1, "/mnt", None), (27, "/mnt", Cause.UPLOAD), (1, "/old", Cause.UPLOAD)])
+def test_destination_has_its_own_age(controller, age_h, place, cause):
+    controller.record(records.TAKEN, 0)
+    controller.record(records.UPLOADED, age_h, destination=place)
+    assert controller.causes(recipients=[RECIPIENT], destination="/mnt")["last upload"] == cause
+
+
+def test_controllers_notice_a_silent_master(controller):
+    now = time.time()
+    states = {"renewal": {"schedule": "daily", "due": now - 1}, "drill": {"schedule": "daily", "due": now + HOUR, "timeout": 1}}
+    scheduled.record_master(controller.config(), states)
+    assert controller.causes(schedule="") == {
+        "last renewal": Cause.RENEWAL,
+        "last drill": None,
+        "last drill attempt": Cause.DRILL_FAILED,
+    }
 
 
 def test_older_proof_does_not_replace_newer(controller, tmp_path):
     config, file = controller.config(), f"kubernetes-{NAME}.tar.age"
-    (tmp_path / file).touch()
+    (tmp_path / "kept").mkdir()
+    (tmp_path / "kept" / file).touch()
     scheduled.record_proof(config, file, 2000, "2026-12-18T00:00:00Z")
     scheduled.record_proof(config, "kubernetes-20260101T000000Z.tar.age", 1000, "2026-12-19T00:00:00Z")
-    assert scheduled.last(config)[1] == {"at": 2000, "file": file}
-    assert [path.read_text() for path in tmp_path.glob("*.proven")] == ["2026-12-18T00:00:00Z\n"]
+    assert scheduled.read(config)[records.PROVEN] == {"at": 2000, "file": file}
+    assert [path.read_text() for path in tmp_path.glob("kept/*.proven")] == ["2026-12-18T00:00:00Z\n"]
 
 
 @pytest.mark.parametrize(("recipients", "proven", "expected"), [([], 0, None), ([RECIPIENT], 0, 0), ([], 1000, 1000)])
 def test_backup_metrics(node, controller, recipients, proven, expected):
-    controller.values[controller.key] = '{"at": 2000}'
-    controller.values[controller.key + scheduled.PROVEN] = json.dumps({"at": proven}) if proven else ""
+    controller.values |= {records.TAKEN: '{"at": 2000}', records.PROVEN: json.dumps({"at": proven}) if proven else ""}
+    controller.values[records.MASTER] = '{"renewal": {"schedule": "daily", "succeeded": 5, "due": 9, "failed": 7}}'
     node.fake("system.pillar.refresh")
     node.fake("system.pillar.valid", return_value=controller.config(recipients=recipients))
     node.fake("node.component.health.answers", return_value={})
     node.fake("node.component.metrics._of_generations", return_value=[])
     node.fake("system.pki.expiry.expiry", return_value={})
-    values = {metric.name: metric.value for metric in metrics._collected()}
-    assert (values["backup_timestamp_seconds"], values.get("proven_backup_timestamp_seconds")) == (2000, expected)
+    values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected()}
+    assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
+    names = ("task_success_timestamp_seconds", "task_due_timestamp_seconds", "task_failed")
+    assert [values[name, "renewal"] for name in names] == [5, 9, True]
+    assert (values[names[0], "backup"], values[names[2], "backup"]) == (2000, False)
 
 
-def test_every_word_of_a_command_reaches_the_shell(resolve):
-    command = "echo \"100%\" \\\n  '$1'"
-    text = resolve({"backups": {"schedule": "02:00", "command": command}})["scheduled"][f"{schedule.UNIT}.service"]
-    (line,) = [line for line in text.splitlines() if "COMMAND=" in line]
-    assert json.loads(line.removeprefix("Environment=")) == f"COMMAND={command}".replace("%", "%%")
+@pytest.mark.parametrize("change", [{"keep": 3}, {"command": "true"}, {"directory": "/b"}, {"destination": "/mnt"}], ids=str)
+def test_setting_needs_no_reload_of_systemd(resolve, change):
+    settings = {"schedule": "02:00", "recipients": [RECIPIENT]}
+    before, after = (resolve({"backups": settings | layer})["scheduled"] for layer in ({}, change))
+    assert [os.path.basename(path) for path in after if after[path] != before[path]] == [schedule.SETTINGS]
 
 
 # -- restores ---------------------------------------------------------------------------------------------------------

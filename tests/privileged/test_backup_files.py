@@ -1,4 +1,4 @@
-"""The files of backups: what is read and refused, whose keys count, what the timer writes, and what expires."""
+"""The files of backups: what is read and refused, whose keys count, and what the timer writes."""
 
 import bz2
 import gzip
@@ -8,39 +8,35 @@ import json
 import lzma
 import os
 import random
+import re
+import signal
 import struct
 import subprocess
 import tarfile
+import tempfile
+import time
 import zipfile
 from pathlib import Path
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.backup import archives, catalog, keys, making, part, reading, signing
-from k8s_core.master.backup.destination import Destination
+from k8s_core.master.backup import catalog, keys, part, reading, signing
 from k8s_core.master.step import Run
 from k8s_core.model import backup
 from k8s_core.model.config import schedule
 from k8s_core.model.request import Request, Workflow
-from k8s_core.node.backup import scheduled
+from k8s_core.node.backup import part as node_part
+from k8s_core.node.backup import program, records, timer
+from k8s_core.system import archives, backups
+from k8s_core.system.pki import fingerprints
 
 PAGE, PAGES = 4096, 20
 PKI = {"authorities/kubernetes-ca.key": b"secret CA", "shared/encryption-key1": b"secret key"}
 PLANTED = {"pki/authorities/kubernetes-ca.key": b"planted", "pki/shared/planted": b"planted", "pillar.sls": b"planted"}
-MEMBER = """\
-#!/bin/sh
-# A member of etcd for one caller: its keys are files.
-here=$(dirname "$0")
-case " $* " in
-  *" get "*) cat "$here/told" 2>/dev/null ;;
-  *" endpoint status "*) echo '[{"Status":{"dbSize":4096}}]' ;;
-  *" snapshot save "*) [ ! -e "$here/down" ] && cat "$here/data" > "${5:-$4}" && echo "$ETCDCTL_ENDPOINTS" > "$here/asked" ;;
-  *" put "*) for told; do :; done; echo "$told" > "$here/told" ;;
-esac
-"""
 
 
 def database(pages):
@@ -310,6 +306,32 @@ def test_unsigned_set_counts_only_from_the_operator(read, identity, tmp_path):
     assert not read(identity.encrypt(OLD_SET), signers=[signing.UNSIGNED]).distrust
 
 
+@pytest.mark.parametrize(
+    ("place", "with_identity", "trusted"), [("sets", False, True), ("sets", True, False), ("shared", False, False)]
+)
+@pytest.mark.parametrize("by", ["name", "path"])
+def test_unsigned_set_counts_alike_by_name_and_by_path(resolve, identity, tmp_path, place, with_identity, trusted, by):
+    settings = {"sets": f"{tmp_path}/sets", "destination": f"{tmp_path}/shared", "recipients": [identity.recipient]}
+    config, name = (
+        resolve({"backups": settings, "pki": {"directory": f"{tmp_path}/pki"}}, node=None),
+        "kubernetes-20261217T020000Z",
+    )
+    (tmp_path / place).mkdir()
+    (tmp_path / place / f"{name}.tar").write_bytes(OLD_SET)
+    request = Request(Workflow.RESTORE, identity=identity.path * with_identity)
+    run = Run(request, config, SimpleNamespace(declared=lambda *_: {}), None)
+    contents = catalog.open_backup(run, name if by == "name" else f"{tmp_path}/{place}/{name}.tar")
+    assert (not contents.distrust, "2026-12-17" in contents.taken) == (trusted, trusted)
+
+
+@pytest.mark.parametrize("signed", [{}, {"made": "2026-01-01"}], ids=["timer", "master"])
+def test_date_is_a_signed_one(read, pack, master, monkeypatch, signed):
+    monkeypatch.setattr(part.clock, "timestamp", lambda _: "2026-01-01T00:00:00Z")
+    members = {path: file.data for path, file in part.seal(master.config, master.part, signed).items()}
+    contents = read(pack({**members, "facts.json": b'{"made": "2026-12-27"}'}), signers=[master.signer])
+    assert ("2026-01-01" in contents.taken, "2026-12-27" in contents.taken) == (True, False)
+
+
 def test_snapshot_gives_no_keys(read, empty_pki):
     for contents in (None, read(SNAPSHOT)):
         with pytest.raises(FormulaError, match="k8s_rollout.deploy"):
@@ -368,193 +390,164 @@ def test_collect(resolve, declared, master):
 
 
 def test_controller_reports_digest(master, tmp_path):
-    config, path = {"conf_dir": str(tmp_path)}, tmp_path / schedule.KEYS
-    assert scheduled.keys_digest(config) == ""
+    config, path = str(tmp_path), tmp_path / schedule.KEYS
+    assert node_part.digest(config) == ""
     path.write_bytes(master.archive)
-    assert scheduled.keys_digest(config) == master.part.digest(master.config)
+    assert node_part.digest(config) == master.part.digest(master.config)
     assert b"secret" not in master.archive
     path.write_bytes(master.archive.replace(b"X25519", b"X25518"))
-    assert scheduled.keys_digest(config) == ""
+    assert node_part.digest(config) == ""
 
 
 # -- the timer --------------------------------------------------------------------------------------------------------
 
 
 @pytest.fixture
-def take(resolve, disk, tmp_path):
-    """Return a function: run the scheduled backup as a controller's unit does, and return the finished process."""
-    tools = tmp_path / "opt/etcd/3.7.3/bin"
-    tools.mkdir(parents=True)
-    (tools / "etcdctl").write_text(MEMBER)
-    (tools / "etcdutl").write_text('#!/bin/sh\necho \'{"hash":1,"revision":7,"totalKey":5,"totalSize":4096}\'\n')
-    for path in tools.iterdir():
-        path.chmod(0o755)
-    (tools / "data").write_bytes(SNAPSHOT)
-    tools.chmod(0o777)  # they run as nobody, and write down here what they are told
-    start = tmp_path / "lib/kubernetes/live/start"
-    start.parent.mkdir(parents=True)
-    servers = "https://10.8.0.102:2379,https://10.8.0.101:2379"
-    start.write_text(
-        f"#!/bin/sh\nexec /opt/1.37.2/bin/kube-apiserver \\\n  --etcd-cafile=/ca \\\n  --etcd-servers={servers} \\\n  --v=1\n"
-    )
+def take(node, resolve, disk, tmp_path, monkeypatch):
+    """Return a function: run a controller's scheduled backup, and return its exit status. ``etcd`` has the records."""
+    etcd, in_use, facts = {}, {"encryption": {}, "trusted": {}}, {"cluster": "aa", "etcd_cluster": "e1", "quorum": True}
 
-    def run(node="controller-1", **declared):
-        settings = {"schedule": "02:00", "directory": str(tmp_path / "backups"), **declared}
-        cfg = resolve(disk, {"backups": settings}, node=node)
-        recipients, service, _ = cfg["scheduled"]
-        Path(recipients).write_text(cfg["scheduled"][recipients])
-        lines = [line for line in cfg["scheduled"][service].splitlines() if line.startswith("Environment=")]
-        told = dict(json.loads(line.removeprefix("Environment=")).replace("%%", "%").split("=", 1) for line in lines)
-        script = Path(__file__).parents[2] / "kubernetes_controller/files/backup.sh"
-        words = {**told, "TOOLS": str(tools), "DELAY_S": "0", "PATH": os.environ["PATH"]}
-        return subprocess.run(["sh", script], env=words, capture_output=True, text=True, check=False)
+    def save(row, path, sources):
+        Path(path).write_bytes(SNAPSHOT)
+        return {"revision": 7, "totalKey": 5, **facts}
 
-    run.tools, run.kept, run.conf_dir = tools, tmp_path / "backups", start.parents[1]
+    node.fake("node.backup.source.members", return_value=[backup.Member("url", True, 7, "aa", "e1")])
+    node.fake("node.backup.records.read", side_effect=lambda _: {records.TAKEN: {}, **etcd})
+    node.fake("node.backup.records.write", side_effect=lambda _, name, entry, servers: etcd.update({name: entry}))
+    node.fake("node.rollout.keys.in_use", return_value=in_use)
+    monkeypatch.setattr(schedule, "DELAY_S", 4)
+    monkeypatch.setattr(timer, "time", SimpleNamespace(time=time.time, monotonic=time.monotonic, sleep=lambda _: None))
+    monkeypatch.setattr(tempfile, "tempdir", None)
+
+    def run(minion="controller-1", masterless=False, **declared):
+        cfg = resolve(disk, {"backups": {"schedule": "02:00", "directory": str(run.kept), **declared}}, node=minion)
+        path = run.conf_dir / schedule.SETTINGS
+        path.write_text(cfg["scheduled"][str(path)])
+        return timer.main(str(run.conf_dir), masterless)
+
+    run.save = node.fake("node.backup.source.save", side_effect=save)
+    run.etcd, run.in_use, run.facts = etcd, in_use, facts
+    run.kept, run.conf_dir, run.destination = tmp_path / "backups", tmp_path / "lib/kubernetes", tmp_path / "destination"
+    run.conf_dir.mkdir(parents=True)
+    run.destination.mkdir()
     return run
 
 
-def test_the_first_controller_takes_the_backup_and_the_others_see_it(take):
-    done = take(command='test -s "$1" && echo "$1" 50% > ' + str(take.tools / "copied"))
-    assert done.returncode == 0, done.stderr
+def test_first_controller_takes_the_backup_and_the_others_see_it(take, tmp_path):
+    assert take(command=f'test -s "$1" && \\\n  echo "$1" 50% > {tmp_path}/copied') == 0
     (kept,) = take.kept.glob("*.gz")
-    assert kept.stat().st_mode & 0o777 == 0o600
-    assert take.kept.stat().st_mode & 0o777 == 0o700
+    assert (kept.stat().st_mode & 0o777, take.kept.stat().st_mode & 0o777) == (0o600, 0o700)
     assert gzip.decompress(kept.read_bytes()) == SNAPSHOT
-    assert (take.tools / "copied").read_text() == f"{kept} 50%\n"
-    assert (take.tools / "asked").read_text().strip() == "https://10.8.0.101:2379", "not the member of this node"
-    told = json.loads((take.tools / "told").read_text())
-    assert (told["node"], told["file"], told["keys"]) == ("controller-1", str(kept), 5)
-    second = take("controller-2")
-    assert second.returncode == 0
-    assert "another controller has taken" in second.stderr
+    assert (tmp_path / "copied").read_text() == f"{kept} 50%\n"
+    taken = take.etcd[records.TAKEN]
+    assert (taken["node"], taken["file"], taken["keys"]) == ("controller-1", str(kept), 5)
+    taken["at"] = time.time()
+    assert take("controller-2") == 0
     assert len(list(take.kept.glob("*.gz"))) == 1
 
 
-@pytest.mark.parametrize("at", ["4102444800", "99999999999999999999999"])
-def test_a_backup_of_a_wrong_clock_does_not_end_all_others(take, at):
-    (take.tools / "told").write_text(f'{{"at": {at}, "node": "controller-2"}}')
-    (take.tools / "told").chmod(0o666)
-    done = take()
-    assert done.returncode == 0
-    assert "another controller" not in done.stderr
-    assert json.loads((take.tools / "told").read_text())["node"] == "controller-1"
-
-
-def test_a_backup_whose_copy_failed_does_not_count_and_the_next_controller_takes_it(take):
-    failed = take(command="exit 3")
-    assert failed.returncode == 1
-    assert "kubernetes_controller:backups:command failed with status 3" in failed.stderr
-    assert not (take.tools / "told").exists()
-    assert take("controller-2").returncode == 0
-    assert json.loads((take.tools / "told").read_text())["node"] == "controller-2"
-
-
-def test_where_no_member_gives_its_data_nothing_is_left_and_nothing_told(take):
-    (take.tools / "down").touch()
-    failed = take()
-    assert failed.returncode == 1
-    assert "no member of etcd gives its data" in failed.stderr
-    assert not list(take.kept.iterdir())
-
-
-def test_only_so_many_backups_are_kept(take):
+def test_existing_directory_keeps_its_mode(take):
     take.kept.mkdir()
-    for day in range(10, 15):
-        (take.kept / f"etcd-202611{day}T020000Z.db.gz").touch()
-    (take.kept / "somebody-elses").touch()
-    assert take(keep=3).returncode == 0
-    names = sorted(path.name for path in take.kept.iterdir())
-    assert names[:2] == ["etcd-20261113T020000Z.db.gz", "etcd-20261114T020000Z.db.gz"]
-    assert len(names) == 5  # with the new one, its index, and the foreign file
+    take.kept.chmod(0o755)
+    assert (take(), take.kept.stat().st_mode & 0o777) == (0, 0o755)
 
 
-def test_timer_makes_complete_backup(take, read, master, identity, tmp_path):
+@pytest.mark.parametrize(("when", "delay_s"), [("02:00", 1800), ("*:0/3", 120), ("2020-01-01", 1800)])
+def test_last_controller_gets_its_turn_before_the_next_backup(when, delay_s):
+    assert timer.delay({"backups": {"schedule": when}, "place": 2, "controllers": 3}, time.time()) == delay_s
+
+
+def test_backup_of_a_wrong_clock_does_not_end_all_others(take):
+    take.etcd[records.TAKEN] = {"at": 4102444800, "node": "controller-3"}
+    assert take("controller-2") == 0
+    assert take.etcd[records.TAKEN]["node"] == "controller-2"
+
+
+def test_failed_command_is_recorded_and_the_next_controller_tries(take):
+    assert take(command="exit 3") == 1
+    assert [*take.etcd] == [records.FAILED] and "status 3" in take.etcd[records.FAILED]["error"]
+    assert take("controller-2") == 0
+    assert take.etcd[records.TAKEN]["node"] == "controller-2"
+
+
+def test_hanging_command_times_out_after_the_upload(take, master, identity, monkeypatch):
     (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
-    (destination := tmp_path / "destination").mkdir()
-    process = take(recipients=[identity.recipient], destination=str(destination))
-    assert process.returncode == 0, process.stderr
-    assert archives.read_directory(str(destination)).keys() == archives.read_directory(str(take.kept)).keys()
-    (copy,) = Destination(uploader(str(destination))).copies()
-    assert (copy["complete"], copy["revision"], copy["release"]) == (True, 7, "1.37.2")
+    alarm = "kill -ALRM $PPID; exec sleep 600"  # the time is up, without the test depending on a clock
+    monkeypatch.setattr(signal, "alarm", mock.Mock())
+    assert take(recipients=[identity.recipient], destination=str(take.destination), command=alarm, timeout_s=77) == 1
+    assert signal.alarm.call_args_list == [mock.call(77), mock.call(0)]
+    assert [*take.etcd] == [records.UPLOADED, records.FAILED]
+    assert re.search("Timed out after 77 s .* while running .*:command", take.etcd[records.FAILED]["error"])
+
+
+def test_without_a_snapshot_nothing_is_left(take):
+    take.save.side_effect = FormulaError("No member gives its data.")
+    assert take() == 1
+    assert (os.listdir(take.kept), [*take.etcd]) == ([], [records.FAILED])
+
+
+def test_timer_makes_complete_backup_and_prunes(take, read, master, identity, capsys):
+    (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
+    take.in_use["encryption"] = {"encryption-key1": fingerprints.of_secret("secret key")}
+    for _ in range(2):
+        assert take(keep=1, recipients=[identity.recipient], destination=str(take.destination)) == 0
+    assert sorted(os.listdir(take.destination)) == sorted(os.listdir(take.kept))
+    assert capsys.readouterr().err.count("Pruned from") == 2
+    (copy,) = backup.copies("", str(take.destination), **backups.scan(str(take.destination)))
+    assert (copy["complete"], copy["revision"], copy["cluster"], copy["quorum"]) == (True, 7, "aa", True)
     contents = read(Path(copy["path"]).read_bytes(), signers=[master.signer])
     assert (contents.pki, contents.pillar, contents.distrust) == (master.part.pki, b"pillar of master", "")
     assert read.staged() == SNAPSHOT
 
 
-@pytest.mark.parametrize("has_part", [True, False], ids=["changed recipients", "no part"])
-def test_timer_without_usable_part(take, read, master, tmp_path, has_part):
-    if has_part:
-        (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
-    other = new_identity(tmp_path / "other")
-    process = take(recipients=[other.recipient])
-    assert (process.returncode, "no keys" in process.stderr) == (0, True)
-    (file,) = take.kept.glob("etcd-*.db.gz.age")
-    assert read(file.read_bytes(), identity=other.path).pki == {}
-    assert read.staged() == SNAPSHOT
+@pytest.mark.parametrize("flaw", ["no part", "damaged part", "other recipients", "new key", "new CA", "no quorum"])
+def test_flawed_backup_is_stored_but_neither_counts_nor_prunes(take, read, master, identity, tmp_path, flaw):
+    path, settings = take.conf_dir / schedule.KEYS, {"keep": 1, "destination": str(take.destination)}
+    path.write_bytes(master.archive)
+    assert take(recipients=[identity.recipient], **settings) == 0
+    take.etcd.clear()
+    if flaw == "other recipients":
+        identity = new_identity(tmp_path / "other")
+    elif flaw.endswith("part"):
+        path.write_bytes(b"" if flaw == "no part" else master.archive.replace(b"X25519", b"X25518"))
+    take.in_use["encryption"] = {"encryption-key2": "fingerprint"} if flaw == "new key" else {}
+    take.in_use["trusted"] = {"kubernetes-ca.crt": ["fingerprint"]} if flaw == "new CA" else {}
+    take.facts["quorum"] = flaw != "no quorum"
+    assert (take(recipients=[identity.recipient], **settings), [*take.etcd]) == (1, [records.FAILED])
+    for directory in (take.kept, take.destination):
+        copies = backup.copies("", str(directory), **backups.scan(str(directory)))
+        assert [copy["complete"] and copy["quorum"] for copy in copies] == [True, False]
+    contents = read(Path(copies[1]["path"]).read_bytes(), identity=identity.path, signers=[master.signer])
+    assert (read.staged(), "QUORUM" in contents.taken) == (SNAPSHOT, flaw == "no quorum")
 
 
-def test_failed_upload_does_not_count(take, identity, tmp_path):
-    assert take(recipients=[identity.recipient], destination=str(tmp_path / "unmounted")).returncode == 1
-    assert not (take.tools / "told").exists()
-    assert not (tmp_path / "unmounted").exists()
-    assert len([*take.kept.glob("*.age")]) == 1
+def test_masterless_backup_needs_no_keys(take, identity):
+    assert take(masterless=True, recipients=[identity.recipient]) == 0
 
 
-# -- retention --------------------------------------------------------------------------------------------------------
-
-STAYING = [
-    *("kubernetes-20200101T000000Z.tar", "notes.txt"),  # without an index
-    *(f"kubernetes-20200103T000000Z.{suffix}" for suffix in ("tar.age", "json", "proven")),  # the last proven one
-    *(f"kubernetes-20200105T000000Z.{suffix}" for suffix in ("tar.age", "json")),  # the last complete one
-    "kubernetes-20200106T000000Z.json",  # somebody has moved its backup away
-    *(f"etcd-20200108T000000Z.{suffix}" for suffix in ("db.gz.age", "json")),
-    *(f"etcd-29990101T000000Z.{suffix}" for suffix in ("db.gz.age", "json")),
-]
-EXPIRING = [
-    *(f"kubernetes-20200102T000000Z.{suffix}" for suffix in ("tar.age", "json", "proven")),
-    *(f"kubernetes-20200104T000000Z.{suffix}" for suffix in ("tar", "json")),
-    *(f"etcd-20200107T000000Z.{suffix}" for suffix in ("db.gz.age", "json")),
-]
+def test_failed_upload_does_not_count(take, master, identity, tmp_path):
+    (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
+    assert take(recipients=[identity.recipient], destination=str(tmp_path / "missing")) == 1
+    assert ([*take.etcd], (tmp_path / "missing").exists(), len([*take.kept.glob("*.age")])) == ([records.FAILED], False, 1)
 
 
-def fill(directory):
-    directory.mkdir()
-    for name in STAYING + EXPIRING:
-        (directory / name).touch()
-    return directory
+def test_program_is_installed_once_and_systemd_is_reloaded(node, declared, apply, testmode, identity, tmp_path):
+    node.reset({"kubernetes_controller": declared})
+    reloads = []
+
+    def systemctl(*arguments, check=True):
+        reloads.extend(argument for argument in arguments if argument == "daemon-reload")
+        return "no\n" if reloads else "yes\n"
+
+    node.fake("system.processes.systemctl", side_effect=systemctl)
+    result = apply(testmode, node, "k8s_etcd.backup_program", str(tmp_path), recipients=[identity.recipient])
+    assert [os.path.basename(name) for name in result.changes] == [schedule.PROGRAM, schedule.LAUNCHER, program.SERVICE]
+    assert (result.result, len(reloads)) == ((None, 0) if testmode else (True, 1))
 
 
-def uploader(destination):
-    config = {"backups": {"destination": destination, "keep": 2}}
-    return Run(Request(Workflow.BACKUP), config, SimpleNamespace(declared=lambda *_: {}), None)
-
-
-def test_timer_prunes(take, identity, tmp_path):
-    directories = fill(take.kept), fill(tmp_path / "destination")
-    assert take(keep=2, recipients=[identity.recipient], destination=str(directories[1])).returncode == 0
-    for directory in directories:
-        assert {*STAYING, *EXPIRING} - {*os.listdir(directory)} == {*EXPIRING}
-
-
-def test_master_uploads_and_prunes(tmp_path):
-    destination, names = fill(tmp_path / "destination"), ["etcd-20210101T000000Z.db.gz.age", "etcd-20210101T000000Z.json"]
-    for name in names:
-        (tmp_path / name).write_text("{}")
-    assert making.upload(uploader(str(destination)), str(tmp_path / names[0])) == str(destination / names[0])
-    assert {*os.listdir(destination)} == {*STAYING, *names}
-    assert "mount" in refusal(making.upload, uploader(str(tmp_path / "unmounted")), str(tmp_path / names[0]))
-
-
-def test_timer_and_master_agree(helpers):
-    lines = (helpers.root / "kubernetes_controller/files/backup.sh").read_text().partition("\nbegan=")[0]
-    generator, stamp = random.Random(1), "20200115T000000Z"
-    for _ in range(30):
-        newest, keep = f"{generator.choice(['etcd', 'kubernetes'])}-{stamp}", generator.randint(1, 4)
-        files = [f"{newest}.tar.age", f"{newest}.json"]
-        for day in generator.sample([*range(1, 15), 16, 17], generator.randint(0, 12)):
-            name = f"{generator.choice(['etcd', 'kubernetes'])}-202001{day:02}T000000Z"
-            chances = {generator.choice(["tar", "tar.age", "db.gz"]): 0.8, "json": 0.8, "proven": 0.3, "tar.part": 0.1}
-            files += [f"{name}.{suffix}" for suffix, chance in chances.items() if generator.random() < chance]
-        script = f"{lines}\nKEEP={keep} stamp={stamp} name={newest}\nexpired '\\.json$'"
-        process = subprocess.run(["sh", "-c", script], input="\n".join(files), capture_output=True, text=True, check=True)
-        assert sorted(process.stdout.split()) == sorted(backup.expired(files, keep, newest))
+def test_recipient_without_its_plugin_fails_the_rollout(node, declared, tmp_path):
+    node.reset({"kubernetes_controller": declared})
+    node.fake("system.processes.systemctl", return_value="no")
+    recipient = "age1yubikey1qwqhctldvfg2jnmr2h7cqfhxvd9mxq7v5zxvlwfjz8a7rvnqjwszq3kdqp7"
+    result = node.state("k8s_etcd.backup_program", str(tmp_path), recipients=[recipient])
+    assert (result.result, "backups:recipients" in result.comment) == (False, True)

@@ -40,7 +40,7 @@ class Network:
         functions = {"cp.push": self._push, "cp.get_file": self._get_file, "event.fire_master": self._fire}
         monkeypatch.setattr(node_transfer, "__salt__", functions)
 
-    def call(self, nodes, function, step, order, activity=""):
+    def call(self, nodes, function, step, order, activity="", give_up=None):
         return {node: self.step(node, step, json.loads(json.dumps(order))) for node in nodes}
 
     def step(self, node, step, order):
@@ -52,7 +52,7 @@ class Network:
             order["data"] = sealed.as_text(self._carry("jobs", base64.b64decode(order["data"])))
         if step == "save":
             path.write_bytes(DATA)
-            return {"revision": 7, **node_transfer.compress(str(path))}
+            return {"revision": 7, "quorum": True, **node_transfer.compress(str(path))}
         if step == "offer":
             return node_transfer.offer(f"{path}.gz")
         if step == "clear":

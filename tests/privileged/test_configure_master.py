@@ -11,6 +11,8 @@ import pytest
 import salt.config
 import yaml
 
+from k8s_core.master import task_log, timers
+
 ROOT = Path(__file__).parents[2]
 PKI = {"file_tree": {"root_dir": "/srv/kubernetes_controller/pki", "follow_dir_links": False, "keep_newline": True}}
 TRANSFERS = "/srv/kubernetes_controller/.transfers"
@@ -129,7 +131,12 @@ def test_owners_and_modes(configure, tmp_path):
 
 @pytest.mark.parametrize(
     ("text", "error"),
-    [("file_roots: [", "/master"), ("user: nosuchuser", "nosuchuser"), ("file_roots: [/srv/salt]", "file_roots")],
+    [
+        ("file_roots: [", "/master"),
+        ("user: nosuchuser", "nosuchuser"),
+        ("user:", "user: "),
+        ("file_roots: [/srv/salt]", "file_roots"),
+    ],
 )
 def test_broken_configuration_is_one_error(tmp_path, text, error):
     (tmp_path / "master").write_text(text)
@@ -137,3 +144,56 @@ def test_broken_configuration_is_one_error(tmp_path, text, error):
     command = [ROOT / "tools/configure-master", f"--config-dir={tmp_path}", "--dry-run"]
     process = subprocess.run(command, capture_output=True, text=True, env=environment, check=False)
     assert process.returncode == 1 and error in process.stderr and "Traceback" not in process.stderr
+
+
+def test_missing_directory_is_refused(configure, tmp_path):
+    status, output, _ = configure({}, "--dry-run", f"--config-dir={tmp_path}/missing")
+    assert status == 1 and "no salt-master is configured" in output
+
+
+@pytest.fixture
+def units(node, tmp_path, monkeypatch):
+    """The directory of systemd's units."""
+    (tmp_path / "units").mkdir()
+    monkeypatch.setattr(timers, "UNITS", str(tmp_path / "units"))
+    monkeypatch.setenv("PATH", f"{Path(sys.executable).parent}:{os.environ['PATH']}")
+    is_directory = os.path.isdir
+    monkeypatch.setattr(os.path, "isdir", lambda path: path == "/run/systemd/system" or is_directory(path))
+    node.fake("system.processes.systemctl")
+    return tmp_path / "units"
+
+
+def test_schedules_are_kept_until_turned_off_and_gitfs_stays(configure, units, tmp_path):
+    (tmp_path / "key").touch()
+    configure({}, "--gitfs=https://git.invalid/formula", "--ref=v1")
+    status, _, settings = configure({}, "--renewal=03:00", "--drill=Sun 04:00", f"--identity={tmp_path}/key")
+    assert (status, len(settings["gitfs_remotes"]), len(os.listdir(units))) == (0, 1, 5)
+    subprocess.run(["systemd-analyze", "verify", *units.iterdir()], check=True)
+    before = task_log.settings(settings)
+    assert "Wrote" not in configure({}, "--renewal=03:00")[1]
+    assert task_log.settings(configure({}, "--timeout=60")[2]) == {**before, "timeout_s": 60}
+    assert "TimeoutStartSec=60\n" in (units / "kubernetes-drill.service").read_text()
+    assert "drill" not in task_log.settings(configure({}, "--drill=off")[2]) and len(os.listdir(units)) == 3
+    assert configure({}, "--renewal=off")[0] == 0 and os.listdir(units) == []
+
+
+@pytest.mark.parametrize(
+    ("words", "error"),
+    [
+        (["--renewal=02:00,14:00"], "--renewal"),
+        (["--renewal=0 3 * * *"], "cron"),
+        (["--drill=04:00"], "--identity"),
+        (["--drill=04:00", "--identity=AGE-SECRET-KEY-1HUNTER2"], "--identity"),
+        (["--renewal=03:00", "--timeout=0"], "--timeout"),
+    ],
+)
+def test_bad_schedule_touches_nothing(configure, units, tmp_path, words, error):
+    status, output, _ = configure({}, *words)
+    assert status == 1 and error in output and "HUNTER2" not in output
+    assert sorted(path.name for path in tmp_path.rglob("*")) == ["master", "units"]
+
+
+def test_recipe_of_1_0_0_is_pointed_out(configure, units):
+    job = {"function": "state.orchestrate", "args": ["kubernetes_controller.orchestrate.renew"], "days": 1}
+    output = configure({"master.d/renew.conf": {"schedule": {"renew daily": job}}}, "--renewal=03:00", "--dry-run")[1]
+    assert "Remove 'renew daily'" in output and os.listdir(units) == []

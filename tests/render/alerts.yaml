@@ -16,6 +16,8 @@ tests:
       - {series: 'kubernetes_controller_asked_timestamp_seconds{instance="a:9100"}', values: "0+60x1500"}
       - {series: 'kubernetes_controller_endpoint_holders{instance="a:9100", address="10.8.0.100"}', values: "1x1500"}
       - {series: 'kubernetes_controller_proven_backup_timestamp_seconds{instance="a:9100"}', values: "0x1500"}
+      - {series: 'kubernetes_controller_task_due_timestamp_seconds{instance="a:9100", task="renewal"}', values: "93600x1500"}
+      - {series: 'kubernetes_controller_task_failed{instance="a:9100", task="backup"}', values: "0x1500"}
       - {series: 'kubernetes_controller_pending{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_cut_off{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_failed{instance="a:9100", component="etcd"}', values: "0x1500"}
@@ -47,6 +49,10 @@ tests:
       - {series: 'kubernetes_controller_asked_timestamp_seconds{instance="a:9100"}', values: "0x1500"}
       - {series: 'kubernetes_controller_endpoint_holders{instance="a:9100", address="10.8.0.100"}', values: "3x1500"}
       - {series: 'kubernetes_controller_proven_backup_timestamp_seconds{instance="a:9100"}', values: "-800000x1500"}
+      - {series: 'kubernetes_controller_task_due_timestamp_seconds{instance="a:9100", task="renewal"}', values: "600x1500"}
+      - {series: 'kubernetes_controller_task_failed{instance="a:9100", task="backup"}', values: "1x1500"}
+      - {series: 'kubernetes_controller_healthy{instance="a:9100", check="last renewal"}', values: "0x1500"}
+      - {series: 'kubernetes_controller_healthy{instance="a:9100", check="last backup attempt"}', values: "0x1500"}
       - {series: 'kubernetes_controller_pending{instance="a:9100", component="etcd"}', values: "1x1500"}
       - {series: 'kubernetes_controller_cut_off{instance="a:9100", component="etcd"}', values: "0x1500"}
       - {series: 'kubernetes_controller_failed{instance="a:9100", component="etcd"}', values: "0x1500"}
@@ -83,6 +89,8 @@ tests:
           - {labels: '{alertname="ControllerHealthUnknown"}', value: 2}
           - {labels: '{alertname="ControllerReleasesDiffer"}', value: 1}
           - {labels: '{alertname="ControllerRolloutStands"}', value: 1}
+          - {labels: '{alertname="ControllerTaskFailed"}', value: 1}
+          - {labels: '{alertname="ControllerTaskOverdue"}', value: 1}
           - {labels: '{alertname="EtcdChangesItsLeader"}', value: 1}
           - {labels: '{alertname="EtcdDiskIsSlow"}', value: 1}
           - {labels: '{alertname="EtcdHasNoLeader"}', value: 1}

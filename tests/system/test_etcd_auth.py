@@ -2,15 +2,17 @@
 
 import contextlib
 import gzip
+import json
 import os
 import socket
 import subprocess
-import time
 from types import SimpleNamespace
 
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.config import schedule
+from k8s_core.node.backup import timer
 from k8s_core.node.component import restart_lock
 from k8s_core.node.etcd import etcdctl, snapshot
 from k8s_core.node.generation import store
@@ -127,25 +129,21 @@ def test_denied_snapshot_names_the_role(api_server, tmp_path, user):
     assert os.listdir(tmp_path / "snapshots") == []
 
 
-def scheduled_backup(row, directory, root):
-    environment = {
-        "PATH": os.environ["PATH"], "NODE": "controller-1", "ADDRESS": "127.0.0.1", "DELAY_S": "0", "API": row["home"],
-        "TOOLS": os.path.dirname(row["etcdctl"]), "KEY": f"/kubernetes_controller/backup-{time.time_ns()}",
-        "DIRECTORY": str(directory), "KEEP": "1", "RECIPIENTS": "", "COMMAND": "", "DESTINATION": "",
-    }  # fmt: skip
-    script = root / "kubernetes_controller/files/backup.sh"
-    return subprocess.run(["sh", script], env=environment, capture_output=True, text=True, check=False)
+def scheduled_backup(row, directory):
+    """Return the exit status of the timer's program."""
+    declared = {"directory": str(directory), "keep": 1, "recipients": [], "command": "", "destination": "", "timeout_s": 600}
+    settings = {"node": "controller-1", "place": 0, "controllers": 1, "backups": declared, "client": row, "components": {}}
+    (directory.parent / schedule.SETTINGS).write_text(json.dumps(settings))
+    return timer.main(str(directory.parent))
 
 
-def test_scheduled_backup_with_the_role(api_server, tmp_path, helpers):
-    result = scheduled_backup(api_server("admin"), tmp_path / "backups", helpers.root)
-    assert result.returncode == 0, result.stderr
+def test_scheduled_backup_with_the_role(api_server, tmp_path):
+    assert scheduled_backup(api_server("admin"), tmp_path / "backups") == 0
     (backup,) = (tmp_path / "backups").glob("*.gz")
     assert b"/registry/pods/a" in gzip.decompress(backup.read_bytes())
 
 
-def test_denied_scheduled_backup_names_the_role(api_server, tmp_path, helpers):
-    result = scheduled_backup(api_server("locks"), tmp_path / "backups", helpers.root)
-    assert result.returncode == 1
-    assert "role root" in result.stderr.splitlines()[-1]
+def test_denied_scheduled_backup_names_the_role(api_server, tmp_path, capsys):
+    assert scheduled_backup(api_server("locks"), tmp_path / "backups") == 1
+    assert "role root" in capsys.readouterr().err.splitlines()[-1]
     assert os.listdir(tmp_path / "backups") == []

@@ -49,7 +49,7 @@ def test_refused_on_a_minion(settings, name, value):
         ({"jinja_sls_env": {"BLOCK_START_STRING": "<%"}}, "jinja_sls_env:BLOCK_START_STRING", "<%"),
         ({"jinja_sls_env": {"line_statement_prefix": "#"}}, "jinja_sls_env:line_statement_prefix", "#"),
         ({"jinja_sls_env": {"line_comment_prefix": "//"}}, "jinja_sls_env:line_comment_prefix", "//"),
-        ({"file_ignore_glob": ["*.swp", "*.sh"]}, "file_ignore_glob", "backup.sh"),
+        ({"file_ignore_glob": ["*.swp", "*.conf"]}, "file_ignore_glob", "haproxy.conf"),
         ({"file_ignore_regex": "/_"}, "file_ignore_regex", "_modules"),
         ({"exclude_ext_pillar": ["file_tree"]}, "exclude_ext_pillar", "file_tree"),
         ({"max_event_size": 4096}, "max_event_size", "4096"),

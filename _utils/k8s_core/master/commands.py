@@ -8,7 +8,7 @@ from typing import Any
 
 import salt.utils.jid
 
-from k8s_core.master import engine
+from k8s_core.master import engine, task_log
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.report import summary, terminal
 from k8s_core.master.report.reporter import Reporter
@@ -82,4 +82,5 @@ def _execute(
     workflow, opts = WORKFLOWS[request.workflow], declaration.opts
     reporter = Reporter(jid or salt.utils.jid.gen_jid(opts), what or workflow.noun, request, show, alert or show)
     engine.run(workflow.steps, request, declaration, reporter)
+    task_log.record(request, declaration, reporter.record)
     return reporter

@@ -143,6 +143,13 @@ def _is_soft_killed(opts: Mapping[str, Any], jid: str) -> bool:
     return False
 
 
+class _Stop(threading.Event):
+    """A signal handler."""
+
+    def __call__(self, *_: object) -> None:
+        self.set()
+
+
 @contextlib.contextmanager
 def stop_signals() -> Iterator[threading.Event]:
     """
@@ -150,9 +157,10 @@ def stop_signals() -> Iterator[threading.Event]:
 
     Where Salt runs a workflow in a thread, as the reactor does, it handles the signals itself.
     """
-    stop, previous = threading.Event(), {}
+    outer = signal.getsignal(signal.SIGTERM)  # a request to stop one run of several is meant for all
+    stop, previous = outer if isinstance(outer, _Stop) else _Stop(), {}
     if threading.current_thread() is threading.main_thread():
-        previous = {number: signal.signal(number, lambda *_: stop.set()) for number in (signal.SIGINT, signal.SIGTERM)}
+        previous = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}
         previous[signal.SIGHUP] = signal.signal(signal.SIGHUP, signal.SIG_IGN)
     try:
         yield stop

@@ -1,13 +1,11 @@
-"""
-What a backup consists of, how backups are named, and which of them expire. docs/backup.md describes the formats.
+"""What a backup consists of, where its snapshot comes from, and which backups expire. docs/backup.md describes the formats."""
 
-files/backup.sh writes the same names and prunes by the same rule.
-"""
-
+import collections
+import datetime
 import json
 import re
 import zlib
-from collections.abc import Collection, Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, NamedTuple, TypedDict
 
@@ -22,6 +20,8 @@ INDEX, PROOF = ".json", ".proven"  # beside a backup: what the list shows of it,
 MIB = 1 << 20
 RESERVE = 64 * MIB  # of a disk, which a backup leaves free
 SAMPLE, SAMPLES = 2048, 8
+STAMP = "%Y%m%dT%H%M%SZ"
+NO_QUORUM = "was taken outside the cluster's quorum, so its data may be old. It is marked as such, and nothing was pruned."
 
 
 class File(NamedTuple):
@@ -46,6 +46,35 @@ class Contents:
         return {path: encoding.plain(file.data) for path, file in self.pki.items()}
 
 
+class Member(NamedTuple):
+    """A member of etcd, as a source of snapshots."""
+
+    url: str
+    quorum: bool
+    revision: int
+    cluster: str | None  # the UID of the namespace kube-system; "" if that is missing, None if it is encrypted
+    etcd_cluster: str
+
+
+class Note(TypedDict, total=False):
+    """The INDEX beside a backup. Release 1.0.0 wrote only the first two fields."""
+
+    revision: int | None
+    release: str | None
+    cluster: str | None  # as in ``Member``. A new bootstrap changes it, and a restore does not.
+    etcd_cluster: str | None  # A restore changes it, and a new bootstrap does not.
+    quorum: bool
+    complete: bool
+    size: int
+
+
+class Listing(TypedDict):
+    """A directory with backups. Any controller can write its files."""
+
+    sizes: dict[str, int]
+    notes: dict[str, str]  # the texts of the INDEX and PROOF files
+
+
 class Copy(TypedDict):
     """A backup in one place. None stands for what is not known."""
 
@@ -56,29 +85,82 @@ class Copy(TypedDict):
     size: int
     revision: int | None
     release: str | None
-    complete: bool  # it has the keys and the pillar
+    complete: bool  # it has the pillar, and the keys that were in use
     proven: str | None
+    cluster: str | None
+    quorum: bool | None
+
+
+def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> list[Member]:
+    """
+    Return members by their worth as a source. ``quorum`` stays set only for those in the quorum of this cluster.
+
+    A member that was restored or bootstrapped alone has a quorum of its own. So it must also have the cluster ID of most of the
+    ``declared`` members, or else the ``known`` one, and the ``known`` namespace kube-system.
+    """
+    etcd_cluster, count = collections.Counter(member.etcd_cluster for member in members).most_common(1)[0]
+    etcd_cluster = etcd_cluster if 2 * count > declared else known.get("etcd_cluster", etcd_cluster)
+    uid = known.get("kube_system")
+
+    def belongs(member: Member) -> bool:
+        return member.etcd_cluster == etcd_cluster and (not uid or member.cluster in (uid, None))
+
+    judged = [
+        member._replace(quorum=member.quorum and belongs(member), cluster=uid if member.cluster is None else member.cluster)
+        for member in members
+    ]
+    return sorted(judged, key=lambda member: (not member.quorum, not belongs(member), 0 if member.quorum else -member.revision))
+
+
+def note(facts: Mapping[str, Any], release: str | None, complete: bool) -> Note:
+    return {
+        "revision": facts.get("revision"),
+        "release": release,
+        "cluster": facts.get("cluster") or None,
+        "etcd_cluster": facts.get("etcd_cluster"),
+        "quorum": bool(facts.get("quorum")),
+        "complete": complete,
+    }
 
 
 def copies(location: str, directory: str, sizes: Mapping[str, int], notes: Mapping[str, str]) -> list[Copy]:
-    """
-    Return the backups among the files of a directory, oldest first.
-
-    ``notes`` has the texts of the INDEX and PROOF files by their names. Any controller can write them.
-    """
+    """Return the backups among the files of a ``Listing``, oldest first. A copy that was interrupted is none."""
     listed: list[Copy] = []
     for file, size in sizes.items():
         if not (match := FILE.fullmatch(file)):
             continue
         name, index = match[1], _index(notes.get(match[1] + INDEX, ""))
+        if index.get("size", size) != size:
+            continue
         proven = re.match(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ", notes.get(name + PROOF, ""))
         listed.append({
             "name": name, "location": location, "path": join(directory, file), "made": made(name), "size": size,
             "revision": index["revision"] if type(index.get("revision")) is int else None,
             "release": index["release"] if re.fullmatch(r"\d[\w.+-]{0,30}", str(index.get("release"))) else None,
-            "complete": is_complete(name), "proven": proven[0] if proven else None,
+            "complete": is_complete(name) and index.get("complete") is not False, "proven": proven[0] if proven else None,
+            "cluster": _owner(index)[0], "quorum": index["quorum"] if type(index.get("quorum")) is bool else None,
         })  # fmt: skip
     return sorted(listed, key=lambda copy: copy["made"])
+
+
+def is_foreign(copy: Copy, cluster: str | None) -> bool:
+    return bool(cluster and copy["cluster"] and copy["cluster"] != cluster)
+
+
+def usable(listed: Sequence[Copy], cluster: str | None, now: float) -> list[Copy]:
+    """Leave out the backups that are known to be another cluster's or outside the quorum, or are dated in the future."""
+    latest = f"{datetime.datetime.fromtimestamp(now + 60, datetime.timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
+    return [copy for copy in listed if copy["quorum"] is not False and not is_foreign(copy, cluster) and copy["made"] <= latest]
+
+
+def epoch(name: str) -> float:
+    """Raises ValueError for a name with an impossible date."""
+    return datetime.datetime.strptime(name.partition("-")[2][:15] + "+0000", STAMP.replace("Z", "%z")).timestamp()
+
+
+def following(name: str) -> str:
+    """Return the name of a backup that is one second younger."""
+    return f"{name.partition('-')[0]}-{datetime.datetime.fromtimestamp(epoch(name) + 1, datetime.timezone.utc):{STAMP}}"
 
 
 def made(name: str) -> str:
@@ -101,19 +183,44 @@ def join(directory: str, file: str) -> str:
     return directory + "/" * (not directory.endswith((":", "/"))) + file
 
 
-def expired(files: Collection[str], keep: int, newest: str) -> list[str]:
+def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     """
-    Return the files of the backups beyond the newest ``keep``, now that the backup ``newest`` is stored and verified.
+    Return the files to delete, now that the backup ``newest`` is stored and verified: all before the last ``keep`` good ones.
 
-    The last complete backup and the last proven one always stay. So do those without an INDEX, which an earlier release or the
-    operator put there, and those that are dated after ``newest``: a wrong clock must not push the good ones out.
+    Only backups whose notes name the same cluster count or expire, and not those that are dated later: a wrong clock must not
+    push the good ones out. A backup from outside the quorum expires none, and an incomplete one no complete one. The last
+    proven backup always stays.
     """
-    names = {match[1] for file in files if (match := FILE.fullmatch(file))}
-    ordered = sorted((name for name in names if name + INDEX in files and made(name) <= made(newest)), key=made)
-    proven = [name for name in ordered if name + PROOF in files]
-    kept = {newest, *ordered[-keep:], *proven[-1:], *[*filter(is_complete, ordered)][-1:]}
-    old = [file for file in files if file.partition(".")[0] in {*ordered} - kept and is_ours(file)]
-    return sorted(old, key=lambda file: (file.endswith(INDEX), file))  # without its index, a file that is left would never expire
+    notes = {file.removesuffix(INDEX): _index(text) for file, text in listing["notes"].items() if file.endswith(INDEX)}
+    owner = _owner(notes.get(newest, {}))
+    names = {name for name in notes if NAME.fullmatch(name) and _owner(notes[name]) == owner and made(name) <= made(newest)}
+    stored = {copy["name"]: copy for copy in copies("", "", **listing) if copy["name"] in names}
+    if not all(owner) or newest not in stored or not stored[newest]["quorum"]:
+        return []
+    complete = stored[newest]["complete"]
+    peers = [name for name, copy in stored.items() if copy["quorum"] and copy["complete"] == complete]
+    kept = {*[name for name in stored if name + PROOF in listing["sizes"]][-1:]}
+    kept |= set() if complete else {name for name, copy in stored.items() if copy["complete"]}
+    old = {name for name in names - kept if peers[keep - 1 :] and made(name) < made(peers[-keep])}
+    files = [file for file in listing["sizes"] if file.partition(".")[0] in old and is_ours(file)]
+    return sorted(
+        files, key=lambda file: (file.endswith(INDEX), file)
+    )  # without its note, a file that is left would never expire
+
+
+def describe_pruned(directory: str, files: Sequence[str]) -> list[str]:
+    names = sorted(file for file in files if FILE.fullmatch(file))
+    return [f"Pruned from {directory}: {', '.join(names)}."] if names else []
+
+
+def describe_foreign(directory: str, listing: Listing, newest: str) -> list[str]:
+    cluster = _owner(_index(listing["notes"].get(newest + INDEX, "")))[0]
+    if not (foreign := [copy["name"] for copy in copies("", "", **listing) if is_foreign(copy, cluster)]):
+        return []
+    return [
+        f"{directory} also has backups of another cluster ({len(foreign)}, the newest is {foreign[-1]}), which are never pruned. "
+        "If this cluster was bootstrapped by mistake, restore one of them. Otherwise give each cluster its own destination."
+    ]
 
 
 def is_ours(file: str) -> bool:
@@ -141,6 +248,13 @@ def age(seconds: float) -> str:
     if seconds < 2 * 3600:
         return f"{seconds / 60:.0f} min"
     return f"{seconds / 3600:.0f} h" if seconds < 48 * 3600 else f"{seconds / 86400:.0f} days"
+
+
+def _owner(index: Mapping[str, Any]) -> tuple[str | None, ...]:
+    """A copy that was restored on other machines differs from its original only in the second ID."""
+    return tuple(
+        str(index[key]) if re.fullmatch(r"[0-9a-f-]{1,36}", str(index.get(key))) else None for key in ("cluster", "etcd_cluster")
+    )
 
 
 def _index(text: str) -> dict[str, Any]:

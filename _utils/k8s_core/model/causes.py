@@ -38,7 +38,14 @@ class Cause(str, enum.Enum):
     CERTIFICATE = "CertificateExpiring"
     CLOCK = "ClockSkew"
     ENDPOINT = "Endpoint"
+    RENEWAL_FAILED = "RenewalFailed"
+    RENEWAL = "RenewalOverdue"
+    BACKUP_FAILED = "BackupFailed"
     BACKUP = "BackupOverdue"
+    DESTINATION = "DestinationFailed"
+    UPLOAD = "UploadOverdue"
+    DRILL_FAILED = "DrillFailed"
+    DRILL = "DrillOverdue"
     BACKUP_UNPROVEN = "BackupUnproven"
     TIMEOUT = "CheckTimeout"
     CHECK_FAILED = "CheckFailed"
@@ -59,6 +66,8 @@ RUN = "salt-run k8s_rollout."
 JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
 DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A controller is gone"
 HOST, STALE = "A component would not survive a restart", "A backup is overdue"
+UNATTENDED = "A renewal or drill is overdue"
+BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
 INTACT = "The other members have a quorum and all data."
 SYMPTOMS = (Cause.MEMBERS, Cause.DEPENDENCY, Cause.TIMEOUT)
 REPAIRED = (*SYMPTOMS, Cause.MEMBERS_DIFFER)
@@ -114,7 +123,14 @@ TABLE = {
     Cause.CERTIFICATE: Advice("", RUN + "renew", "Everything has expired"),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
     Cause.ENDPOINT: Advice("", RUN + "deploy", "The shared address has several holders, or none"),
-    Cause.BACKUP: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u {subject}'", STALE),
+    Cause.RENEWAL_FAILED: Advice("", RUN + "scheduled renewal", UNATTENDED),
+    Cause.RENEWAL: Advice("", "systemctl status kubernetes-renewal.timer kubernetes-renewal.service", UNATTENDED),
+    Cause.BACKUP_FAILED: Advice("", "salt {subject} cmd.run 'journalctl -n 50 -u kubernetes-backup'", STALE),
+    Cause.BACKUP: Advice("", BACKUP_LOG, STALE, hides=(Cause.UPLOAD,)),
+    Cause.DESTINATION: Advice("", RUN + "backup", STALE),
+    Cause.UPLOAD: Advice("", BACKUP_LOG, STALE),
+    Cause.DRILL_FAILED: Advice("", RUN + "scheduled drill", UNATTENDED),
+    Cause.DRILL: Advice("", "systemctl status kubernetes-drill.timer kubernetes-drill.service", UNATTENDED),
     Cause.BACKUP_UNPROVEN: Advice("A drill of an encrypted backup needs identity=FILE.", RUN + "drill", STALE),
     Cause.TIMEOUT: Advice("", RUN + "status timeout_s=60", DOWN),
     Cause.CHECK_FAILED: Advice("", RUN + "support", DOWN),

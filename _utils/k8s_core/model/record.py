@@ -60,6 +60,7 @@ class Kubeconfig(TypedDict):
 
 class Record(TypedDict, total=False):
     error: str  # alone, with ``retcode``, if there is no record
+    runs: list[dict[str, Any]]  # with ``retcode``, of ``k8s_rollout.scheduled``
     clusters: dict[str, str]  # with ``retcode``, of a run over several: a sentence for each
     jid: str
     what: str

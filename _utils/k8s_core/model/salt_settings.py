@@ -43,7 +43,6 @@ FILES = (
     "_states/k8s_component.py",
     "_utils/k8s_core/__init__.py",
     "kubernetes_controller/defaults.yaml",
-    "kubernetes_controller/files/backup.sh",
     "kubernetes_controller/files/endpoint/haproxy.conf",
     "kubernetes_controller/files/endpoint/kubernetes-haproxy.service",
     "kubernetes_controller/init.sls",

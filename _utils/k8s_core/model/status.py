@@ -11,6 +11,7 @@ from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Finding, Problem
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.pki.pairs import InUse
+from k8s_core.model.tasks import Task
 
 PROGRESS = "kubernetes_controller/progress"  # the tag of events
 
@@ -78,6 +79,8 @@ class Diagnosis(TypedDict, total=False):
     etcd: EtcdStatus
     certificates: dict[str, Any]  # as ``k8s_certificate.expiry`` returns them
     backups: dict[str, int]  # the sizes of its files
+    notes: dict[str, str]  # the texts of the notes among them
+    tasks: dict[str, Task]
     drift: dict[str, str]  # by component, what differs from the pillar
 
 
@@ -91,6 +94,9 @@ class Overview(TypedDict):
     backup: Copy | None  # the last one, on the master or a controller
     drift: dict[str, dict[str, str]]
     unfinished: list[str]
+    tasks: dict[str, Task]  # renewal, backup, upload and drill, as far as they are scheduled or have run
+    destination: Copy | None  # the last backup there
+    notes: list[str]
 
 
 @dataclass(frozen=True)

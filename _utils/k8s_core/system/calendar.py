@@ -5,6 +5,7 @@ import re
 import shutil
 
 from k8s_core.errors import FormulaError
+from k8s_core.model import tasks
 from k8s_core.system import clock, run
 
 PROGRAM = "systemd-analyze"
@@ -27,3 +28,8 @@ def occurrences(schedule: str, after: float, count: int = 1) -> list[float]:
     if process.returncode:
         raise FormulaError(process.stderr.strip().partition("\n")[0] or f"{PROGRAM} cannot read {schedule!r}")
     return sorted({clock.epoch(f"{day}T{time}Z") for day, time in ELAPSE.findall(process.stdout)})
+
+
+def deadline(schedule: str, since: float) -> float:
+    """Return when a task with this schedule is overdue, unless it succeeds after ``since``."""
+    return tasks.deadline(since, occurrences(schedule, since, 2))

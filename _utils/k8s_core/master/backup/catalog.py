@@ -2,27 +2,31 @@
 
 import contextlib
 import json
+import math
 import os
 import shutil
 import time
 from collections.abc import Iterator, Sequence
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.backup import archives, destination, keys, reading, signing, transfer
-from k8s_core.master.backup.destination import Destination
+from k8s_core.master import cluster as cluster_state
+from k8s_core.master.backup import keys, reading, signing, transfer
 from k8s_core.master.pki import material
 from k8s_core.master.step import Run
 from k8s_core.model import backup
 from k8s_core.model.backup import Contents, Copy
-from k8s_core.system import backups, clock, files
+from k8s_core.model.formats import rclone
+from k8s_core.system import archives, backups, files, mounts
+from k8s_core.system.destination import LOCATION, Destination
 
-MASTER, CONTROLLERS = "master", "controllers"
-PLACES = (MASTER, destination.LOCATION, CONTROLLERS)
+MASTER, DESTINATION, CONTROLLERS = "master", LOCATION, "controllers"
+PLACES = (MASTER, DESTINATION, CONTROLLERS)
 STAGED, ENCRYPTION, FETCHED = ".staged.db.gz", ".encryption.yaml", ".fetched-"  # in backups:sets, under the run lock
 
 
 def provide(directory: str) -> None:
     """Create the master's directory of backups, for the account of Salt alone."""
+    mounts.require(directory, "kubernetes_controller:backups:sets")
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
         os.chmod(directory, 0o700)
@@ -33,6 +37,18 @@ def provide(directory: str) -> None:
         ) from exc
 
 
+def destination(run: Run, timeout_s: float = math.inf) -> Destination:
+    declared = run.declaration.declared(run.request.cluster, run.request.pillar)  # the configuration has no credentials
+    return Destination(
+        run.config["backups"]["destination"], rclone.config(declared.get("backups", {}).get("remotes") or {}), timeout_s
+    )
+
+
+def cluster_id(run: Run) -> str | None:
+    """Return the ``cluster`` of this cluster's backups; None on a master that does not know it yet."""
+    return cluster_state.read(run.config["pki"]["directory"]).get("kube_system")
+
+
 def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[str]]:
     """Return the backups in the order of ``places``, and an error for each place that cannot be listed."""
     settings, listed, errors = run.config["backups"], list[Copy](), list[str]()
@@ -40,8 +56,8 @@ def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[s
         try:
             if place == MASTER:
                 listed += backup.copies(MASTER, settings["sets"], **backups.scan(settings["sets"]))
-            elif place == destination.LOCATION and settings["destination"]:
-                listed += Destination(run).copies()
+            elif place == DESTINATION and settings["destination"]:
+                listed += destination(run).copies()
             elif place == CONTROLLERS:
                 results, failures = transfer.ask_any(run.transport, [*run.config["controllers"]], "list", {})
                 errors += failures
@@ -91,10 +107,10 @@ def find(run: Run, name: str) -> Copy:
     raise FormulaError("\n".join([f"There is no backup {name}. `salt-run k8s_rollout.backups` lists those that exist.", *errors]))
 
 
-def newest(listed: Sequence[Copy]) -> Copy | None:
-    """Return the last complete backup that is not dated in the future; of several copies, the first in the list."""
-    now = clock.timestamp(time.time() + 60)
-    return max((copy for copy in listed if copy["complete"] and copy["made"] <= now), key=lambda copy: copy["made"], default=None)
+def newest(run: Run, listed: Sequence[Copy], complete: bool = True) -> Copy | None:
+    """Return the last usable backup of this cluster; of several copies, the first in the list."""
+    usable = backup.usable(listed, cluster_id(run), time.time())
+    return max((copy for copy in usable if copy["complete"] or not complete), key=lambda copy: copy["made"], default=None)
 
 
 def staged(run: Run) -> str:
@@ -108,12 +124,12 @@ def open_backup(run: Run, source: str | Copy) -> Contents:
         provide(os.path.dirname(target))
         run.cleanup.callback(remove, target)
     signers = signing.trusted(run.config["pki"]["directory"], request.identity, request.signer)
-    if isinstance(source, str) and not is_name(source):
-        return reading.read(source, target, request.identity, signers)
-    copy = find(run, source) if isinstance(source, str) else source
-    if copy["location"] == MASTER:  # where only the master writes, so that a plain backup is its own
-        return reading.read(copy["path"], target, request.identity if backup.is_encrypted(copy["path"]) else "", signers)
-    label = copy["path"] if copy["location"] == destination.LOCATION else f"{copy['location']}:{copy['path']}"
+    copy = find(run, source) if isinstance(source, str) and is_name(source) else source
+    if isinstance(copy, str) or copy["location"] == MASTER:
+        path = copy if isinstance(copy, str) else copy["path"]
+        is_shared = bool(target and run.config["backups"]["destination"] and destination(run).holds(path))  # with the controllers
+        return reading.read(path, target, request.identity, signers, path * is_shared)
+    label = copy["path"] if copy["location"] == DESTINATION else f"{copy['location']}:{copy['path']}"
     if backup.is_encrypted(copy["path"]) and not request.identity:  # before a long download
         raise FormulaError(f"{label} is encrypted. Name the file with its private key: identity=FILE")
     with _fetched(run, copy) as path:
@@ -128,9 +144,9 @@ def _fetched(run: Run, copy: Copy) -> Iterator[str]:
         if name.startswith(FETCHED) and name != f"{FETCHED}{file}.part":
             os.unlink(os.path.join(directory, name))
     try:
-        if copy["location"] == destination.LOCATION:
+        if copy["location"] == DESTINATION:
             run.say(f"downloading {copy['path']}: {backup.size(copy['size'])}")
-            Destination(run).download(copy, path)
+            destination(run).download(copy, path)
         else:
             node = copy["location"]
             transfer.fetch(run, node, transfer.ask(run.transport, [node], "offer", {"file": file})[node], path)

@@ -2,12 +2,10 @@
 
 import os
 import re
-import tempfile
 import time
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master.backup import catalog, destination, keys, transfer
-from k8s_core.master.backup.destination import Destination
+from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.step import Run
 from k8s_core.model import backup
 from k8s_core.model.backup import Contents, Copy
@@ -17,17 +15,23 @@ from k8s_core.system import clock, files
 from k8s_core.system.pki import fingerprints
 
 # A drill prefers the copy that would be left after a disaster.
-PLACES = (destination.LOCATION, catalog.MASTER, catalog.CONTROLLERS)
+PLACES = (catalog.DESTINATION, catalog.MASTER, catalog.CONTROLLERS)
 
 
 def choose(run: Run, source: str) -> tuple[str | Copy, list[Copy]]:
     """Return the file or copy that ``source`` means, "" being the newest backup, and all copies of it."""
     if source and not catalog.is_name(source):
         return source, [copy for copy in catalog.copies(run, [catalog.MASTER])[0] if copy["path"] == source]
+    # Nobody reads the warnings of a scheduled drill, so it must not fall back on a copy that a disaster would take along.
+    offsite = run.request.scheduled and run.config["backups"]["destination"]
     listed, errors = catalog.copies(run, PLACES)
+    if offsite and not catalog.newest(run, [copy for copy in listed if copy["location"] == catalog.DESTINATION]):
+        raise FormulaError("\n".join([f"There is no complete backup of this cluster at {offsite}.", *errors]))
     run.warnings += [f"Not all backups could be listed. {error}" for error in errors]
     chosen = (
-        next((copy for copy in listed if copy["name"] == source.partition(".")[0]), None) if source else catalog.newest(listed)
+        next((copy for copy in listed if copy["name"] == source.partition(".")[0]), None)
+        if source
+        else catalog.newest(run, listed)
     )
     if not chosen:
         missing = f"backup {source}" if source else "complete backup"
@@ -80,13 +84,15 @@ def _record(run: Run, contents: Contents, copies: list[Copy], file: str) -> None
         name = copy["name"] + backup.PROOF
         if copy["location"] == catalog.MASTER:
             files.write(os.path.join(run.config["backups"]["sets"], name), f"{now}\n")
-        elif copy["location"] == destination.LOCATION:
-            with tempfile.TemporaryDirectory() as directory:
-                files.write(os.path.join(directory, name), f"{now}\n")
-                try:
-                    Destination(run).upload(os.path.join(directory, name))
-                except FormulaError as exc:
-                    run.warnings.append(f"The proof was not recorded at the destination. {exc}")
+        elif copy["location"] == catalog.DESTINATION:
+            try:
+                catalog.destination(run).write(name, f"{now}\n")
+            except FormulaError as exc:
+                run.warnings.append(f"The proof was not recorded at the destination. {exc}")
+    own, owner = catalog.cluster_id(run), contents.facts.get("cluster")
+    if own and owner and own != owner:
+        run.warnings.append("This is a backup of another cluster, so health and metrics do not count its proof.")
+        return
     made = 0.0
     with suppress(ValueError):
         made = min(time.time(), clock.epoch(re.sub(r" (\S+) UTC$", r"T\1Z", str(contents.facts.get("made")))))

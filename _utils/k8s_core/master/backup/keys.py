@@ -6,7 +6,6 @@ import shutil
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.backup import archives
 from k8s_core.master.pki import material
 from k8s_core.model.backup import Contents
 from k8s_core.model.config.certificates import encryption_keys
@@ -14,7 +13,7 @@ from k8s_core.model.config.rows import Pki
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.encryption import configuration
 from k8s_core.model.pki.pairs import InUse
-from k8s_core.system import files
+from k8s_core.system import archives, files
 from k8s_core.system.pki import fingerprints
 
 

@@ -1,27 +1,30 @@
 """Make a backup on the master: fetch a snapshot, add the master's part, and store the file."""
 
-import contextlib
 import glob
+import itertools
 import json
+import math
 import os
 import time
 from typing import Any, NamedTuple
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master import plan
-from k8s_core.master.backup import age, archives, catalog, part, signing, transfer
-from k8s_core.master.backup.destination import Destination
+from k8s_core.master.backup import catalog, part, signing, transfer
 from k8s_core.master.step import Run, Stopped
-from k8s_core.model import backup
+from k8s_core.master.task_log import TaskLog
+from k8s_core.model import backup, tasks
 from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
 from k8s_core.model.status import ClusterStatus
-from k8s_core.system import backups, files
+from k8s_core.system import age, archives, backups, files
+from k8s_core.system.destination import Upload
 from k8s_core.system.pki import fingerprints
 
 PENDING = ".pending.json"  # the snapshot that is being fetched
 UNFINISHED = ("kubernetes-*.part", ".*Z.db.gz", ".*Z.db.gz.part", PENDING, catalog.STAGED, catalog.ENCRYPTION)
 RESUME_S = 3600  # an older snapshot is not what the operator asks for now
+URGENT_S = 60  # for the upload before a repair or an eviction
 NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"
 
 
@@ -29,6 +32,7 @@ class Backup(NamedTuple):
     path: str
     node: str  # that gave the snapshot
     warnings: list[str]
+    pruned: list[str]  # sentences
 
 
 def require_keys(config: Config, cluster: ClusterStatus) -> None:
@@ -52,12 +56,11 @@ def sources(config: Config, cluster: ClusterStatus) -> tuple[list[str], list[str
     require_keys(config, cluster)
     statuses = {node: status for node, status in cluster.nodes.items() if status["live"]} or cluster.nodes
     stopped = [node for node, status in statuses.items() if config["etcd"]["managed"] and "etcd" not in status["runs"]]
-    # A member that is cut off from the others still gives a snapshot, of old data. The leader has the latest.
     isolated = [node for node, status in statuses.items() if node not in stopped and status["member"].get("isolated")]
     problems = [
         *cluster.errors,
         *(f"{node}: etcd does not run." for node in stopped),
-        *(f"{node}: its etcd member has no leader, so its data may be old." for node in isolated),
+        *(f"{node}: its etcd member has no leader." for node in isolated),
     ]
     nodes = sorted(statuses, key=lambda node: (not statuses[node]["member"].get("leads"), node in stopped, node in isolated))
     return nodes, [f"Not all controllers took part in the backup. {problem}" for problem in problems]
@@ -78,25 +81,23 @@ def make(run: Run, resume: bool, prune: bool = True) -> Backup:
         path = _write(run, pending, encrypt, warnings)
     finally:
         _remove_unfinished(settings["sets"])
-    name = os.path.basename(path).partition(".")[0]
-    for file in backup.expired(os.listdir(settings["sets"]), settings["keep"], name) if prune else ():
-        os.unlink(os.path.join(settings["sets"], file))
-    return Backup(path, pending["node"], warnings)
+    if not pending["offer"].get("quorum"):
+        warnings.append(f"{path} {backup.NO_QUORUM}")
+    return Backup(path, pending["node"], warnings, backups.prune(path, settings["keep"]) if prune else [])
 
 
-def upload(run: Run, path: str, urgent: bool = False) -> str:
-    """Copy a backup to the destination, and unless it is ``urgent``, prune there once it is verified. Returns its path there."""
-    directory, file = os.path.split(path)
-    name, destination = file.partition(".")[0], Destination(run, urgent)
+def upload(run: Run, path: str, urgent: bool = False) -> Upload:
+    """Copy a backup to the destination, and unless it is ``urgent``, prune there. The status shows a failure."""
+    destination, log = catalog.destination(run, URGENT_S if urgent else math.inf), TaskLog(run.declaration, run.request)
     run.say(f"uploading to {destination.path}: {backup.size(os.path.getsize(path))}")
-    target = destination.upload(path)
-    destination.upload(os.path.join(directory, name + backup.INDEX))
     try:
-        if not urgent:
-            destination.prune(run.config["backups"]["keep"], name)
-    except FormulaError as exc:  # a bucket may forbid it on purpose
-        run.warnings.append(f"Old backups were not pruned: {exc}")
-    return target
+        result = destination.upload(path, None if urgent else run.config["backups"]["keep"])
+    except FormulaError as exc:
+        log.fail(tasks.UPLOAD, str(exc))
+        raise
+    log.succeed(tasks.UPLOAD)
+    run.warnings += result.warnings
+    return result
 
 
 def _fetch_snapshot(run: Run, nodes: list[str], warnings: list[str], resume: bool) -> dict[str, Any]:
@@ -111,19 +112,20 @@ def _fetch_snapshot(run: Run, nodes: list[str], warnings: list[str], resume: boo
         node = pending["node"]
         if offer := transfer.ask_any(run.transport, [node], "offer", {"name": pending["name"]})[0].get(node):
             return _fetch(run, {**pending, "offer": {**pending["offer"], **offer}})
-    for node in nodes:
+    for quorum, node in itertools.product((True, False), nodes):
         _remove_unfinished(directory)
-        while glob.glob(f"{glob.escape(directory)}/kubernetes-{(name := time.strftime('%Y%m%dT%H%M%SZ', time.gmtime()))}.*"):
-            time.sleep(0.2)
+        name = backups.new_stamp(directory)
         try:
             pending = {"name": name, "node": node, "at": time.time(), "keys": _keys(run, node)}
-            pending = _fetch(run, {**pending, "offer": transfer.ask(run.transport, [node], "save", {"name": name})[node]})
+            pending = _fetch(
+                run, {**pending, "offer": transfer.ask(run.transport, [node], "save", {"name": name, "quorum": quorum})[node]}
+            )
         except Stopped:
             raise
         except FormulaError as exc:
             errors.append(str(exc))
             continue
-        warnings += errors
+        warnings += dict.fromkeys(errors)
         return pending
     raise FormulaError("\n".join(dict.fromkeys(errors)))
 
@@ -147,26 +149,20 @@ def _keys(run: Run, node: str) -> Any:
 
 
 def _write(run: Run, pending: dict[str, Any], encrypt: bool, warnings: list[str]) -> str:
-    config, offer, name = run.config, pending["offer"], f"kubernetes-{pending['name']}"
+    config, offer = run.config, pending["offer"]
     directory, live = config["backups"]["sets"], plan.live_releases(run.cluster)
     warnings += signing.ensure_key(config["pki"]["directory"]) if encrypt else []
     own = part.collect(run, live)
     warnings += own.warnings
-    facts = {"made": time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(pending["at"])), "node": pending["node"]}
-    facts |= {key: offer.get(key) for key in ("revision", "totalKey", "hash", "binaries")}
+    facts = {"made": tasks.moment(pending["at"]), "node": pending["node"]}
+    facts |= {key: offer.get(key) for key in ("revision", "totalKey", "hash", "binaries", "cluster", "etcd_cluster", "quorum")}
     facts |= {**part.facts(config, offer.get("encryption", [])), "keys": run.cluster.keys}
-    path = os.path.join(directory, name + (".tar.age" if encrypt else ".tar"))
-    with open(f"{path}.part", "xb", opener=files.private) as file:
-        output = age.encrypting(config["backups"]["recipients"], file) if encrypt else contextlib.nullcontext(file)
-        members = part.seal(config, own, facts) if encrypt else own.members
-        with output as stream, archives.writing(stream) as archive:
-            archives.add(archive, {backup.FACTS: archives.text(json.dumps(facts, indent=1) + "\n"), **members})
-            archive.add(os.path.join(directory, f".{pending['name']}.db.gz"), backup.SNAPSHOT)
-    files.move(f"{path}.part", path)
-    files.write(
-        os.path.join(directory, name + backup.INDEX), json.dumps({"revision": facts["revision"], "release": live[API]}) + "\n"
-    )
-    return path
+    members = {
+        backup.FACTS: archives.text(json.dumps(facts, indent=1) + "\n"),
+        **(part.seal(config, own, facts) if encrypt else own.members),
+    }
+    snapshot, recipients = os.path.join(directory, f".{pending['name']}.db.gz"), config["backups"]["recipients"] * encrypt
+    return backups.store(directory, pending["name"], snapshot, members, recipients, backup.note(facts, live[API], complete=True))
 
 
 def _remove_unfinished(directory: str) -> None:

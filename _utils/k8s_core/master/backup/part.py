@@ -16,15 +16,18 @@ from typing import Any
 
 import yaml
 
-from k8s_core.master.backup import age, archives, signing
+from k8s_core.master.backup import signing
 from k8s_core.master.step import Run
-from k8s_core.model import backup
+from k8s_core.model import backup, encoding
 from k8s_core.model.backup import File
 from k8s_core.model.config import clusters, schedule
 from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR
 from k8s_core.model.request import with_overrides
-from k8s_core.system import clock, pillar
+from k8s_core.system import age, archives, clock, pillar
+from k8s_core.system.pki import fingerprints
+
+FORMAT = 2  # in the digest, so that a part without the fingerprints of its keys is replaced
 
 
 @dataclass(frozen=True)
@@ -40,7 +43,7 @@ class Part:
     def digest(self, config: Config) -> str:
         """Return KEYS:PILLAR, two digests by which the master tells whether a controller's copy is current."""
         contents = {path: hashlib.sha256(file.data).hexdigest() for path, file in self.pki.items()}
-        keys = json.dumps([contents, config["backups"]["recipients"]], sort_keys=True)
+        keys = json.dumps([FORMAT, contents, config["backups"]["recipients"]], sort_keys=True)
         # Without the keys in it, the second one would let a controller guess a secret of the pillar.
         return ":".join(hashlib.sha256(text.encode()).hexdigest() for text in (keys, keys + self.pillar))
 
@@ -82,7 +85,8 @@ def seal(config: Config, part: Part, signed_facts: Mapping[str, Any]) -> dict[st
         data = target.read()
     signature = signing.sign(config["pki"]["directory"], data) | {
         "content": part.digest(config),
-        "recipients": hashlib.sha256(schedule.recipients(recipients).encode()).hexdigest(),
+        "recipients": schedule.recipients_digest(recipients),
+        "keys": fingerprints.held(config["pki"], {path: encoding.plain(file.data) for path, file in part.pki.items()}),
     }
     return {backup.KEYS: File(0o600, data), backup.SIGNATURE: archives.text(json.dumps(signature, indent=1) + "\n")}
 

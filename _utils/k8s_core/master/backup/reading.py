@@ -21,11 +21,11 @@ from collections.abc import Collection
 from typing import IO, Any, cast
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.backup import age, signing
+from k8s_core.master.backup import signing
 from k8s_core.model import backup
 from k8s_core.model.backup import MIB, Contents, File
 from k8s_core.model.pki import pem
-from k8s_core.system import backups, files
+from k8s_core.system import age, backups, files
 
 DECOMPRESSORS = {b"\x1f\x8b": gzip.open, b"\xfd7zXZ\0": lzma.open, b"BZh": bz2.open}
 UNSUPPORTED = {
@@ -212,7 +212,10 @@ def _used_bytes(head: bytes) -> int:
 def _read_part(members: dict[str, File], contents: Contents, identity: str, signers: Collection[str], is_own: bool) -> None:
     """Take facts, keys and pillar from the members. Beside a signed part, unsigned keys and pillars are ignored."""
     contents.facts, signer = _facts(members, contents.label), ""
-    if made := contents.facts.get("made"):
+    unsigned = contents.facts
+    if not is_own:
+        contents.taken = "its date is not signed"
+    elif made := unsigned.get("made"):
         contents.taken = f"a backup of {str(made)[:40]}"
     if backup.KEYS in members:
         sealed = members[backup.KEYS].data
@@ -222,7 +225,16 @@ def _read_part(members: dict[str, File], contents: Contents, identity: str, sign
             file.flush()
             with age.decrypting(file, identity, f"The master's part of {contents.label}") as plain:
                 members, _ = _read_archive(Stream(io.BytesIO(plain.read())), "", contents)
-        contents.facts = {"made": contents.facts.get("made"), **_facts(members, contents.label)}
+        signed = _facts(members, contents.label)
+        contents.facts = {**{name: unsigned.get(name) for name in ("made", "cluster", "quorum")}, **signed}
+        # The master signs the date of its own snapshots. A controller could give any date to old keys.
+        contents.taken = (
+            f"a backup of {signed['made']}"
+            if "made" in signed
+            else f"a scheduled backup with keys signed at {signed.get('sealed')}"
+        )
+    if contents.facts.get("quorum") is False:
+        contents.taken += ", taken WITHOUT A QUORUM"
     prefix = f"{backup.PKI}/"
     contents.pki = {name.removeprefix(prefix): file for name, file in members.items() if name.startswith(prefix)}
     contents.pillar = members.get(backup.PILLAR, File(0, b"")).data

@@ -15,7 +15,7 @@ import os
 import secrets
 import shutil
 import time
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
@@ -54,9 +54,11 @@ def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> 
     return results
 
 
-def ask_any(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> tuple[dict[str, dict[str, Any]], list[str]]:
+def ask_any(
+    transport: Transport, nodes: Sequence[str], step: str, order: Order, give_up: Callable[[], bool] = lambda: False
+) -> tuple[dict[str, dict[str, Any]], list[str]]:
     """Return the results of the controllers that have done a step, and an error for each other one."""
-    responses = transport.call(nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""))
+    responses = transport.call(nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up)
     results, errors = {}, []
     for node in nodes:
         if node not in responses:

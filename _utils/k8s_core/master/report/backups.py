@@ -11,30 +11,31 @@ from k8s_core.system import clock
 HEADINGS = ("NAME", "AGE", "SIZE", "REVISION", "RELEASE", "KEYS", "PROVEN", "WHERE")
 
 
-def table(copies: Sequence[Copy], now: float) -> str:
-    """Return a line for each backup, the newest last, and what the places stand for."""
+def table(copies: Sequence[Copy], now: float, cluster: str | None = None) -> str:
+    """Return a line for each backup, the newest last, and what the places stand for. ``cluster`` is the ID of this one."""
     if not copies:
         return "There is no backup. `salt-run k8s_rollout.backup` makes one."
-    by_name: dict[str, list[Copy]] = {}
+    by_name: dict[tuple[str, bool], list[Copy]] = {}
     for copy in sorted(copies, key=lambda copy: copy["made"]):
-        by_name.setdefault(copy["name"], []).append(copy)
-    rows = [_row(name, group, now) for name, group in by_name.items()]
+        by_name.setdefault((copy["name"], backup.is_foreign(copy, cluster)), []).append(copy)
+    rows = [_row(name, group, now, is_foreign) for (name, is_foreign), group in by_name.items()]
     places = {copy["location"]: copy["path"].rpartition(copy["name"])[0] for copy in copies}
     return "\n".join([terminal.table([HEADINGS, *rows]), "", *(f"{name}: {path}" for name, path in places.items())])
 
 
-def _row(name: str, copies: list[Copy], now: float) -> list[str]:
+def _row(name: str, copies: list[Copy], now: float, is_foreign: bool) -> list[str]:
     proven = max((copy["proven"] or "" for copy in copies), default="")
     keys = "yes" if all(backup.is_encrypted(copy["path"]) for copy in copies) else "yes, NOT ENCRYPTED"
+    marks = " (ANOTHER CLUSTER)" * is_foreign + " (NO QUORUM)" * any(copy["quorum"] is False for copy in copies)
     return [
         name,
         _ago(copies[0]["made"], now),
         backup.size(copies[0]["size"]),
         str(next((copy["revision"] for copy in copies if copy["revision"]), "-")),
         next((copy["release"] for copy in copies if copy["release"]), "-"),
-        keys if copies[0]["complete"] else "no",
+        keys if copies[0]["complete"] else "OUTDATED" if backup.is_complete(name) else "no",
         f"{_ago(proven, now)} ago" if proven else "never",
-        ", ".join(copy["location"] for copy in copies),
+        ", ".join(copy["location"] for copy in copies) + marks,
     ]
 
 

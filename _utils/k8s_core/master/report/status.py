@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from k8s_core.master.report import summary, terminal
-from k8s_core.model import backup, causes
+from k8s_core.model import backup, causes, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Problem
 from k8s_core.model.config.schema import API
@@ -35,15 +35,19 @@ def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Seq
         "backup": max(copies, key=lambda copy: copy["made"], default=None),
         "drift": {node: report["drift"] for node, report in reports.items() if report.get("drift")},
         "unfinished": unfinished,
+        "tasks": {},
+        "destination": None,
+        "notes": [],
     }
 
 
-def screen(status: Overview, problems: Sequence[Problem], now: float) -> str:
+def screen(status: Overview, problems: Sequence[Problem], now: float, has_destination: bool = False) -> str:
     rows = [
         [node, *("unknown" if states is None else states.get(name, "-") for name in COLUMNS)]
         for node, states in status["nodes"].items()
     ]
-    sections = [terminal.table([["NODE", *COLUMNS.values()], *rows]), terminal.table([*_facts(status, now)])]
+    sections = [terminal.table([["NODE", *COLUMNS.values()], *rows]), terminal.table([*_facts(status, now, has_destination)])]
+    sections += [f"Note: {note}" for note in status["notes"]]
     return "\n\n".join([*sections, *(map(causes.describe, problems) if problems else ["No problems."])])
 
 
@@ -56,7 +60,7 @@ def line(status: Overview, problems: Sequence[Problem]) -> str:
     return f"{verdict if problems else 'healthy'} ({'; '.join(facts)})"
 
 
-def _facts(status: Overview, now: float) -> Iterator[tuple[str, str]]:
+def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tuple[str, str]]:
     yield "Releases:", _releases(status)
     if etcd := status["etcd"]:
         share = f"of {backup.size(etcd['quota'])} ({etcd['size'] / etcd['quota']:.0%})" if etcd["quota"] else "(no quota)"
@@ -64,7 +68,14 @@ def _facts(status: Overview, now: float) -> Iterator[tuple[str, str]]:
     if first := status["certificate"]:
         yield "Next expiry:", f"in {first['days']} days ({first['file']} of {first['component']} on {first['node']})"
     copy = status["backup"]
-    yield "Last backup:", f"{backup.age(max(now - clock.epoch(copy['made']), 0))} ago, on {copy['location']}" if copy else "none"
+    yield "Last backup:", f"{_ago(clock.epoch(copy['made']), now)}, on {copy['location']}" if copy else "none"
+    if has_destination:
+        copy = status["destination"]
+        yield "At destination:", f"{_ago(clock.epoch(copy['made']), now)}: {copy['path']}" if copy else "none found"
+    for name in (tasks.RENEWAL, tasks.DRILL):
+        state = status["tasks"].get(name) or tasks.task()
+        schedule = f"schedule: {state['schedule']}" if state["schedule"] else "not scheduled"
+        yield f"Last {name}:", f"{_ago(state['succeeded'], now) if state['succeeded'] else 'none'} ({schedule})"
     drift: dict[str, list[str]] = {}
     for node, components in status["drift"].items():
         for name in components:
@@ -73,6 +84,10 @@ def _facts(status: Overview, now: float) -> Iterator[tuple[str, str]]:
     yield "Drift:", f"{changes}. See `salt-run k8s_rollout.plan`." if drift else "none"
     for text in status["unfinished"] or ["none"]:
         yield "Unfinished:", text
+
+
+def _ago(moment: float, now: float) -> str:
+    return f"{backup.age(max(now - moment, 0))} ago"
 
 
 def _releases(status: Overview) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError, origin
 from k8s_core.master import plan
-from k8s_core.master.backup import age, catalog, drill, keys, making, part, restoring, signing, transfer
+from k8s_core.master.backup import catalog, drill, keys, making, part, restoring, signing, transfer
 from k8s_core.master.pki import material
 from k8s_core.master.report import backups as listing
 from k8s_core.master.step import Run, Step
@@ -16,6 +16,7 @@ from k8s_core.model import backup, messages
 from k8s_core.model.backup import Contents
 from k8s_core.model.encryption import configuration
 from k8s_core.model.result import Outcome, Result
+from k8s_core.system import age
 
 UNTOUCHED = "Nothing was stopped, and no data were changed."
 SKIP = "backup"  # in ``rollout:ignore``
@@ -35,9 +36,13 @@ class WriteBackup(Step):
             f"{made.path} has {backup.size(os.path.getsize(made.path))}, with a snapshot by {made.node}.{_caution(made.path)}"
         )
         try:
-            message += f" A verified copy is at {making.upload(run, made.path)}." if run.config["backups"]["destination"] else ""
+            upload = making.upload(run, made.path) if run.config["backups"]["destination"] else None
         except FormulaError as exc:
-            return Result(f"{message} It was NOT uploaded: {exc}", Outcome.FAILED, warnings=made.warnings)
+            return Result(
+                " ".join([message, *made.pruned, f"It was NOT uploaded: {exc}"]), Outcome.FAILED, warnings=made.warnings
+            )
+        message += f" A verified copy is at {upload.path}." if upload else ""
+        message = "\n".join([message, *made.pruned, *(upload.pruned if upload else ())])
         return Result(message, changes={made.path: "made"}, warnings=made.warnings, summary=message, fields={"backup": made.path})
 
     def explain(self, error: Exception, run: Run) -> str:
@@ -72,13 +77,14 @@ class BackUpFirst(Step):
             directory = run.config["backups"]["sets"]
             return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
         made = making.make(run, resume=False, prune=self.required)
+        copy, pruned = "", made.pruned
         try:
-            has_destination = run.config["backups"]["destination"]
-            copy = f", and at {making.upload(run, made.path, urgent=not self.required)}" if has_destination else ""
+            if run.config["backups"]["destination"]:
+                upload = making.upload(run, made.path, urgent=not self.required)
+                copy, pruned = f", and at {upload.path}", [*pruned, *upload.pruned]
         except FormulaError as exc:
-            copy = ""
             made.warnings.append(f"{made.path} was not uploaded: {exc}")
-        message = f"The backup from before this change is {made.path}{copy}.{_caution(made.path)}"
+        message = " ".join([f"The backup from before this change is {made.path}{copy}.{_caution(made.path)}", *pruned])
         return Result(message, changes={made.path: "made"}, warnings=[*made.warnings, message], fields={"backup": made.path})
 
 
@@ -151,7 +157,7 @@ class ListBackups(Step):
 
     def execute(self, run: Run) -> Result:
         copies, errors = catalog.copies(run)
-        lines = [listing.table(copies, time.time()), *(f"NOT LISTED: {error}" for error in errors)]
+        lines = [listing.table(copies, time.time(), catalog.cluster_id(run)), *(f"NOT LISTED: {error}" for error in errors)]
         if signer := signing.own_signer(run.config["pki"]["directory"]):
             lines.append(f"The signer's line for your identity file is `{signing.LINE.format(signer)}`.")
         fields = {"backups": copies, "signer": signer, "problems": errors}

@@ -1,5 +1,6 @@
 """Steps that diagnose the cluster, and repair it."""
 
+import concurrent.futures
 import math
 import os
 import time
@@ -8,18 +9,24 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master import minion_keys
-from k8s_core.master.backup import catalog, restoring
+from k8s_core.master import minion_keys, task_log
+from k8s_core.master.backup import catalog, offsite, restoring
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import reporter, status, store, summary
 from k8s_core.master.step import Run, Step
-from k8s_core.model import backup, causes
+from k8s_core.model import backup, causes, tasks
+from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import Diagnosis
+from k8s_core.model.tasks import Task
 from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
 
+NO_RENEWAL = (
+    "No renewal is scheduled, so certificates expire unless you renew them. "
+    "Schedule it: `tools/configure-master --renewal 03:00` (docs/schedule.md)."
+)
 RETURN_S = 2.5  # for a job to reach a minion, and its response the master
 
 
@@ -62,15 +69,40 @@ class ShowStatus(Step):
     part = "status"
 
     def execute(self, run: Run) -> Result:
-        reports, problems = diagnose(run, run.request.timeout_s)
+        timeout_s, deadline = run.request.timeout_s, time.monotonic() + run.request.timeout_s + 1
+        listing = offsite.start_listing(run, timeout_s) if run.config["backups"]["destination"] else None
+        reports, problems = diagnose(run, timeout_s)
         copies = catalog.copies(run, [catalog.MASTER])[0]
         for node, report in reports.items():
-            copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), {})
+            copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {}))
+        log, now = task_log.TaskLog(run.declaration, run.request), time.time()
+        states, findings = _tasks(log, reports), list[Finding]()
+        for name in filter(log.schedule, task_log.WORKFLOWS):  # of which the controllers have only a copy
+            problems = [problem for problem in problems if problem["cause"] not in tasks.CAUSES[name]]
+            findings += tasks.findings(name, states[name], now)
+        uploaded: Copy | None = None
+        try:
+            if listing:
+                uploaded = catalog.newest(run, listing.result(max(deadline - time.monotonic(), 0)), complete=False)
+                findings += offsite.findings(run, uploaded, log.state(tasks.UPLOAD), states.get(tasks.UPLOAD), now)
+        except (FormulaError, concurrent.futures.TimeoutError) as exc:
+            findings.append(Finding(Cause.DESTINATION, f"The destination cannot be listed: {str(exc) or 'timed out.'}"))
+        problems += causes.problems([("master", finding) for finding in findings], run.request.cluster)
         with suppress(OSError, ValueError):
             reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
-        overview = status.overview(list(run.config["controllers"]), reports, copies, [*_unfinished(run)])
-        text = status.screen(overview, problems, time.time())
+        last = catalog.newest(run, copies, complete=False)
+        overview = status.overview(list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run)])
+        overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
+        text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
+
+
+def _tasks(log: task_log.TaskLog, reports: Mapping[str, Diagnosis]) -> dict[str, Task]:
+    """Return the newest that the controllers and the master know of each task."""
+    reported = [(name, tasks.task(**state)) for report in reports.values() for name, state in report.get("tasks", {}).items()]
+    states = dict(sorted(reported, key=lambda entry: entry[1]["succeeded"]))
+    own = {name: log.state(name) for name in task_log.WORKFLOWS}
+    return states | {name: state for name, state in own.items() if state["schedule"] or state["succeeded"]}
 
 
 def _unfinished(run: Run) -> Iterator[str]:

@@ -105,7 +105,7 @@ def _of_node(cfg: Declared, node: dict[str, Any], rows: Components) -> NodeConfi
         "after": {name: AFTER[name] for name in rows if AFTER.get(name) in rows},
         "downloads": downloads.rows(cfg, node["arch"], rows),
         "releases": downloads.releases(cfg),
-        "scheduled": schedule.files(cfg, node["id"]),
+        "scheduled": schedule.files(cfg, node["id"], rows),
     }
 
 

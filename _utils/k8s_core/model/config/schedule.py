@@ -1,60 +1,77 @@
-"""The files of scheduled backups: a timer of systemd, its service, and to whom backups are encrypted."""
+"""The files of scheduled backups: a timer of systemd, its service, and the settings that each run reads."""
 
-import posixpath
+import hashlib
+import json
+from typing import Any, TypedDict
 
-from k8s_core.model import net
-from k8s_core.model.config.flags import as_text
-from k8s_core.model.config.sections import Shared
+from k8s_core.model.config.rows import Components
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.sections import Backups, Shared
 from k8s_core.model.formats import systemd
 
 UNIT = "/etc/systemd/system/kubernetes-backup"
-KEYS, RCLONE = "backup-keys.tar", "backup-rclone.conf"  # in conf_dir: the master's part, and the remotes
-DELAY_S = 900  # each controller looks so much later than the one before it whether there is a new backup
+# In conf_dir: the master's part, the remotes, the settings, the program, and the script that starts it.
+KEYS, RCLONE, SETTINGS, PROGRAM, LAUNCHER = "backup-keys.tar", "backup-rclone.conf", "backup.json", "backup.pyz", "backup.sh"
+DELAY_S = 900  # each controller looks at most so much later than the one before it whether there is a new backup
+SPARE_S = 120  # for a run to report its own timeout, before systemd ends it
 
 
-def files(cfg: Shared, minion: str) -> dict[str, str]:
-    """
-    Return the text of each file, by its path.
+class Settings(TypedDict):
+    node: str
+    place: int  # among the controllers, from 0
+    controllers: int
+    backups: Backups
+    client: Any  # of the API server's row, what it takes to ask etcd
+    components: Any  # of each row, what it takes to find the keys in use
 
-    minion
-        Id of the controller.
-    """
-    backups, etcd, place = cfg["backups"], cfg["etcd"], list(cfg["controllers"]).index(minion)
-    recipients_file = f"{cfg['conf_dir']}/backup-recipients"
-    environment = {
-        "NODE": minion,
-        "ADDRESS": net.bracketed(cfg["controllers"][minion]),  # as in a URL
-        "DELAY_S": place * DELAY_S,
-        "API": cfg["conf_dir"],
-        "TOOLS": f"{etcd['release_dir']}/{etcd['release']}/bin",
-        "KEY": key(cfg["rollout"]["turn"]["key"]),
-        "DIRECTORY": backups["directory"],
-        "KEEP": backups["keep"],
-        "RECIPIENTS": recipients_file,
-        "MASTER_PART": f"{cfg['conf_dir']}/{KEYS}",
-        "DESTINATION": backups["destination"],
-        "RCLONE_CONFIG": f"{cfg['conf_dir']}/{RCLONE}",
-        "COMMAND": backups["command"],
-    }
+
+def files(cfg: Shared, minion: str, components: Components) -> dict[str, str]:
+    """Return the text of each file, by its path. No setting but the times is in a unit, which systemd would have to reload."""
+    backups, place = cfg["backups"], list(cfg["controllers"]).index(minion)
     service = [
         ("Type", "oneshot"),
-        *(("Environment", systemd.literal(f"{name}={as_text(value)}")) for name, value in environment.items()),
+        ("TimeoutStartSec", place * DELAY_S + backups["timeout_s"] + SPARE_S),
+        *{"UMask": "0077", "RuntimeDirectory": "kubernetes-backup", "RuntimeDirectoryMode": "0700"}.items(),
         *{"CPUWeight": 20, "IOWeight": 20, "OOMScoreAdjust": 900}.items(),
-        ("ExecStart", systemd.command(["/bin/sh", f"{cfg['conf_dir']}/backup.sh"])),
+        ("ExecStart", systemd.command(["/bin/sh", f"{cfg['conf_dir']}/{LAUNCHER}"])),
     ]
     timer = [("OnCalendar", backups["schedule"]), ("Persistent", "true"), ("AccuracySec", "1s")]
-    comment, head = "Written by the formula kubernetes_controller.", {"Unit": [("Description", "Backup of etcd")]}
+    comment, head = "Written by the formula kubernetes_controller.", [("Description", "Backup of etcd")]
+    order = [("After", "network-online.target remote-fs.target etcd.service")]
     return {
-        recipients_file: recipients(backups["recipients"]),
-        f"{UNIT}.service": systemd.unit(comment, {**head, "Service": service}),
-        f"{UNIT}.timer": systemd.unit(comment, {**head, "Timer": timer, "Install": [("WantedBy", "timers.target")]}),
+        f"{cfg['conf_dir']}/{SETTINGS}": json.dumps(_settings(cfg, minion, components), indent=1, sort_keys=True) + "\n",
+        f"{UNIT}.service": systemd.unit(comment, {"Unit": head + order, "Service": service}),
+        f"{UNIT}.timer": systemd.unit(comment, {"Unit": head, "Timer": timer, "Install": [("WantedBy", "timers.target")]}),
     }
 
 
-def recipients(keys: list[str]) -> str:
-    return "".join(f"{key}\n" for key in keys)
+def recipients_digest(recipients: list[str]) -> str:
+    return hashlib.sha256("".join(f"{key}\n" for key in recipients).encode()).hexdigest()
 
 
-def key(turn: str) -> str:
-    """Return the key in etcd that tells of the last backup, beside that of the turn."""
-    return f"{posixpath.dirname(turn)}/backup"
+def _settings(cfg: Shared, minion: str, components: Components) -> Settings:
+    etcd = cfg["etcd"]
+    client = {
+        "name": API,
+        "home": cfg["conf_dir"],
+        "api": {"home": cfg["conf_dir"]},
+        "address": cfg["controllers"][minion],
+        "etcdctl": f"{etcd['release_dir']}/{etcd['release']}/bin/etcdctl",
+        "turn": {"key": cfg["rollout"]["turn"]["key"]},
+    }
+    holders = {
+        name: {"home": row["home"], "files": {file: _references(source) for file, source in row["files"].items()}}
+        for name, row in components.items()
+    }
+    return {
+        "node": minion,
+        "place": list(cfg["controllers"]).index(minion),
+        "controllers": len(cfg["controllers"]),
+        "backups": cfg["backups"],
+        "client": client,
+        "components": holders,
+    }
+
+
+def _references(source: Any) -> dict[str, Any]:
+    return {"encryption": []} if "encryption" in source else {"pki": source.get("pki", [])}

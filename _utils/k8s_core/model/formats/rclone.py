@@ -10,7 +10,10 @@ def config(remotes: Mapping[str, Mapping[str, Any] | None]) -> str:
     lines = []
     for name, options in remotes.items():
         lines.append(f"[{name}]")
-        lines += [f"{option} = {_value(value)}" for option, value in (options or {}).items() if value is not None]
+        values = {**(options or {})}
+        if values.get("type") == "s3":  # or rclone tries to create the bucket, which a key that is limited to it may not
+            values.setdefault("no_check_bucket", True)
+        lines += [f"{option} = {_value(value)}" for option, value in values.items() if value is not None]
     return "".join(f"{line}\n" for line in lines)
 
 

@@ -15,11 +15,12 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model.config import schedule, schema
+from k8s_core.model import tasks
+from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row, Settings
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.encryption import configuration
-from k8s_core.node.backup import data, objects, scheduled, transfer
+from k8s_core.node.backup import data, objects, part, scheduled, source, transfer
 from k8s_core.node.component import endpoint, gate, identity, process
 from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, quota, snapshot
@@ -52,7 +53,7 @@ def step(what: str, order: Order) -> dict[str, Any]:
             return WINDOWS[what](order)
         cfg = pillar.valid(fresh=True)
         if what == "list":  # which does not wait for a restore
-            return backups.scan(cfg["backups"]["directory"])
+            return dict(backups.scan(cfg["backups"]["directory"]))
         if "name" in order and not NAME.fullmatch(order["name"]):
             return {"fault": f"{order['name']} is no name of a backup"}
         with open(LOCK, "w", encoding="ascii") as lock:  # one that the master no longer waits for goes to its end first
@@ -67,25 +68,28 @@ def step(what: str, order: Order) -> dict[str, Any]:
 def save(components: Components, order: Order) -> dict[str, Any]:
     """
     Make a snapshot ready to be fetched: of the cluster, or of the data that only this node's member has (``own``), or had
-    before a restore (``former``: its name).
+    before a restore (``former``: its name). With ``quorum``, only a member of the cluster's quorum will do.
     """
     path = _path(components, order)
     transfer.sweep(os.path.dirname(path))
-    if order.get("former"):
-        directory = data.former(_etcd(components), order["former"])
-        if not directory:
+    if order.get("former") or order.get("own"):
+        if not order.get("former"):
+            _save_own(_etcd(components), path)
+        elif directory := data.former(_etcd(components), order["former"]):
+            snapshot.of_files(directory, path)
+        else:
             raise FormulaError(f"there are no data from before the restore {order['former']}")
-        snapshot.of_files(directory, path)
-    elif order.get("own"):
-        _save_own(_etcd(components), path)
+        facts = snapshot.facts(_etcd(components), path)
+        if not facts.get("totalKey"):
+            raise FormulaError("the snapshot has nothing in it")
     else:
         rows = stamps.sources(components)
         if not rows:
             raise FormulaError("no component of the formula is live here, so etcd cannot be asked")
-        snapshot.save(rows[0], path)
-    facts = snapshot.facts(next(iter(components.values())), path)
-    if not facts.get("totalKey"):
-        raise FormulaError("the snapshot has nothing in it")
+        members = [member for member in source.members(rows[0]) if member.quorum or not order.get("quorum")]
+        if not members:
+            raise FormulaError("it reaches no member of the cluster's quorum.")
+        facts = source.save(rows[0], path, members)
     binaries = {name: disk.binary(row["home"]) for name, row in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = stored.configured(components[API])
@@ -253,7 +257,7 @@ def expect(cfg: NodeConfig, order: Order) -> dict[str, Any]:
     directory = _directory(cfg["components"])
     transfer.sweep(directory)
     if order["what"] == "keys":
-        return transfer.expect(scheduled.keys_path(cfg), directory, order)
+        return transfer.expect(part.path(cfg["conf_dir"]), directory, order)
     suffix = {"snapshot": ".gz", "encryption": ENCRYPTION}[order["what"]]
     return transfer.expect(_path(cfg["components"], order) + suffix, directory, order)
 
@@ -271,10 +275,21 @@ def proven(cfg: NodeConfig, order: Order) -> dict[str, Any]:
     return {}
 
 
+def publish(cfg: NodeConfig, order: Order) -> dict[str, Any]:
+    """Store the state of the master's scheduled ``tasks``, for health and metrics."""
+    scheduled.record_master(cfg, order["tasks"])
+    return {}
+
+
 STEPS: dict[str, Callable[[Components, Order], dict[str, Any]]] = {
     function.__name__: function for function in (save, check, known, rehearse, drill, prepare, stop, replace, start, clear)
 }
-WITH_CONFIG: dict[str, Callable[[NodeConfig, Order], dict[str, Any]]] = {"expect": expect, "offer": offer, "proven": proven}
+WITH_CONFIG: dict[str, Callable[[NodeConfig, Order], dict[str, Any]]] = {
+    "expect": expect,
+    "offer": offer,
+    "proven": proven,
+    "publish": publish,
+}
 WINDOWS: dict[str, Callable[[Order], dict[str, Any]]] = {"give": transfer.give, "take": transfer.take}
 
 
@@ -303,7 +318,7 @@ def _peer_urls(flags: Settings) -> set[str]:
 def _last_backup(row: Row) -> dict[str, str]:
     """Return the keys that tell of the last scheduled and proven backups, with their values; {} if etcd does not say."""
     with suppress(CommandExecutionError):
-        return etcdctl.get(row, schedule.key(row["turn"]["key"]))
+        return etcdctl.get(row, tasks.key(row["turn"]["key"]))
     return {}
 
 

@@ -1,49 +1,36 @@
-"""
-The scheduled backups as a controller sees them: the master's part that it keeps for them, and the last ones that were taken
-and proven, which the controllers tell each other by keys in etcd.
-"""
+"""The health of scheduled tasks as a controller sees it: its own backups, and what the master has published of its tasks."""
 
-import hashlib
-import json
 import os
-import tarfile
 import time
-from typing import Any
+from collections.abc import Iterator, Mapping
+from typing import NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored, suppress
-from k8s_core.model import backup
+from k8s_core.errors import log_ignored
+from k8s_core.model import backup, tasks
+from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import schedule
 from k8s_core.model.config.rows import NodeConfig, Row
-from k8s_core.node.etcd import etcdctl
-from k8s_core.system import files
+from k8s_core.model.tasks import Task
+from k8s_core.node.backup import records
+from k8s_core.node.backup.records import Entry
+from k8s_core.system import calendar, files
+from k8s_core.system.loader import __opts__
 
 HOUR_S = 3600
-AHEAD_S = 60  # how far another clock may be ahead; as in backup.sh
-PROVEN = "-proven"  # after the key of the last backup
-Entry = dict[str, Any]  # ``at``: when a backup was made, in seconds since the epoch; ``file``; of a scheduled one, ``node``
-Verdict = tuple[bool, str]
+BACKUPS = (tasks.BACKUP, tasks.UPLOAD)
+PREFIX = "last "  # of the names of these checks
 
 
-def keys_path(cfg: NodeConfig) -> str:
-    return os.path.join(cfg["conf_dir"], schedule.KEYS)
+class Check(NamedTuple):
+    message: str
+    finding: Finding | None = None
 
 
-def keys_digest(cfg: NodeConfig) -> str:
-    """Return by what the master knows the content of its part; "" if this node has none, or a damaged one."""
-    with suppress(OSError, tarfile.TarError, KeyError, ValueError), tarfile.open(keys_path(cfg)) as archive:
-        members = {member.name: file.read() for member in archive if (file := archive.extractfile(member))}
-        signature = json.loads(members[backup.SIGNATURE])
-        return str(signature["content"]) if hashlib.sha256(members[backup.KEYS]).hexdigest() == signature["sha256"] else ""
-    return ""
-
-
-def last(cfg: NodeConfig) -> tuple[Entry, Entry]:
-    """Return the last scheduled backup that came to its end, and the last proven one. Raises FormulaError if etcd is silent."""
-    key = schedule.key(_row(cfg)["turn"]["key"])
-    values = etcdctl.get(_row(cfg), key)
-    return _entry(values.get(key, "")), _entry(values.get(key + PROVEN, ""))
+def read(cfg: NodeConfig) -> dict[str, Entry]:
+    """Raises FormulaError if etcd is silent."""
+    return records.read(_row(cfg))
 
 
 def record_proof(cfg: NodeConfig, file: str, made: float, proven: str) -> None:
@@ -51,63 +38,106 @@ def record_proof(cfg: NodeConfig, file: str, made: float, proven: str) -> None:
     directory, name = cfg["backups"]["directory"], file.partition(".")[0]
     if backup.FILE.fullmatch(file) and os.path.exists(os.path.join(directory, file)):
         files.write(os.path.join(directory, name + backup.PROOF), f"{proven}\n")
-    if not made < last(cfg)[1].get("at", 0) <= time.time():
-        etcdctl.put(_row(cfg), schedule.key(_row(cfg)["turn"]["key"]) + PROVEN, json.dumps({"at": made, "file": file}))
+    if not made < read(cfg)[records.PROVEN].get("at", 0) <= time.time():
+        records.write(_row(cfg), records.PROVEN, {"at": made, "file": file})
 
 
-def checks(cfg: NodeConfig) -> dict[str, Verdict]:
-    """Return the lines of the health on backups; none if the pillar declares no schedule."""
-    backups = cfg["backups"]
-    if not backups["schedule"] or not cfg["components"]:
+def record_master(cfg: NodeConfig, states: Entry) -> None:
+    records.write(_row(cfg), records.MASTER, states)
+
+
+def states(cfg: NodeConfig, entries: Mapping[str, Entry], now: float) -> dict[str, Task]:
+    """Return the tasks that are scheduled, or that have run on the master, by name. Raises OSError if the timer is missing."""
+    published = {name: entries[records.MASTER].get(name) for name in (tasks.RENEWAL, tasks.DRILL)}
+    result = {name: tasks.task(**fields) for name, fields in published.items() if isinstance(fields, dict)}
+    declared = cfg["backups"]
+    if not declared["schedule"]:
+        return result
+    since, taken, failed = _scheduled_at(), entries[records.TAKEN].get("at", 0), entries[records.FAILED]
+    result[tasks.BACKUP] = _task(cfg, taken, since, now)
+    if failed and not failed["at"] < taken <= now + tasks.AHEAD_S and failed["at"] <= now + tasks.AHEAD_S:
+        result[tasks.BACKUP] |= {"failed": failed["at"], "error": str(failed.get("error"))}
+    if declared["destination"] and entries[records.UPLOADED].get("destination") == declared["destination"]:
+        result[tasks.UPLOAD] = _task(cfg, entries[records.UPLOADED]["at"], since, now)
+    elif declared["destination"]:  # a new one, at which nothing is missing yet
+        result[tasks.UPLOAD] = _task(cfg, 0, os.stat(os.path.join(cfg["conf_dir"], schedule.SETTINGS)).st_mtime, now)
+    return result
+
+
+def checks(cfg: NodeConfig) -> dict[str, Check]:
+    """Return the lines of the health, by name; none if nothing is scheduled."""
+    if not cfg["components"]:
         return {}
     try:
-        taken, proven = last(cfg)
-        since = os.stat(f"{schedule.UNIT}.timer").st_mtime
+        entries, now = read(cfg), time.time()
+        return dict(_checks(cfg, entries, states(cfg, entries, now), now))
     except CommandExecutionError as exc:
-        return {"last backup": (False, f"not known when the last one was taken: {exc}")}
+        log_ignored(exc)
+        message = f"not known when the last one was taken: {exc}"
     except OSError as exc:
         log_ignored(exc)
-        return {"last backup": (False, "none is scheduled on this node yet. Apply kubernetes_controller here")}
-    ok, message = assess(taken, since, time.time(), backups["max_age_h"])
-    if backups["recipients"] and taken and not backup.is_complete(os.path.basename(str(taken.get("file")))):
-        message += ". It has no keys, and cannot rebuild the cluster: `salt-run k8s_rollout.deploy` gives them to later ones"
-    proof = assess_proof(proven, since, time.time(), backups["max_proven_age_h"])
-    return {"last backup": (ok, message)} | ({"last proven backup": proof} if backups["recipients"] or proven else {})
+        message = "none is scheduled on this node yet. Apply kubernetes_controller here"
+    return {PREFIX + tasks.BACKUP: Check(message, Finding(Cause.BACKUP, message))} if cfg["backups"]["schedule"] else {}
 
 
-def assess(taken: Entry, since: float, now: float, max_age_h: float) -> Verdict:
-    """``since`` is when the schedule was declared: until its first backup is due, none is missing."""
-    newest = taken.get("at", 0)
-    message = (
-        f"{(now - newest) / HOUR_S:.1f} h old: {taken.get('file')} on {taken.get('node')}" if newest else "none was taken yet"
-    )
-    if newest > now + AHEAD_S:
-        message = f"the last one ({taken.get('file')}) is dated in the future. Check the clock of {taken.get('node')}"
-    if _is_recent(newest, since, now, max_age_h):
-        return True, message
-    advice = "`journalctl -u kubernetes-backup` on the controllers says why"
-    return False, f"{message} (kubernetes_controller:backups:max_age_h: {max_age_h}). {advice}"
+def _checks(cfg: NodeConfig, entries: Mapping[str, Entry], known: Mapping[str, Task], now: float) -> Iterator[tuple[str, Check]]:
+    for name, state in known.items():
+        if not state["schedule"]:
+            continue
+        entry = entries[records.TAKEN if name == tasks.BACKUP else records.UPLOADED] if name in BACKUPS else {}
+        finding = tasks.overdue_finding(name, state, now)
+        if name == tasks.BACKUP and _lacks_keys(cfg, entry):
+            detail = (
+                "The last backup has no keys, and cannot rebuild the cluster. `salt-run k8s_rollout.deploy` fixes later ones."
+            )
+            finding = finding or Finding(Cause.BACKUP_FAILED, detail, str(entry.get("node")))
+        yield PREFIX + name, Check(_describe(name, state, entry, now), finding)
+        node = str(entries[records.FAILED].get("node")) if name == tasks.BACKUP else ""
+        if finding := tasks.failure_finding(name, state, now, node):
+            yield f"{PREFIX}{name} attempt", Check(finding.detail, finding)
+    declared, proven = cfg["backups"], entries[records.PROVEN]
+    if declared["schedule"] and (declared["recipients"] or proven):
+        yield f"{PREFIX}proven backup", _proof(proven, declared["max_proven_age_h"], now)
 
 
-def assess_proof(proven: Entry, since: float, now: float, max_age_h: float) -> Verdict:
+def _task(cfg: NodeConfig, succeeded: float, scheduled: float, now: float) -> Task:
+    declared, since = cfg["backups"], tasks.start(succeeded, scheduled, now)
+    if limit_h := declared["max_age_h"]:
+        rule = f"{declared['schedule']}; kubernetes_controller:backups:max_age_h: {limit_h}"
+        return tasks.task(schedule=rule, succeeded=succeeded, due=since + limit_h * HOUR_S)
+    return tasks.task(schedule=declared["schedule"], succeeded=succeeded, due=calendar.deadline(declared["schedule"], since))
+
+
+def _lacks_keys(cfg: NodeConfig, taken: Entry) -> bool:
+    """The timer of release 1.0.0 recorded such a backup as a success. So does the present one until recipients are declared."""
+    is_complete = not taken or backup.is_complete(os.path.basename(str(taken.get("file"))))
+    return bool(cfg["backups"]["recipients"]) and not is_complete and __opts__.get("file_client") == "remote"
+
+
+def _describe(name: str, state: Task, entry: Entry, now: float) -> str:
+    if not state["succeeded"]:
+        return "none was taken yet" if name == tasks.BACKUP else "none has succeeded yet"
+    if state["succeeded"] > now + tasks.AHEAD_S:
+        return f"the last one is dated in the future. Check the clock of {entry.get('node', 'the master')}"
+    age = f"{max(now - state['succeeded'], 0) / HOUR_S:.1f} h"
+    if name == tasks.BACKUP:
+        return f"{age} old: {entry.get('file')} on {entry.get('node')}"
+    return f"{age} old: {entry.get('file')}" if entry else f"{age} ago"
+
+
+def _proof(proven: Entry, max_age_h: float, now: float) -> Check:
     """With a ``max_age_h`` of 0, any age passes."""
     advice = "Prove the newest: `salt-run k8s_rollout.drill identity=FILE`"
     message = f"{(now - proven['at']) / HOUR_S:.1f} h old: {proven.get('file')}" if proven else "none was proven yet"
-    if not max_age_h or _is_recent(proven.get("at", 0), since, now, max_age_h):
-        return True, message if proven else f"{message}. {advice}"
-    return False, f"{message} (kubernetes_controller:backups:max_proven_age_h: {max_age_h}). {advice}"
+    if not max_age_h or now - tasks.start(proven.get("at", 0), _scheduled_at(), now) <= max_age_h * HOUR_S:
+        return Check(message if proven else f"{message}. {advice}")
+    message = f"{message} (kubernetes_controller:backups:max_proven_age_h: {max_age_h}). {advice}"
+    return Check(message, Finding(Cause.BACKUP_UNPROVEN, message))
 
 
-def _is_recent(made: float, since: float, now: float, max_age_h: float) -> bool:
-    return now - max((moment for moment in (made, since) if moment <= now + AHEAD_S), default=0) <= max_age_h * HOUR_S
+def _scheduled_at() -> float:
+    return os.stat(f"{schedule.UNIT}.timer").st_mtime
 
 
 def _row(cfg: NodeConfig) -> Row:
     return cfg["components"].get("kube-apiserver") or next(iter(cfg["components"].values()))
-
-
-def _entry(text: str) -> Entry:
-    with suppress(ValueError):
-        entry = json.loads(text or "{}")
-        return entry if isinstance(entry, dict) and isinstance(entry.get("at"), (int, float)) else {}
-    return {}

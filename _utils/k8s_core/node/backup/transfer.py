@@ -33,6 +33,13 @@ def public_key() -> str:
 
 def compress(path: str) -> dict[str, Any]:
     """Replace a snapshot by its compressed form, and offer that."""
+    sha256 = gzip(path)
+    files.write(f"{path}.gz.sha256", sha256)
+    return offer(f"{path}.gz", sha256)
+
+
+def gzip(path: str) -> str:
+    """Replace a file by ``path``.gz, and return the SHA-256 of that."""
     digest = hashlib.sha256()
     with open(path, "rb") as source, open(f"{path}.gz", "wb", opener=files.private) as target:
         while block := source.read(backup.MIB):
@@ -40,8 +47,7 @@ def compress(path: str) -> dict[str, Any]:
             digest.update(member)
             target.write(member)
     os.unlink(path)
-    files.write(f"{path}.gz.sha256", digest.hexdigest())
-    return offer(f"{path}.gz", digest.hexdigest())
+    return digest.hexdigest()
 
 
 def offer(path: str, sha256: str = "") -> dict[str, Any]:

@@ -3,7 +3,6 @@
 import contextvars
 import functools
 import itertools
-import os
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -12,7 +11,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import origin, suppress
 from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.config import certificates, schedule, schema
+from k8s_core.model.config import certificates, schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import API
 from k8s_core.node.backup import scheduled
@@ -152,9 +151,8 @@ def _endpoint(cfg: NodeConfig) -> Rows:
 
 
 def _backups(cfg: NodeConfig) -> Rows:
-    for name, (ok, message) in scheduled.checks(cfg).items():
-        finding = Finding(Cause.BACKUP_UNPROVEN if "proven" in name else Cause.BACKUP, message, os.path.basename(schedule.UNIT))
-        yield name, Answer(ok, message, finding=None if ok else finding)
+    for name, (message, finding) in scheduled.checks(cfg).items():
+        yield name, Answer(not finding, message, finding=finding)
 
 
 def _clock(cfg: NodeConfig) -> Rows:

@@ -7,10 +7,11 @@ from typing import Any, NamedTuple
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, suppress
-from k8s_core.model.config.rows import Components, Row
+from k8s_core.model import tasks
+from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import API
 from k8s_core.model.formats import prometheus
-from k8s_core.node.backup import scheduled
+from k8s_core.node.backup import records, scheduled
 from k8s_core.node.component import health, shared, space
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.system import pillar
@@ -29,6 +30,9 @@ HELP = {
     "endpoint_holders": "How many machines hold the shared address, as this node sees it; 1 is healthy.",
     "backup_timestamp_seconds": "When the last scheduled backup was made; 0 if there is none.",
     "proven_backup_timestamp_seconds": "When the newest backup that passed a drill was made; 0 if none did.",
+    "task_success_timestamp_seconds": "When a renewal, backup, upload or drill last succeeded; 0 if none did.",
+    "task_due_timestamp_seconds": "When a scheduled task is overdue, unless it succeeds before.",
+    "task_failed": "Whether the last run of a scheduled task failed or timed out.",
     "asked_timestamp_seconds": "When these metrics were collected.",
 }
 
@@ -68,18 +72,28 @@ def _collected() -> Iterable[Metric]:
         address = cfg["endpoint"]["address"]
         with suppress(OSError):  # the check "endpoint" reports it
             yield Metric("endpoint_holders", {"address": address}, len(shared.holders(address, cfg["components"][API])))
-    if cfg["backups"]["schedule"] and cfg["components"]:
-        with suppress(CommandExecutionError):  # the check "last backup" reports it
-            taken, proven = scheduled.last(cfg)
-            yield Metric("backup_timestamp_seconds", {}, taken.get("at", 0))
-            if proven or cfg["backups"]["recipients"]:  # otherwise scheduled backups have no keys to prove
-                yield Metric("proven_backup_timestamp_seconds", {}, proven.get("at", 0))
+    if cfg["components"]:
+        with suppress(CommandExecutionError, OSError):  # the check "last backup" reports it
+            yield from _of_tasks(cfg)
     yield from _of_generations(cfg["components"])
     for component, files in expiry.expiry(cfg["components"]).items():
         for file, facts in files.items():
             days = expiry.days_left(facts)
             if days is not None:
                 yield Metric("certificate_remaining_seconds", {"component": component, "file": file}, days * DAY_S)
+
+
+def _of_tasks(cfg: NodeConfig) -> Iterable[Metric]:
+    entries, now = scheduled.read(cfg), time.time()
+    if cfg["backups"]["schedule"]:
+        yield Metric("backup_timestamp_seconds", {}, entries[records.TAKEN].get("at", 0))
+        if entries[records.PROVEN] or cfg["backups"]["recipients"]:  # otherwise scheduled backups have no keys to prove
+            yield Metric("proven_backup_timestamp_seconds", {}, entries[records.PROVEN].get("at", 0))
+    for name, state in scheduled.states(cfg, entries, now).items():
+        yield Metric("task_success_timestamp_seconds", {"task": name}, round(state["succeeded"]))
+        if state["schedule"]:
+            yield Metric("task_due_timestamp_seconds", {"task": name}, round(state["due"]))
+            yield Metric("task_failed", {"task": name}, bool(tasks.failure(state, now)))
 
 
 def _of_generations(components: Components) -> Iterable[Metric]:

@@ -10,9 +10,10 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.config.rows import NodeConfig, Row
+from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API_CLIENTS
 from k8s_core.model.status import Diagnosis, EtcdStatus
+from k8s_core.node.backup import scheduled
 from k8s_core.node.component import health
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.etcd import etcdctl, quota
@@ -37,8 +38,12 @@ def diagnose(timeout_s: float | None) -> Diagnosis:
             "drift": {name: reason for name, row in components.items() if (reason := _drift(row))},
             "releases": {name: release for name, row in components.items() if (release := disk.release(row["home"]))},
             "certificates": expiry.expiry(components),
-            "backups": _backups(cfg),
         }
+        with suppress(OSError):
+            listing = backups.scan(cfg["backups"]["directory"])
+            report["backups"], report["notes"] = listing["sizes"], listing["notes"]
+        with suppress(CommandExecutionError, OSError):  # the checks report it
+            report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
         if "etcd" in components and (member := _member(components["etcd"])):
             report["etcd"] = member
         answers = checks.result()
@@ -74,9 +79,3 @@ def _drift(row: Row) -> str:
     except (CommandExecutionError, OSError) as exc:
         return f"not known: {exc}"
     return (decision.for_changes(row, changes).why or "generation") if changes else ""
-
-
-def _backups(cfg: NodeConfig) -> dict[str, int]:
-    with suppress(OSError):
-        return dict(backups.scan(cfg["backups"]["directory"])["sizes"])
-    return {}

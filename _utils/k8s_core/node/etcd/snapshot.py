@@ -34,7 +34,9 @@ class Unanswered(FormulaError):
     """etcd could not be asked, or not for all of it; the sentence says what to do."""
 
 
-def save(row: Row, target: str, max_mib: int | None = None, directory: str | None = None, verified: bool = False) -> str:
+def save(
+    row: Row, target: str, max_mib: int | None = None, directory: str | None = None, verified: bool = False, server: str = ""
+) -> str:
     """
     Save a snapshot of the cluster's data. Returns its path; the file is root's.
 
@@ -46,16 +48,18 @@ def save(row: Row, target: str, max_mib: int | None = None, directory: str | Non
         Where the row's declared generation is prepared, if the data are those that it will read (default: the live one's).
     verified
         Whether it has to be whole, and to have something in it (default False: whoever restores it will see).
+    server
+        URL of the only member to ask (default: any, this node's first).
 
     Raises FormulaError with the pillar key when the data is too large, Unanswered when etcd cannot be asked, with how
     to make it answer, and etcdctl.PermissionDenied.
     """
     environment = etcdctl.environment(row, directory)
-    servers = etcdctl.servers(environment)
+    servers = [server] if server else etcdctl.servers(environment)
     servers.sort(key=lambda url: net.host(url) != row["address"])  # the member of this node first
     complaint = "no etcd server is declared"
-    for server in servers:
-        asked = etcdctl.at(environment, server)
+    for url in servers:
+        asked = etcdctl.at(environment, url)
         try:
             size = _size_mib(row, asked)
         except etcdctl.PermissionDenied:

@@ -15,6 +15,7 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import API
 from k8s_core.model.status import BootStatus
+from k8s_core.node.backup import scheduled
 from k8s_core.node.component import health, restart_lock, shared
 from k8s_core.node.etcd import etcdctl
 from k8s_core.system import files, https, pillar, processes, run
@@ -64,9 +65,11 @@ def _kernel(release: str) -> tuple[str, list[list[int]]]:
 
 
 def problems(config: NodeConfig) -> list[str]:
-    """Return what the health check finds. A backup that is overdue does not keep a node from returning."""
+    """Return what the health check finds. A scheduled task that is overdue does not keep a node from returning."""
     answers = health.answers(config, scan_s=math.inf)
-    return [f"{name}: {answer.message}" for name, answer in answers.items() if not answer.ok and not name.endswith("backup")]
+    return [
+        f"{name}: {answer.message}" for name, answer in answers.items() if not answer.ok and not name.startswith(scheduled.PREFIX)
+    ]
 
 
 def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:

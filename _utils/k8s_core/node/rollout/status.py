@@ -15,7 +15,7 @@ from k8s_core.model.config.rows import Components, NodeConfig
 from k8s_core.model.config.schema import API
 from k8s_core.model.etcd import transition
 from k8s_core.model.status import Health, NodeStatus, certificate_identity, file_fingerprint
-from k8s_core.node.backup import scheduled
+from k8s_core.node.backup import part
 from k8s_core.node.component import endpoint, identity
 from k8s_core.node.component.health import risks
 from k8s_core.node.etcd import datadir, members
@@ -85,7 +85,7 @@ def _components(config: NodeConfig) -> NodeStatus:
         "good": [name for name in homes if links[name]["good"]],
         "data": "etcd" in components and datadir.has_data(components["etcd"]),
         "keys": keys.in_use(components),
-        "backup_keys": scheduled.keys_digest(config) if config["backups"]["recipients"] else "",
+        "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",
         "due": decision.due(),
         "health": health(components),
     }

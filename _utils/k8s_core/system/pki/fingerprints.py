@@ -39,6 +39,13 @@ def read(directory: str) -> dict[str, str]:
     return {os.path.relpath(path, directory): files.text(path) for path in paths if os.path.isfile(path)}
 
 
+def held(pki: Pki, texts: Texts) -> list[str]:
+    """Return the fingerprints of all keys that a controller could use. Other secrets are left out: they may be guessable."""
+    names = {pki["files"].get(name, name) for name in pki["encryption_keys"]}
+    secrets = [text for path, text in texts.items() if path.startswith("shared/") or os.path.basename(path) in names]
+    return sorted({*map(of_secret, secrets), *_keys(texts, "authorities/*.crt", "brought/*", "*-ca.crt", "*.pub")})
+
+
 def users(reports: Reports, name: str) -> list[str]:
     """Return the controllers that have an encryption key of this name."""
     return [node for node, report in reports.items() if name in report["encryption"]]

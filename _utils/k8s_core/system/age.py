@@ -14,7 +14,7 @@ from k8s_core.system import files
 
 MAGIC = (b"age-encryption.org/", b"-----BEGIN AGE ENCRYPTED FILE")
 MAX_IDENTITY_BYTES = 1 << 24  # age reads no more
-MISSING = "age is not installed on this master. Install the package age, for instance with `apt-get install age`."
+MISSING = "age is not installed on this machine. Install the package age, for instance with `apt-get install age`."
 
 
 def is_installed() -> bool:

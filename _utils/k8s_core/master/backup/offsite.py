@@ -1,0 +1,47 @@
+"""What the status says of the destination. It asks the place itself: a record of an upload does not show that a copy is left."""
+
+import concurrent.futures
+import threading
+from collections.abc import Iterator
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.backup import catalog
+from k8s_core.master.step import Run
+from k8s_core.model import backup, tasks
+from k8s_core.model.backup import Copy
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.tasks import Task
+from k8s_core.system import clock
+
+Listing = concurrent.futures.Future[list[Copy]]
+
+
+def start_listing(run: Run, timeout_s: float) -> Listing:
+    """List the destination while the controllers are asked. A daemon thread, since a dead NFS server blocks it for good."""
+    future, destination = Listing(), catalog.destination(run, timeout_s)
+
+    def list_copies() -> None:
+        try:
+            future.set_result(destination.copies())
+        except (FormulaError, OSError, ValueError) as exc:
+            future.set_exception(FormulaError(str(exc)))
+
+    threading.Thread(target=list_copies, daemon=True).start()
+    return future
+
+
+def findings(run: Run, newest: Copy | None, on_master: Task, on_controllers: Task | None, now: float) -> Iterator[Finding]:
+    """``newest`` is this cluster's last backup at the destination, and the tasks are the uploads."""
+    declared, made = run.config["backups"], clock.epoch(newest["made"]) if newest else 0
+    if on_master["failed"] > made and (finding := tasks.failure_finding(tasks.UPLOAD, on_master, now)):
+        yield finding
+    uploaded = on_controllers["succeeded"] if on_controllers else 0
+    if uploaded > made + declared["timeout_s"] + tasks.AHEAD_S:
+        last = (
+            f"Its last backup of this cluster is {backup.age(now - made)} old" if newest else "It has no backup of this cluster"
+        )
+        yield Finding(
+            Cause.DESTINATION,
+            f"{declared['destination']} lacks the backup that was uploaded at {tasks.moment(uploaded)}. {last}. Something has "
+            "deleted it, or the master sees another place than the controllers.",
+        )

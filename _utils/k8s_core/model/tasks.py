@@ -1,0 +1,96 @@
+"""The tasks that run unattended, and when their silence is a problem."""
+
+import datetime
+import posixpath
+from collections.abc import Iterator, Sequence
+from typing import Any, TypedDict
+
+from k8s_core.model.causes import Cause, Finding
+
+RENEWAL, BACKUP, UPLOAD, DRILL = "renewal", "backup", "upload", "drill"
+CAUSES = {  # overdue, and failed
+    RENEWAL: (Cause.RENEWAL, Cause.RENEWAL_FAILED),
+    BACKUP: (Cause.BACKUP, Cause.BACKUP_FAILED),
+    UPLOAD: (Cause.UPLOAD, Cause.DESTINATION),
+    DRILL: (Cause.DRILL, Cause.DRILL_FAILED),
+}
+MIN_GRACE_S, MAX_GRACE_S = 120, 2 * 3600
+AHEAD_S = 60  # how far another clock may be ahead
+
+
+class Task(TypedDict):
+    """Times are seconds since the epoch, and 0 stands for none."""
+
+    schedule: str  # a calendar event of systemd; "" if the task is not scheduled
+    succeeded: float
+    due: float  # after which it is overdue
+    failed: float  # the last scheduled run, if none has succeeded since
+    error: str
+    timeout: float  # after which the run that has begun counts as failed
+
+
+def task(**fields: Any) -> Task:
+    """Return a task of these fields. Those of another name or type are dropped: any controller can write what is stored."""
+    result: Any = {"schedule": "", "succeeded": 0, "due": 0, "failed": 0, "error": "", "timeout": 0}
+    for name in result.keys() & fields.keys():
+        if isinstance(fields[name], str) if isinstance(result[name], str) else is_time(fields[name]):
+            result[name] = fields[name]
+    return Task(**result)  # type: ignore[typeddict-item, no-any-return]
+
+
+def is_time(value: object) -> bool:
+    return isinstance(value, (int, float)) and 0 <= value < 2**35
+
+
+def start(succeeded: float, scheduled: float, now: float) -> float:
+    """Return since when a run is awaited: the last success, or when the schedule was set. A time in the future does not count."""
+    return max((moment for moment in (succeeded, scheduled) if moment <= now + AHEAD_S), default=1)
+
+
+def deadline(since: float, occurrences: Sequence[float]) -> float:
+    """
+    Return when a task is overdue, from the first two times of its schedule after ``since``.
+
+    A run may be late by one interval, up to MAX_GRACE_S. A schedule that has ended is overdue at once.
+    """
+    if not occurrences:
+        return max(since, 1)
+    interval = occurrences[1] - occurrences[0] if occurrences[1:] else MAX_GRACE_S
+    return occurrences[0] + min(max(interval, MIN_GRACE_S), MAX_GRACE_S)
+
+
+def is_overdue(state: Task, now: float) -> bool:
+    return 0 < state["due"] < now
+
+
+def failure(state: Task, now: float) -> str:
+    """Return when and why the last scheduled run failed; "" if it did not."""
+    if 0 < state["timeout"] < now:
+        return f"had not ended by {moment(state['timeout'])}: it hangs, or was killed."
+    return f"failed at {moment(state['failed'])}: {state['error']}" if state["failed"] else ""
+
+
+def overdue_finding(name: str, state: Task, now: float) -> Finding | None:
+    if not is_overdue(state, now):
+        return None
+    last = f"The last one succeeded at {moment(state['succeeded'])}" if state["succeeded"] else "None has succeeded yet"
+    return Finding(CAUSES[name][0], f"The {name} is overdue (schedule: {state['schedule']}). {last}.")
+
+
+def failure_finding(name: str, state: Task, now: float, node: str = "") -> Finding | None:
+    """``node`` is the controller that ran it."""
+    reason = failure(state, now)
+    return Finding(CAUSES[name][1], f"The last {name}{f' on {node}' * bool(node)} {reason}", node) if reason else None
+
+
+def findings(name: str, state: Task, now: float) -> Iterator[Finding]:
+    return filter(None, (failure_finding(name, state, now), overdue_finding(name, state, now)))
+
+
+def moment(seconds: float) -> str:
+    return f"{datetime.datetime.fromtimestamp(seconds, datetime.timezone.utc):%Y-%m-%d %H:%M:%S UTC}"
+
+
+def key(lock_key: str) -> str:
+    """Return the key in etcd with which those of all tasks begin, beside that of the restart lock."""
+    return f"{posixpath.dirname(lock_key)}/backup"

@@ -1,0 +1,54 @@
+"""What the controllers and the master tell each other of scheduled tasks, by keys in etcd. A restore keeps them."""
+
+import base64
+import json
+from collections.abc import Sequence
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.model import net, tasks
+from k8s_core.model.config.rows import Row
+from k8s_core.node.etcd import etcdctl
+
+# After ``tasks.key``. All but MASTER have ``at``, in seconds since the epoch.
+TAKEN = ""  # the last scheduled backup that was good and came to its end: node, file, keys
+PROVEN = "-proven"  # the newest backup that passed a drill: file
+FAILED = "-failed"  # the last scheduled backup that did not: node, error
+UPLOADED = "-uploaded"  # the last good one that reached the destination: destination, file
+MASTER = "-master"  # the master's tasks, by name
+Entry = dict[str, Any]
+
+
+def read(row: Row) -> dict[str, Entry]:
+    """Return an entry for each key, {} if it is missing or damaged. It needs no quorum. Raises FormulaError if etcd is silent."""
+    key = tasks.key(row["turn"]["key"])
+    response = json.loads(_ask(row, ["get", "--prefix", "--consistency=s", "--write-out=json", key]))
+    values = {base64.b64decode(pair["key"]): base64.b64decode(pair.get("value", "")) for pair in response.get("kvs", [])}
+    return {name: _entry(name, values.get(f"{key}{name}".encode(), b"{}")) for name in (TAKEN, PROVEN, FAILED, UPLOADED, MASTER)}
+
+
+def write(row: Row, name: str, entry: Entry, servers: Sequence[str] = ()) -> None:
+    """The entry is an argument of a process, so it must not be secret. ``servers`` are asked instead of all."""
+    _ask(row, ["put", tasks.key(row["turn"]["key"]) + name, json.dumps(entry)], servers)
+
+
+def _ask(row: Row, arguments: list[str], servers: Sequence[str] = ()) -> str:
+    """Given all servers at once, etcdctl would pick one, even if that is cut off."""
+    access, reason = etcdctl.whole(row), ""
+    for url in servers or sorted(etcdctl.servers(access), key=lambda url: net.host(url) != row["address"]):
+        try:
+            if not (reason := etcdctl.closed(url) or ""):
+                return etcdctl.ask(row, arguments, etcdctl.at(access, url))
+        except CommandExecutionError as exc:
+            log_ignored(exc)
+            reason = str(exc)
+    raise FormulaError(reason)
+
+
+def _entry(name: str, value: bytes) -> Entry:
+    with suppress(ValueError, RecursionError):
+        entry = json.loads(value)
+        return entry if isinstance(entry, dict) and (name == MASTER or tasks.is_time(entry.get("at"))) else {}
+    return {}

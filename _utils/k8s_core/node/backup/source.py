@@ -1,0 +1,75 @@
+"""The snapshot of a backup, for the master and for the timer: from which member it comes, and whose data it has."""
+
+import base64
+import concurrent.futures
+import json
+import os
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model import backup, net
+from k8s_core.model.backup import Member
+from k8s_core.model.config import schema
+from k8s_core.model.config.rows import Row
+from k8s_core.node.component import identity
+from k8s_core.node.etcd import etcdctl, snapshot
+from k8s_core.node.generation import disk
+from k8s_core.system import files
+
+QUORUM_S = 5  # longer than an election
+
+
+def members(row: Row) -> list[Member]:
+    """Return the members that answer, the best source first. Raises FormulaError if there is none."""
+    access = etcdctl.environment(row)
+    servers = sorted(etcdctl.servers(access), key=lambda url: net.host(url) != row["address"])
+    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
+        responses = list(pool.map(lambda url: _probe(row, etcdctl.at(access, url)), servers))
+    if not (answering := [response for response in responses if isinstance(response, Member)]):
+        raise FormulaError(f"No member of etcd gives its data: {str(responses[0]).rstrip('.')}.")
+    return backup.rank(answering, len(servers), files.load(os.path.join(row["home"], identity.FILE)))
+
+
+def save(row: Row, path: str, sources: list[Member]) -> dict[str, Any]:
+    """
+    Save and verify a snapshot of the first of ``sources`` that gives one. Returns ``snapshot.facts``, and the fields of a
+    note on its origin.
+    """
+    for member in sources:
+        try:
+            snapshot.save(row, path, server=member.url)
+        except snapshot.Unanswered as exc:
+            if member is sources[-1]:
+                raise
+            log_ignored(exc)
+        else:
+            break
+    facts = snapshot.facts(row, path)
+    if not facts.get("totalKey"):
+        raise FormulaError("the snapshot has nothing in it")
+    return {**facts, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
+
+
+def _probe(row: Row, access: etcdctl.Access) -> Member | str:
+    """A member answers a linearizable read only within a quorum, and only when it has all that was committed before."""
+    (url,) = etcdctl.servers(access)
+    if reason := etcdctl.closed(url):
+        return f"{url}: {reason}"
+    key = schema.prefix(disk.flags((row["api"] or row)["home"])) + identity.NAMESPACE
+    for consistency in "ls":
+        try:
+            arguments = ["get", key, f"--consistency={consistency}", "--write-out=json"]
+            response = json.loads(etcdctl.ask(row, arguments, access, timeout_s=QUORUM_S))
+        except etcdctl.PermissionDenied:
+            raise
+        except (CommandExecutionError, ValueError) as exc:
+            log_ignored(exc)
+            reason = str(exc)
+            continue
+        header, values = response["header"], [base64.b64decode(pair.get("value", "")) for pair in response.get("kvs", [])]
+        uid = identity.UID.search(values[0]) if values else None
+        cluster = uid[0].decode() if uid else None if values else ""
+        return Member(url, consistency == "l", header.get("revision", 0), cluster, format(header["cluster_id"], "x"))
+    return f"{url}: {reason}"

@@ -1,0 +1,152 @@
+"""The master's scheduled tasks: when they are overdue or missed, and what is recorded. systemd evaluates the schedules."""
+
+import json
+import os
+import signal
+import time
+from types import SimpleNamespace
+
+import pytest
+
+from k8s_core.master import commands, engine, task_log
+from k8s_core.master.backup import offsite
+from k8s_core.master.task_log import TaskLog
+from k8s_core.master.workflows import scheduled
+from k8s_core.model import tasks
+from k8s_core.model.causes import Cause
+from k8s_core.model.request import Request, Workflow
+from k8s_core.system import calendar, clock
+
+HOUR = 3600
+FRIDAY = clock.epoch("2027-01-01T02:00:30Z")
+
+
+@pytest.mark.parametrize(
+    ("schedule", "allowed_s"),
+    [
+        ("02:00 UTC", 26 * HOUR),
+        ("Fri 02:00 UTC", 170 * HOUR),
+        ("Mon..Fri 02:00 UTC", 74 * HOUR),
+        ("*:00 UTC", 2 * HOUR),
+        ("minutely", 180),
+        ("2020-01-01", 30),
+    ],
+)
+@pytest.mark.parametrize("zone", ["UTC", "Europe/Berlin"])
+def test_allowed_age_follows_from_the_schedule(schedule, allowed_s, zone, monkeypatch):
+    monkeypatch.setenv("TZ", zone)
+    assert calendar.deadline(schedule, FRIDAY) == FRIDAY - 30 + allowed_s
+
+
+@pytest.fixture
+def master(node, resolve, tmp_path, monkeypatch):
+    """A master of two clusters, whose daily schedules are three days old. ``results`` has how each cluster's run ends."""
+    schedule = {"schedule": "daily", "since": time.time() - 72 * HOUR}
+    settings = {"renewal": schedule, "drill": schedule, "identity": "/key", "timeout_s": HOUR}
+    (tmp_path / task_log.SCHEDULE).write_text(json.dumps(settings))
+    (tmp_path / "cluster.json").write_text('{"state": "founded"}')
+    config, recipients = resolve({"pki": {"directory": str(tmp_path)}}, node=None), {"a": ["age1"], "b": []}
+    declaration = SimpleNamespace(
+        opts={"conf_file": str(tmp_path / "master")}, stored={}, resolve=lambda _: config, reload=lambda: declaration,
+        declared=lambda cluster: {"controllers": {"c1": "", "c2": ""}, "backups": {"recipients": recipients[cluster]}},
+        record_dir=lambda cluster: str(tmp_path / cluster),
+    )  # fmt: skip
+    results, requests, published = {"a": "ok", "b": "ok"}, [], []
+
+    def run(request, _):
+        requests.append(request)
+        task_log.record(request, declaration, record := {"result": results[request.cluster]})
+        return record
+
+    def ask_any(_, nodes, step, order, give_up):
+        published.append(order["tasks"])
+        return ({"c2": {}}, []) if nodes == ["c2"] else ({}, ["c1 is silent"])
+
+    monkeypatch.setattr(commands, "run", run)
+    node.fake("master.backup.transfer.ask_any", side_effect=ask_any)
+    node.fake("model.config.clusters.names", return_value=["a", "b"])
+    node.fake("master.workflows.scheduled._wait_for_minions")
+    node.fake("master.report.summary.failures", return_value="It\nbroke.")
+    node.fake("master.report.summary.verdict", return_value="")
+
+    def start(task=None):
+        requests.clear()
+        retcode = scheduled.run(task, Request(Workflow.RENEW), declaration)["retcode"]
+        return retcode, [(request.cluster, request.workflow.value) for request in requests]
+
+    def causes(cluster, name="renewal", later_s=0):
+        state = TaskLog(declaration, Request(Workflow.STATUS, cluster)).state(name)
+        return [finding.cause for finding in tasks.findings(name, state, time.time() + later_s)]
+
+    return SimpleNamespace(
+        declaration=declaration, results=results, requests=requests, published=published, start=start, causes=causes
+    )
+
+
+def test_missed_tasks_run_once(master):
+    assert (master.causes("a"), master.causes("a", "drill"), master.causes("b", "drill")) == ([Cause.RENEWAL], [Cause.DRILL], [])
+    assert master.start() == (0, [("a", "renew"), ("a", "drill"), ("b", "renew")])
+    assert [(request.scheduled, request.identity) for request in master.requests] == [(True, ""), (True, "/key"), (True, "")]
+    assert (master.causes("a"), master.causes("a", later_s=27 * HOUR)) == ([], [Cause.RENEWAL])
+    assert master.published[-1]["renewal"]["due"] > time.time()
+    assert master.start() == (0, [])
+
+
+def test_failure_shows_until_a_run_succeeds_and_stops_no_other_cluster(master):
+    master.start()
+    master.results["a"] = "failed"
+    assert master.start("renewal") == (1, [("a", "renew"), ("b", "renew")])
+    assert (master.causes("a"), master.causes("b")) == ([Cause.RENEWAL_FAILED], [])
+    assert "It broke." in [state["renewal"]["error"] for state in master.published]
+    task_log.record(Request(Workflow.RENEW, "a"), master.declaration, {"result": "ok"})
+    assert master.causes("a") == []
+
+
+@pytest.mark.parametrize(
+    ("fields", "result"), [({"test": True}, "ok"), ({"source": {"file": "/old"}}, "ok"), ({}, "failed")], ids=str
+)
+def test_dry_runs_named_backups_and_failures_by_hand_do_not_count(master, fields, result):
+    task_log.record(Request(Workflow.DRILL, "a", **fields), master.declaration, {"result": result})
+    assert (master.causes("a", "drill"), master.published) == ([Cause.DRILL], [])
+
+
+def test_killed_run_shows_after_its_timeout(master):
+    master.start()
+    TaskLog(master.declaration, Request(Workflow.RENEW, "a")).begin("renewal", time.time() + HOUR)
+    assert (master.causes("a"), master.causes("a", later_s=HOUR + 1)) == ([], [Cause.RENEWAL_FAILED])
+    assert master.published[-1]["renewal"]["timeout"]
+
+
+def test_schedule_never_bootstraps(master, tmp_path):
+    (tmp_path / "cluster.json").unlink()
+    assert master.start("renewal") == (0, [])
+
+
+def test_stop_of_one_run_starts_no_other(master, monkeypatch):
+    def run(request, _):
+        master.requests.append(request)
+        with engine.stop_signals():
+            os.kill(os.getpid(), signal.SIGTERM)
+        return {"result": "failed"}
+
+    monkeypatch.setattr(commands, "run", run)
+    assert master.start() == (1, [("a", "renew")])
+
+
+def test_deploy_publishes_only_a_change(master):
+    for count in (2, 2):  # the first controller is silent
+        task_log.record(Request(Workflow.DEPLOY, "a"), master.declaration, {"result": "ok"})
+        assert len(master.published) == count
+
+
+@pytest.mark.parametrize(
+    ("copy_h", "failed_h", "uploaded_h", "count"),
+    [(1, 0, 1, 0), (5, 2, 0, 1), (1, 2, 0, 0), (25, 0, 1, 1), (None, 0, 1, 1), (None, 0, 0, 0)],
+    ids=["current", "upload failed", "a later one arrived", "the newest was deleted", "all were deleted", "new"],
+)
+def test_destination_has_its_own_age(copy_h, failed_h, uploaded_h, count):
+    now, run = time.time(), SimpleNamespace(config={"backups": {"destination": "/mnt", "timeout_s": HOUR}})
+    copy = copy_h and {"made": clock.timestamp(now - copy_h * HOUR)}
+    on_master = tasks.task(failed=failed_h and now - failed_h * HOUR)
+    on_controllers = tasks.task(succeeded=uploaded_h and now - uploaded_h * HOUR)
+    assert len([*offsite.findings(run, copy, on_master, on_controllers, now)]) == count

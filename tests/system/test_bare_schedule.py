@@ -1,0 +1,234 @@
+"""
+What runs unattended, set up as the manual says but with a minute for a day. The tests continue from each other, on one lab.
+"""
+
+import contextlib
+import gzip
+import io
+import json
+import re
+import tarfile
+import time
+from types import SimpleNamespace
+
+import new_master
+import pytest
+import s3
+from kclab import packages
+from stored import runner
+
+HOME = "/srv/kubernetes_controller"
+IDENTITY, TOOL = f"{HOME}/backup.key", "/srv/checkout/tools/configure-master"
+SCHEDULED, SCHEDULER_PORT = "var/backups/kubernetes_controller/scheduled", 10259
+OLD, NEW = (f"offsite:{s3.BUCKET}/{name}" for name in ("old", "new"))
+RCLONE = ["rclone", "--config=/var/lib/kubernetes/backup-rclone.conf"]
+
+
+@pytest.fixture(scope="module")
+def site(bare_shared):
+    """A cluster with a backup every minute. ``deploy`` rolls out other settings of backups."""
+    cluster, master = bare_shared, bare_shared.lab.master
+    packages.offer(cluster.lab, ["age", "rclone"])
+    new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install age rclone")
+    master.exec(["bash", "-euc", f"mkdir -p {HOME} && rm -f {IDENTITY} && age-keygen -o {IDENTITY}"])
+    recipient = master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
+    configured = master.root / "etc/salt/master.d/zz_kubernetes_controller.conf"
+    configured.parent.mkdir(exist_ok=True)
+    configured.touch()  # the lab has configured its master otherwise
+    with s3.serving(cluster.lab) as remote:
+
+        def deploy(**settings):
+            backups = {"schedule": "minutely", "recipients": [recipient], "keep": 2, "destination": OLD}
+            cluster.pillar({"backups": {**backups, "remotes": {"offsite": remote}, **settings}})
+            return runner(cluster, "k8s_rollout.deploy")
+
+        try:
+            deploy()
+            yield SimpleNamespace(cluster=cluster, master=master, deploy=deploy)
+        finally:
+            master.exec([TOOL, "--renewal=off", "--drill=off"])
+            master.exec(["systemctl", "stop", "kubernetes-*.service"])
+            configured.unlink()
+            master.exec(["rm", "-f", IDENTITY, "/etc/salt/kubernetes_controller_schedule.json"])
+            for node in cluster.nodes:
+                node.exec(["systemctl", "stop", "kubernetes-backup.timer", "kubernetes-backup.service"], check=False)
+
+
+def status(cluster):
+    process = cluster.lab.salt_run("k8s_rollout.status", "timeout_s=60", "--out=json", check=False)
+    print(process.stderr[-2500:])
+    return json.loads(process.stdout)
+
+
+def causes(cluster):
+    return {problem["cause"] for problem in status(cluster)["problems"]}
+
+
+def last_success(master, task):
+    path = master.root / f"var/log/kubernetes_controller/task-{task}.json"
+    return json.loads(path.read_text()).get("succeeded", 0) if path.exists() else 0
+
+
+def notes(node, destination):
+    """Return the notes of the backups at a destination by their names, oldest first."""
+    files = node.exec([*RCLONE, "lsf", destination], check=False).stdout.split()
+    names = sorted(file.partition(".")[0] for file in files if file.endswith(".age"))
+    return {name: json.loads(node.exec([*RCLONE, "cat", f"{destination}/{name}.json"]).stdout or "{}") for name in names}
+
+
+def take_backup(node):
+    """Return the exit status and the log of one run of the timer's service."""
+    process = node.exec(["systemctl", "start", "kubernetes-backup"], check=False, timeout=300)
+    script = "journalctl --sync; journalctl -o cat -n 12 -u kubernetes-backup"
+    log = node.exec(["bash", "-c", script]).stdout.rpartition("Starting ")[2]
+    print(log)
+    return process.returncode, log
+
+
+@contextlib.contextmanager
+def cut_off(node, *ports):
+    """Drop what a node sends to and from these ports of other machines."""
+    rules = [["ipproto", "tcp", end, str(port), "blackhole"] for port in ports for end in ("sport", "dport")]
+    for rule in rules:
+        node.exec(["ip", "rule", "add", *rule])
+    try:
+        yield
+    finally:
+        for rule in rules:
+            node.exec(["ip", "rule", "del", *rule])
+
+
+def test_tasks_start_from_their_schedules(site, code_blocks):
+    cluster, master, node = site.cluster, site.master, site.cluster.nodes[2]
+    assert "--renewal" in status(cluster)["status"]["notes"][0]
+    serial = cluster.serial(node, SCHEDULER_PORT)
+    (master.root / HOME[1:] / "pki/hosts" / node.name / "kubernetes_controller_pki/scheduler-server.crt").unlink()
+    (recipe,) = [text for words, text in code_blocks("docs/schedule.md") if words.partition(" ")[2] == "schedule: master"]
+    new_master.run(master, re.sub(r"\d\d:00", "minutely", recipe).replace("/srv/formulas/kubernetes_controller", "/srv/checkout"))
+    cluster.wait_for("a renewal and a drill", lambda: last_success(master, "renewal") and last_success(master, "drill"), 600)
+    assert cluster.serial(node, SCHEDULER_PORT) != serial
+
+    master.exec([TOOL, "--renewal=03:00", "--drill=04:00"])  # or they would keep the machine busy
+    activating = ["systemctl", "list-units", "--no-legend", "--state=activating", "kubernetes-*.service"]
+    cluster.wait_for("the end of the tasks", lambda: not master.exec(activating).stdout.strip())
+    overview = status(cluster)["status"]
+    tasks = ("renewal", "backup", "upload", "drill")
+    assert {name: bool(task["succeeded"]) for name, task in overview["tasks"].items()} == dict.fromkeys(tasks, True)
+    assert (overview["notes"], overview["destination"]["path"].startswith(OLD)) == ([], True)
+    metrics = cluster.salt("k8s_health.metrics", target=node.name)[node.name]
+    assert {*re.findall(r'task_success_timestamp_seconds\{task="(\w+)"\} [1-9]', metrics)} == {*tasks}
+
+
+def test_renewal_catches_up_after_downtime(site):
+    master, due = site.master, time.time() + 15
+    master.exec(["systemctl", "stop", "salt-master"])
+    try:
+        master.exec([TOOL, f"--renewal={time.strftime('%H:%M:%S UTC', time.gmtime(due))}", "--drill=off"])
+        master.exec(["systemctl", "stop", "kubernetes-renewal.timer"])  # as on a machine that is off
+        time.sleep(max(due + 1 - time.time(), 0))
+    finally:
+        master.exec(["systemctl", "start", "salt-master"])
+    site.cluster.wait_for("the missed renewal", lambda: last_success(master, "renewal") > due, 400)
+
+
+def test_next_backup_follows_the_pillar_and_the_quorum(site):
+    cluster, (first, second, _) = site.cluster, site.cluster.nodes
+    site.deploy(destination=NEW)
+    with cut_off(first, 2380):
+        write = ["--server=https://10.8.0.102:6443", "--request-timeout=10s", "create", "configmap", "written-after-the-cut"]
+        cluster.wait_for("a write", lambda: re.search(r"\A\Z|already exists", cluster.kubectl(*write, check=False).stderr))
+        written = f"kubernetes-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}"
+
+        def arrived():
+            own = {path.name.partition(".")[0] for path in (first.root / SCHEDULED).glob("*.age")}
+            return [name for name in notes(second, NEW) if name > written and name in own]
+
+        cluster.wait_for("the first controller's backup at the new place", arrived, 400)
+        name = arrived()[-1]
+        assert notes(second, NEW)[name]["quorum"] is True
+        second.exec([*RCLONE, "copyto", f"{NEW}/{name}.tar.age", "/root/backup.age"])
+    (site.master.root / "root/backup.age").write_bytes((second.root / "root/backup.age").read_bytes())
+    site.master.exec(["age", "--decrypt", "-i", IDENTITY, "-o", "/root/backup.tar", "/root/backup.age"])
+    with tarfile.open(fileobj=io.BytesIO((site.master.root / "root/backup.tar").read_bytes())) as archive:
+        assert b"/registry/configmaps/default/written-after-the-cut" in gzip.decompress(archive.extractfile("etcd.db.gz").read())
+
+
+@pytest.fixture
+def by_hand(site):
+    """Return a function that rolls out settings with which only the test starts backups."""
+    site.cluster.wait_for("a healthy cluster", lambda: site.cluster.health()[0] == 0)
+
+    def deploy(**settings):
+        site.deploy(**{"schedule": "2099-01-01", "destination": NEW, **settings})
+        for node in site.cluster.nodes:
+            node.exec(["systemctl", "stop", "kubernetes-backup"])
+
+    return deploy
+
+
+def test_backup_without_a_quorum_is_marked_and_prunes_nothing(site, by_hand):
+    by_hand(keep=1)
+    first, second, _ = site.cluster.nodes
+    before = notes(first, NEW)
+    with cut_off(first, 2380), cut_off(second, 2380):
+        assert take_backup(first)[0] == 1
+        assert "outside the cluster's quorum" in runner(site.cluster, "k8s_rollout.backup")
+    after = notes(first, NEW)
+    assert [note["quorum"] for name, note in after.items() if name not in before] == [False, False]
+    assert before.keys() <= after.keys()
+    assert runner(site.cluster, "k8s_rollout.backups").count("NO QUORUM") == 2
+    site.cluster.wait_for("a quorum", lambda: site.cluster.health()[0] == 0 or "BackupFailed" in causes(site.cluster))
+    returncode, log = take_backup(first)
+    assert (returncode, f"Pruned from {NEW}" in log, len(notes(first, NEW))) == (0, True, 1)
+
+
+def test_hanging_backup_ends_and_shows(site, by_hand):
+    by_hand(command="sleep 1000", timeout_s=30)
+    returncode, log = take_backup(site.cluster.nodes[0])
+    assert (returncode, "A verified copy" in log, "Timed out after 30 s" in log) == (1, True, True)
+    assert causes(site.cluster) == {"BackupFailed"}
+    site.deploy(schedule="2099-01-01", destination=NEW)
+    assert (take_backup(site.cluster.nodes[0])[0], causes(site.cluster)) == (0, set())
+
+
+def test_hanging_renewal_ends_and_shows(site):
+    cluster, master = site.cluster, site.master
+    master.exec([TOOL, "--renewal=03:00", "--timeout=30"])
+    master.exec(["systemd-run", "--unit=holder", "flock", "/var/log/kubernetes_controller/running", "sleep", "600"])
+    try:
+        assert master.exec(["systemctl", "start", "kubernetes-renewal"], check=False, timeout=400).returncode == 1
+    finally:
+        master.exec(["systemctl", "stop", "holder"])
+    assert causes(cluster) == {"RenewalFailed"}
+    assert cluster.health("controller-2", tries=1)[1]["controller-2"]["last renewal attempt"].startswith("NOT OK")
+    runner(cluster, "k8s_rollout.scheduled", "renewal")
+    assert (causes(cluster), cluster.health()[0]) == (set(), 0)
+
+
+def test_unmounted_destination_is_an_error(site, by_hand):
+    node, machines = site.cluster.nodes[0], (site.master, site.cluster.nodes[0])
+    for machine in machines:
+        machine.exec(["bash", "-euc", "mkdir -p /mnt/backups; echo 'tmpfs /mnt/backups tmpfs noauto 0 0' >>/etc/fstab"])
+    by_hand(destination="/mnt/backups")
+    returncode, log = take_backup(node)
+    process = site.cluster.lab.salt_run("k8s_rollout.backup", check=False)
+    assert (returncode, process.returncode, "is not mounted" in log, "is not mounted" in process.stdout) == (1, 1, True, True)
+    assert causes(site.cluster) == {"BackupFailed", "DestinationFailed"}
+    assert [[*(machine.root / "mnt/backups").iterdir()] for machine in machines] == [[], []]
+    node.exec(["mount", "/mnt/backups"])
+    assert take_backup(node)[0] == 0
+    node.exec(["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups", "bash", "-euc", "cat /mnt/backups/* >/dev/null"])
+
+
+def test_new_bootstrap_prunes_no_backup_of_the_real_cluster(site):
+    cluster, identity = site.cluster, (site.master.root / IDENTITY[1:]).read_text()
+    site.deploy(schedule="2099-01-01", destination=NEW)
+    before = notes(cluster.nodes[0], NEW)
+    cluster.lab.reset()
+    packages.offer(cluster.lab, ["age", "rclone"])
+    site.master.write(IDENTITY, identity, 0o600)
+    site.deploy(schedule="2099-01-01", destination=f"{NEW}/", keep=1)
+    assert "another cluster" in take_backup(cluster.nodes[0])[1]
+    assert "another cluster" in runner(cluster, "k8s_rollout.backup")
+    after = notes(cluster.nodes[0], NEW)
+    assert before and before.keys() < after.keys() and len(after) == len(before) + 1

@@ -1,0 +1,110 @@
+"""The rules that every backup follows, whoever writes it: which member gives the snapshot, and which backups expire."""
+
+import json
+
+import pytest
+from hypothesis import given, settings
+from hypothesis import strategies as st
+
+from k8s_core.model import backup
+from k8s_core.model.backup import Member
+
+KNOWN = {"kube_system": "aa", "etcd_cluster": "e1"}
+GOOD = {"cluster": "aa", "etcd_cluster": "e1", "quorum": True, "complete": True, "size": 9}
+KINDS = {
+    "good": GOOD,
+    "proven": GOOD,
+    "bootstrapped anew": {**GOOD, "cluster": "bb"},
+    "restored elsewhere": {**GOOD, "etcd_cluster": "e2"},
+    "1.0.0": {"revision": 1, "release": "1.37.2"},
+    "no note": None,
+    "unknown cluster": {**GOOD, "cluster": None},
+    "no quorum": {**GOOD, "quorum": False},
+    "no keys": {**GOOD, "complete": False},
+    "interrupted": {**GOOD, "size": 10},
+}
+FOREIGN = ("bootstrapped anew", "restored elsewhere", "1.0.0", "no note", "unknown cluster")
+
+
+def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1"):
+    return Member(url, quorum, revision, cluster, etcd_cluster)
+
+
+@pytest.mark.parametrize(
+    ("members", "known", "best", "quorum"),
+    [
+        ([member("own"), member("b"), member("c")], KNOWN, "own", True),
+        ([member("own", quorum=False), member("b"), member("c")], KNOWN, "b", True),  # cut off
+        ([member("own", etcd_cluster="e2", revision=99), member("b"), member("c")], KNOWN, "b", True),  # restored alone
+        ([member("own", etcd_cluster="e2")], KNOWN, "own", False),  # and the others are silent
+        ([member("own", cluster=""), member("b", cluster=""), member("c", quorum=False)], KNOWN, "c", False),  # two are empty
+        ([member(url, etcd_cluster="e2") for url in ("own", "b")], KNOWN, "own", True),  # restored by other tools
+        ([member("own", quorum=False), member("b", quorum=False, revision=6)], KNOWN, "b", False),
+        ([member("own", cluster=None)], KNOWN, "own", True),  # namespaces are encrypted
+        ([member("own")], {}, "own", True),
+    ],
+)
+def test_source(members, known, best, quorum):
+    first = backup.rank(members, 3, known)[0]
+    assert (first.url, first.quorum, first.cluster) == (best, quorum, "aa")
+
+
+def name(position):
+    return f"kubernetes-202001{position + 1:02}T000000Z"
+
+
+def expired(kinds, keep, newest=-1):
+    """Return the positions of the backups that expire."""
+    listing = {"sizes": {"notes.txt": 1}, "notes": {}}
+    for position, kind in enumerate(kinds):
+        notes = {".json": json.dumps(KINDS[kind])} if KINDS[kind] else {}
+        notes = {
+            name(position) + suffix: text for suffix, text in (notes | ({".proven": ""} if kind == "proven" else {})).items()
+        }
+        listing["notes"] |= notes
+        listing["sizes"] |= {f"{name(position)}.tar.age": 9, **dict.fromkeys(notes, 1)}
+    files = backup.expired(listing, keep, name(newest % len(kinds)))
+    positions = [position for position in range(len(kinds)) if f"{name(position)}.tar.age" in files]
+    assert sorted(files) == sorted(file for file in listing["sizes"] if file.partition(".")[0] in map(name, positions))
+    return positions
+
+
+@pytest.mark.parametrize(
+    ("kinds", "positions"),
+    [
+        (["good", "good", "good", "good"], [0, 1]),
+        (["proven", "proven", "good", "good", "good"], [0, 2]),
+        (["good", "good", "good", "no quorum"], []),
+        (["no quorum", "good", "no quorum", "no quorum", "good"], [0]),
+        (["interrupted", "good", "interrupted", "good"], [0]),
+        (["good", "good", "no keys", "no keys", "no keys"], [2]),
+        (["no keys", "good", "no keys", "good"], [0]),
+        (["good", "good", *["bootstrapped anew"] * 3], [2]),
+        (["unknown cluster"] * 4, []),
+        ([*FOREIGN, "good", "good"], []),
+    ],
+)
+def test_retention(kinds, positions):
+    assert expired(kinds, keep=2) == positions
+
+
+def test_backups_from_the_future_push_none_out():
+    assert expired(["good"] * 5, keep=2, newest=2) == [0]
+
+
+@settings(derandomize=True, deadline=None, database=None)
+@given(st.lists(st.sampled_from([*KINDS]), max_size=15), st.sampled_from(["good", "no keys", "no quorum"]), st.integers(1, 4))
+def test_pruning_keeps_the_good_and_the_foreign(earlier, newest, keep):
+    kinds = [*earlier, newest]
+    positions = expired(kinds, keep)
+    good = [position for position, kind in enumerate(kinds) if kind in ("good", "proven")]
+    assert not {*positions} & {*good[-keep:], len(earlier)}
+    assert not [position for position in positions if kinds[position] in FOREIGN]
+
+
+def test_usable_backups_are_this_clusters_and_current():
+    kinds = ["good", "1.0.0", "restored elsewhere", "bootstrapped anew", "no quorum", "good"]
+    sizes = {f"{name(position)}.tar.age": 9 for position in range(len(kinds))}
+    notes = {f"{name(position)}.json": json.dumps(KINDS[kind]) for position, kind in enumerate(kinds)}
+    usable = backup.usable(backup.copies("master", "/", sizes, notes), "aa", now=backup.epoch(name(4)))
+    assert [copy["name"] for copy in usable] == [*map(name, range(3))]
