@@ -170,7 +170,7 @@ def left(name: str, component: Row) -> dict[str, Any]:
 
 def backup_program(name: str, recipients: list[str], destination: str = "") -> dict[str, Any]:
     """
-    Ensure that kubernetes-backup.service has its program, that systemd has read the unit, and that age and rclone are usable.
+    Ensure that kubernetes-backup.service has its program. If age or rclone could not do their part, it fails and changes nothing.
 
     name
         The configuration's ``conf_dir``.
@@ -186,8 +186,8 @@ def backup_program(name: str, recipients: list[str], destination: str = "") -> d
     """
     ret: dict[str, Any] = {"name": name, "result": True, "changes": {}, "comment": "The program of backups is up to date."}
     try:
-        contents, reload = program.outdated(name, __opts__.get("file_client") == "local"), program.needs_reload()
-        changes = {**dict.fromkeys(contents, "written"), **({program.SERVICE: "reloaded"} if reload else {})}
+        contents = program.outdated(name, __opts__.get("file_client") == "local")
+        changes = dict.fromkeys(contents, "written")
         if __opts__["test"]:  # the packages may not be installed yet
             return (
                 ret | {"result": None, "changes": changes, "comment": "The program of backups would be updated."}
@@ -197,8 +197,31 @@ def backup_program(name: str, recipients: list[str], destination: str = "") -> d
         program.check_tools(recipients, destination, rclone.config(pillar.remotes()))
         if contents:
             program.install(name, contents)
-        if reload:
-            processes.systemctl("daemon-reload")
     except (CommandExecutionError, OSError) as exc:
         return ret | {"result": False, "comment": str(exc)}
     return ret | {"changes": changes, "comment": "The program of backups was updated."} if changes else ret
+
+
+def backup_unit_loaded(name: str) -> dict[str, Any]:
+    """
+    Ensure that systemd has read the present file of a unit. Salt reloads it only for the unit that it starts, which is the timer.
+
+    name
+        The service of scheduled backups.
+
+    .. code-block:: yaml
+
+        systemd has read the service of scheduled backups:
+          k8s_etcd.backup_unit_loaded:
+            - name: kubernetes-backup.service
+    """
+    ret: dict[str, Any] = {"name": name, "result": True, "changes": {}, "comment": f"systemd has read {name}."}
+    try:
+        if processes.systemctl("show", "--property=NeedDaemonReload", "--value", name, check=False).strip() != "yes":
+            return ret
+        if __opts__["test"]:
+            return ret | {"result": None, "changes": {name: "reloaded"}, "comment": "systemd would be reloaded."}
+        processes.systemctl("daemon-reload")
+    except CommandExecutionError as exc:
+        return ret | {"result": False, "comment": str(exc)}
+    return ret | {"changes": {name: "reloaded"}}

@@ -22,9 +22,13 @@ include:
     - makedirs: True
     - show_changes: False
     - contents: {{ quoted(text) }}
-    - require_in:
+{# The program runs under the unit of an earlier release, but that release's script would not run under this unit. #}
+    - {{ "require_in" if path.endswith(".json") else "require" }}:
       - k8s_etcd: The program of scheduled backups is installed
-{% if path.endswith(timer) %}
+{% if path.endswith(".service") %}
+    - require_in:
+      - k8s_etcd: systemd has read the service of scheduled backups
+{% elif path.endswith(timer) %}
     - watch_in:
       - service: Backups are taken on schedule
 {% endif %}
@@ -54,12 +58,16 @@ No credentials of a destination are here:
     - name: {{ quoted(cfg.conf_dir ~ "/backup-rclone.conf") }}
 {% endif %}
 
+systemd has read the service of scheduled backups:
+  k8s_etcd.backup_unit_loaded:
+    - name: kubernetes-backup.service
+
 Backups are taken on schedule:
   service.running:
     - name: {{ timer }}
     - enable: True
     - require:
-      - k8s_etcd: The program of scheduled backups is installed
+      - k8s_etcd: systemd has read the service of scheduled backups
 {% elif salt["file.file_exists"]("/etc/systemd/system/" ~ timer) %}
 {% from "kubernetes_controller/macros.jinja" import no_backups %}
 {{ no_backups(cfg) }}

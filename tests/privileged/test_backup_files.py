@@ -24,13 +24,13 @@ import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.backup import catalog, keys, part, reading, signing
+from k8s_core.master.backup import catalog, drill, keys, part, reading, signing
 from k8s_core.master.step import Run
 from k8s_core.model import backup
 from k8s_core.model.config import schedule
 from k8s_core.model.request import Request, Workflow
 from k8s_core.node.backup import part as node_part
-from k8s_core.node.backup import program, records, timer
+from k8s_core.node.backup import records, timer
 from k8s_core.system import archives, backups
 from k8s_core.system.pki import fingerprints
 
@@ -332,6 +332,26 @@ def test_date_is_a_signed_one(read, pack, master, monkeypatch, signed):
     assert ("2026-01-01" in contents.taken, "2026-12-27" in contents.taken) == (True, False)
 
 
+def test_name_means_this_clusters_backup(resolve, identity, tmp_path):
+    name, settings = "kubernetes-20200101T020000Z", {"sets": f"{tmp_path}/bb", "destination": f"{tmp_path}/aa"}
+    config = resolve(
+        {"backups": {**settings, "recipients": [identity.recipient]}, "pki": {"directory": str(tmp_path)}}, node=None
+    )
+    for cluster in ("aa", "bb"):
+        (tmp_path / cluster).mkdir()
+        (tmp_path / cluster / f"{name}.tar.age").touch()
+        (tmp_path / cluster / f"{name}.json").write_text(json.dumps({"cluster": cluster}))
+    transport = SimpleNamespace(call=lambda nodes, *_, **__: {node: {} for node in nodes})
+    run = Run(Request(Workflow.DRILL), config, SimpleNamespace(declared=lambda *_: {}), transport)
+    for cluster in ("aa", "bb"):
+        (tmp_path / "cluster.json").write_text(json.dumps({"state": "founded", "kube_system": cluster}))
+        assert [
+            copy["cluster"] for copy in (catalog.find(run, name), *(drill.choose(run, source)[0] for source in (name, "")))
+        ] == [cluster] * 3
+    run.request = Request(Workflow.DRILL, scheduled=True)
+    assert f"no complete backup at {tmp_path}/aa" in refusal(drill.choose, run, "")
+
+
 def test_snapshot_gives_no_keys(read, empty_pki):
     for contents in (None, read(SNAPSHOT)):
         with pytest.raises(FormulaError, match="k8s_rollout.deploy"):
@@ -541,7 +561,8 @@ def test_program_is_installed_once_and_systemd_is_reloaded(node, declared, apply
 
     node.fake("system.processes.systemctl", side_effect=systemctl)
     result = apply(testmode, node, "k8s_etcd.backup_program", str(tmp_path), recipients=[identity.recipient])
-    assert [os.path.basename(name) for name in result.changes] == [schedule.PROGRAM, schedule.LAUNCHER, program.SERVICE]
+    assert [os.path.basename(name) for name in result.changes] == [schedule.PROGRAM, schedule.LAUNCHER]
+    result = apply(testmode, node, "k8s_etcd.backup_unit_loaded", "kubernetes-backup.service")
     assert (result.result, len(reloads)) == ((None, 0) if testmode else (True, 1))
 
 
@@ -550,4 +571,4 @@ def test_recipient_without_its_plugin_fails_the_rollout(node, declared, tmp_path
     node.fake("system.processes.systemctl", return_value="no")
     recipient = "age1yubikey1qwqhctldvfg2jnmr2h7cqfhxvd9mxq7v5zxvlwfjz8a7rvnqjwszq3kdqp7"
     result = node.state("k8s_etcd.backup_program", str(tmp_path), recipients=[recipient])
-    assert (result.result, "backups:recipients" in result.comment) == (False, True)
+    assert (result.result, "backups:recipients" in result.comment, [*tmp_path.glob("backup*")]) == (False, True, [])

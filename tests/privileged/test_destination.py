@@ -1,5 +1,6 @@
 """The destination of backups, with the real rclone. The master and the timers share this code."""
 
+import concurrent.futures
 import contextlib
 import json
 import os
@@ -131,7 +132,38 @@ def test_copies_are_readable_by_others_and_so_become_those_of_1_0_0(place, new_b
 def test_unreadable_note_hides_no_backup(place, new_backup, wrap_rclone):
     new_backup(1, directory=place)
     wrap_rclone('if [[ "$*" == *" copy "* ]]; then echo "Failed to copy: permission denied" >&2; exit 1; fi')
-    assert [copy["cluster"] for copy in Destination(str(place), "").copies()] == [None]
+    copies = Destination(str(place), "").copies()
+    assert (len(copies), backup.usable(copies, OURS, time.time())) == (1, [])
+
+
+def test_notes_that_cannot_be_fetched_are_an_error(place, new_backup, wrap_rclone):
+    new_backup(1, directory=place)
+    wrap_rclone('if [[ "$*" == *" copy "* ]]; then echo "Failed to copy: 503" >&2; exit 1; fi')
+    assert "not pruned" in Destination(str(place), "").upload(new_backup(2), keep=1).warnings[0]
+    with pytest.raises(FormulaError, match="503"):
+        Destination(str(place), "").copies()
+
+
+def test_clusters_that_upload_at_once_keep_their_copies(place, new_backup):
+    clusters = [OURS, THEIRS, "cccc"]
+    with concurrent.futures.ThreadPoolExecutor() as pool:
+        uploads = [
+            *pool.map(lambda path: Destination(str(place), "").upload(path, 1), [new_backup(1, name) for name in clusters])
+        ]
+    assert [Path(upload.path).read_text() for upload in uploads] == [f"data of {name}" for name in clusters]
+    assert len(os.listdir(place)) == 6
+
+
+def test_dead_file_system_is_an_error_and_holds_up_no_other(place, tmp_path, wrap_rclone, monkeypatch):
+    wrap_rclone("")
+    (tmp_path / "bin/stat").write_text('#!/bin/sh\ncase "$*" in */nfs*) sleep 600 ;; esac\n')
+    (tmp_path / "bin/stat").chmod(0o755)
+    (tmp_path / "fstab").write_text(f"nas:/ {tmp_path}/nfs nfs\n")
+    monkeypatch.setattr(mounts, "FSTAB", str(tmp_path / "fstab"))
+    assert Destination(str(place), "").copies() == []
+    monkeypatch.setattr(mounts, "TIMEOUT_S", 1)
+    with pytest.raises(FormulaError, match="does not respond"):
+        Destination(f"{tmp_path}/nfs", "").copies()
 
 
 @pytest.mark.parametrize("spelling", ["{place}/prod", "{link}", "here:{place}/prod", "alias:prod"])

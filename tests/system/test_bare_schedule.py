@@ -191,6 +191,13 @@ def test_hanging_backup_ends_and_shows(site, by_hand):
     assert (take_backup(site.cluster.nodes[0])[0], causes(site.cluster)) == (0, set())
 
 
+def test_killed_backup_shows(site, by_hand):
+    by_hand(command="kill -KILL $PPID")
+    assert (take_backup(site.cluster.nodes[0])[0], causes(site.cluster)) == (1, {"BackupFailed"})
+    by_hand()
+    assert take_backup(site.cluster.nodes[0])[0] == 0
+
+
 def test_hanging_renewal_ends_and_shows(site):
     cluster, master = site.cluster, site.master
     master.exec([TOOL, "--renewal=03:00", "--timeout=30"])

@@ -26,8 +26,8 @@ KINDS = {
 FOREIGN = ("bootstrapped anew", "restored elsewhere", "1.0.0", "no note", "unknown cluster")
 
 
-def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1"):
-    return Member(url, quorum, revision, cluster, etcd_cluster)
+def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1", peers=3):
+    return Member(url, quorum, revision, cluster, etcd_cluster, peers * quorum)
 
 
 @pytest.mark.parametrize(
@@ -36,6 +36,8 @@ def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1"):
         ([member("own"), member("b"), member("c")], KNOWN, "own", True),
         ([member("own", quorum=False), member("b"), member("c")], KNOWN, "b", True),  # cut off
         ([member("own", etcd_cluster="e2", revision=99), member("b"), member("c")], KNOWN, "b", True),  # restored alone
+        ([member("own", peers=1), member("b"), member("c")], KNOWN, "b", True),  # --force-new-cluster
+        ([member("own"), member("b", peers=4)], KNOWN, "own", True),  # a member is just joining
         ([member("own", etcd_cluster="e2")], KNOWN, "own", False),  # and the others are silent
         ([member("own", cluster=""), member("b", cluster=""), member("c", quorum=False)], KNOWN, "c", False),  # two are empty
         ([member(url, etcd_cluster="e2") for url in ("own", "b")], KNOWN, "own", True),  # restored by other tools

@@ -117,7 +117,7 @@ def record(request: Request, declaration: Declaration, result: Record) -> None:
     named backup says nothing of the newest.
     """
     name = next((name for name, workflow in WORKFLOWS.items() if workflow is request.workflow and not request.source), None)
-    if request.test or not (name or request.workflow in (Workflow.DEPLOY, Workflow.RESTORE)):
+    if request.test or not (name or request.workflow is Workflow.DEPLOY or request.token):
         return
     with suppress(CommandExecutionError):  # the run has reported what is wrong with the pillar
         task_log, succeeded = TaskLog(declaration, request), result["result"] == "ok"
@@ -126,7 +126,7 @@ def record(request: Request, declaration: Declaration, result: Record) -> None:
         elif name and request.scheduled:
             task_log.fail(name, summary.failures(result))
         if succeeded or name and request.scheduled:
-            task_log.publish(only_changes=not name)
+            task_log.publish(only_changes=request.workflow is Workflow.DEPLOY)  # a restore may have brought back an old copy
 
 
 def _after(seconds: float) -> Callable[[], bool]:

@@ -54,6 +54,7 @@ class Member(NamedTuple):
     revision: int
     cluster: str | None  # the UID of the namespace kube-system; "" if that is missing, None if it is encrypted
     etcd_cluster: str
+    peers: int = 0  # how many members it lists, if it has a quorum and says
 
 
 class Note(TypedDict, total=False):
@@ -89,6 +90,7 @@ class Copy(TypedDict):
     proven: str | None
     cluster: str | None
     quorum: bool | None
+    unreadable_note: bool
 
 
 def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> list[Member]:
@@ -96,7 +98,8 @@ def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> 
     Return members by their worth as a source. ``quorum`` stays set only for those in the quorum of this cluster.
 
     A member that was restored or bootstrapped alone has a quorum of its own. So it must also have the cluster ID of most of the
-    ``declared`` members, or else the ``known`` one, and the ``known`` namespace kube-system.
+    ``declared`` members, or else the ``known`` one, and the ``known`` namespace kube-system. One that was started with
+    --force-new-cluster keeps both, but lists fewer members than the others.
     """
     etcd_cluster, count = collections.Counter(member.etcd_cluster for member in members).most_common(1)[0]
     etcd_cluster = etcd_cluster if 2 * count > declared else known.get("etcd_cluster", etcd_cluster)
@@ -105,8 +108,12 @@ def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> 
     def belongs(member: Member) -> bool:
         return member.etcd_cluster == etcd_cluster and (not uid or member.cluster in (uid, None))
 
+    largest = max((member.peers for member in members if belongs(member)), default=0)
     judged = [
-        member._replace(quorum=member.quorum and belongs(member), cluster=uid if member.cluster is None else member.cluster)
+        member._replace(
+            quorum=member.quorum and belongs(member) and not 0 < 2 * member.peers <= largest,
+            cluster=uid if member.cluster is None else member.cluster,
+        )
         for member in members
     ]
     return sorted(judged, key=lambda member: (not member.quorum, not belongs(member), 0 if member.quorum else -member.revision))
@@ -139,6 +146,7 @@ def copies(location: str, directory: str, sizes: Mapping[str, int], notes: Mappi
             "release": index["release"] if re.fullmatch(r"\d[\w.+-]{0,30}", str(index.get("release"))) else None,
             "complete": is_complete(name) and index.get("complete") is not False, "proven": proven[0] if proven else None,
             "cluster": _owner(index)[0], "quorum": index["quorum"] if type(index.get("quorum")) is bool else None,
+            "unreadable_note": name + INDEX in sizes and not index,
         })  # fmt: skip
     return sorted(listed, key=lambda copy: copy["made"])
 
@@ -148,9 +156,10 @@ def is_foreign(copy: Copy, cluster: str | None) -> bool:
 
 
 def usable(listed: Sequence[Copy], cluster: str | None, now: float) -> list[Copy]:
-    """Leave out the backups that are known to be another cluster's or outside the quorum, or are dated in the future."""
+    """Leave out the backups that are another cluster's, outside the quorum or dated in the future, or that may be."""
     latest = f"{datetime.datetime.fromtimestamp(now + 60, datetime.timezone.utc):%Y-%m-%dT%H:%M:%SZ}"
-    return [copy for copy in listed if copy["quorum"] is not False and not is_foreign(copy, cluster) and copy["made"] <= latest]
+    known = [copy for copy in listed if not copy["unreadable_note"] and copy["made"] <= latest]
+    return [copy for copy in known if copy["quorum"] is not False and not is_foreign(copy, cluster)]
 
 
 def epoch(name: str) -> float:
@@ -158,9 +167,8 @@ def epoch(name: str) -> float:
     return datetime.datetime.strptime(name.partition("-")[2][:15] + "+0000", STAMP.replace("Z", "%z")).timestamp()
 
 
-def following(name: str) -> str:
-    """Return the name of a backup that is one second younger."""
-    return f"{name.partition('-')[0]}-{datetime.datetime.fromtimestamp(epoch(name) + 1, datetime.timezone.utc):{STAMP}}"
+def later(name: str, seconds: int) -> str:
+    return f"{name.partition('-')[0]}-{datetime.datetime.fromtimestamp(epoch(name) + seconds, datetime.timezone.utc):{STAMP}}"
 
 
 def made(name: str) -> str:

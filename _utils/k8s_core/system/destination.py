@@ -5,6 +5,7 @@ import hashlib
 import json
 import math
 import os
+import secrets
 import tempfile
 import time
 from collections.abc import Iterator, Mapping
@@ -20,7 +21,8 @@ KEY = "kubernetes_controller:backups:destination"
 LOCATION = "destination"
 TRANSFER_S = 6 * 3600
 READS, PAUSE_S = 3, 2  # of a copy that is not there yet, or cannot be read
-ATTEMPTS = 5  # to find a name that no other cluster takes in the same second
+ATTEMPTS = 10  # to find a free name
+CLAIM = ".claim"
 EMPTY = hashlib.sha256().hexdigest()  # what rclone prints for an object that a bucket does not have
 
 
@@ -43,7 +45,9 @@ class Destination:
     def holds(self, path: str) -> bool:
         """Tell whether a file of this machine lies at the destination."""
         local = self._rclone.local_path
-        return bool(local) and os.path.realpath(local) == os.path.dirname(os.path.realpath(path))
+        with suppress(FormulaError):  # a file that can be read is not on a server that is gone
+            return bool(local) and mounts.resolve(local, KEY) == os.path.dirname(os.path.realpath(path))
+        return False
 
     def download(self, copy: Copy, target: str) -> None:
         backups.require_room(os.path.dirname(target), copy["size"], copy["name"])
@@ -87,42 +91,55 @@ class Destination:
             raise FormulaError(f"{KEY}: {self.path}: {exc}") from exc
 
     def _upload(self, path: str) -> str:
-        """
-        Return the name of the verified copy.
-
-        Clusters with one schedule make backups of one name. So the note goes first and claims the name, and a backup whose
-        name is taken gets that of the next second. The note has the size, which also tells an interrupted copy.
-        """
+        """Return the name of the verified copy. The note goes first: it has the size, which tells an interrupted copy."""
         name, _, suffix = os.path.basename(path).partition(".")
         note, digest = files.text(os.path.join(os.path.dirname(path), name + backup.INDEX)), checksums.digests(path)["sha256"]
-        for _ in range(ATTEMPTS):
-            taken = {file.partition(".")[0] for file in self._sizes()}
-            while name in taken:
-                name = backup.following(name)
-            if not self._write(name + backup.INDEX, note):
-                continue
-            file = f"{name}.{suffix}"
+        with self._claim(name, digest[:16]) as name:
+            file, index = f"{name}.{suffix}", name + backup.INDEX
+            if not self._write(index, note):
+                self._delete(index)
+                raise FormulaError(f"{index} differed from what was written, and was deleted.")
             try:
                 self._copy(path, file)
             except FormulaError:
                 with suppress(FormulaError):
                     if self._sizes().get(file) != os.path.getsize(path):
-                        self._delete(file, name + backup.INDEX)
+                        self._delete(file, index)
                 raise
-            matches = self._matches(file, digest)
-            if not self._matches(name + backup.INDEX, hashlib.sha256(note.encode()).hexdigest()):
-                continue
-            if not matches:
-                self._delete(file, name + backup.INDEX)
+            if not self._matches(file, digest):
+                self._delete(file, index)
                 raise FormulaError(f"{file} differed from what was written, and was deleted.")
-            return file
-        raise FormulaError(f"{name}{backup.INDEX} differs from what was written.")
+        return file
+
+    @contextlib.contextmanager
+    def _claim(self, name: str, token: str) -> Iterator[str]:
+        """
+        Yield this name, or one a few seconds later, that nobody else has or takes. Clusters with one schedule want the same.
+
+        Each writer creates a file of its own before it lists the others, so at least one of two sees its rival.
+        """
+        for _ in range(ATTEMPTS):
+            claim = f"{name}.{token}{CLAIM}"
+            self._put(claim, token)
+            try:
+                if not any(file.startswith(f"{name}.") and file != claim for file in self._sizes()):
+                    yield name
+                    return
+            finally:
+                with suppress(FormulaError):
+                    self._delete(claim)
+            name = backup.later(name, 1 + secrets.randbelow(3))
+        raise FormulaError(f"other backups have taken all names up to {name}.")
 
     def _write(self, name: str, text: str) -> bool:
+        """Return whether it was read back the same."""
+        self._put(name, text)
+        return self._matches(name, hashlib.sha256(text.encode()).hexdigest(), timeout_s=60)
+
+    def _put(self, name: str, text: str) -> None:
         with tempfile.TemporaryDirectory() as directory:
             files.write(path := os.path.join(directory, name), text)
             self._copy(path, name, timeout_s=60)
-        return self._matches(name, hashlib.sha256(text.encode()).hexdigest(), timeout_s=60)
 
     def _copy(self, path: str, name: str, timeout_s: float = TRANSFER_S) -> None:
         self._rclone.call("copyto", "--ignore-times", path, backup.join(self.path, name), timeout_s=timeout_s)
@@ -153,20 +170,27 @@ class Destination:
 
     def _delete(self, *names: str) -> None:
         for name in names:
-            self._rclone.call("deletefile", backup.join(self.path, name), tolerated=NOT_FOUND)
+            try:
+                self._rclone.call("deletefile", backup.join(self.path, name))
+            except FormulaError:
+                if name in self._sizes():  # rclone has no exit status for a file that is gone already
+                    raise
 
     def _listing(self) -> Listing:
         sizes = self._sizes()
         with tempfile.TemporaryDirectory() as directory:
             if sizes:
                 notes = [f"--include=*Z{suffix}" for suffix in (backup.INDEX, backup.PROOF)]
-                with suppress(FormulaError):  # a backup whose note is unreadable is still listed, and never pruned
+                try:
                     self._rclone.call("copy", "--max-depth=1", "--max-size=4k", *notes, self.path, directory)
+                except FormulaError as exc:
+                    if "permission denied" not in str(exc):  # then only that backup is marked, and the others are listed
+                        raise
             return {"sizes": sizes, "notes": backups.scan(directory)["notes"]}
 
     def _sizes(self) -> dict[str, int]:
         listing = self._rclone.call("lsjson", "--files-only", "--no-modtime", "--no-mimetype", self.path, tolerated=NOT_FOUND)
-        return {entry["Name"]: entry["Size"] for entry in json.loads(listing or "[]") if backup.is_ours(entry["Name"])}
+        return {entry["Name"]: entry["Size"] for entry in json.loads(listing or "[]") if backup.NAME.match(entry["Name"])}
 
     def _open_to_the_master(self) -> None:
         """The timer of release 1.0.0 wrote its copies for root alone."""

@@ -6,21 +6,35 @@ import re
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.paths import holds
-from k8s_core.system import files
+from k8s_core.system import files, run
 
 FSTAB, UNITS, MOUNTS = "/etc/fstab", "/etc/systemd/system/*.mount", "/proc/self/mounts"
+TIMEOUT_S = 30
 
 
 def require(path: str, key: str) -> None:
     """Raise FormulaError if fstab or a mount unit puts a path on a file system that is not mounted. ``key`` declares the path."""
-    os.path.exists(f"{path}/.")  # starts an automount
-    real = os.path.realpath(path)
+    real = resolve(path, key)
     mounted = {point for point, kind in _table(MOUNTS) if kind != "autofs"}
     declared = [point for point, _ in _table(FSTAB) if point.startswith("/")]
     declared += [point for unit in glob.glob(UNITS) for point in re.findall(r"^Where *= *(/.*?) *$", files.text(unit), re.M)]
-    for point in sorted(map(os.path.realpath, declared)):
-        if point != "/" and holds(point, real) and point not in mounted:
+    for point in sorted({*map(os.path.normpath, declared)} - {"/"}):
+        # Only a point above the path is looked at: another one may be on a server that is gone.
+        if (holds(point, real) or holds(point, path)) and os.path.realpath(point) not in mounted:
             raise FormulaError(f"{key}: {point} is not mounted, so {path} would be on the disk below it. Run `mount {point}`.")
+
+
+def resolve(path: str, key: str) -> str:
+    """
+    Return a path without links, after starting its automount. Raises FormulaError if its file system does not respond.
+
+    Another process asks, because only SIGKILL ends the wait for an NFS server that is gone.
+    """
+    script = 'stat --file-system -- "$1/." >/dev/null 2>&1; exec realpath --canonicalize-missing -- "$1"'
+    try:
+        return run.output(run.program(["sh", "-c", script, "sh", path], timeout_s=TIMEOUT_S)).removesuffix("\n")
+    except run.Failed as exc:
+        raise FormulaError(f"{key}: the file system of {path} does not respond: {exc.reason}.") from exc
 
 
 def _table(path: str) -> list[tuple[str, str]]:

@@ -96,15 +96,24 @@ def unpack(file: str, directory: str, identity: str, signer: str) -> None:
 
 
 def find(run: Run, name: str) -> Copy:
-    """Return the nearest copy of a backup."""
-    errors = []
+    """Return the nearest copy of a backup. Another cluster may have one of the same name, which counts last."""
+    errors, foreign = [], []
     for place in PLACES:
         listed, failures = copies(run, [place])
         errors += failures
-        for copy in listed:
-            if copy["name"] == name.partition(".")[0]:
+        if copy := named(run, listed, name):
+            if not backup.is_foreign(copy, cluster_id(run)):
                 return copy
+            foreign.append(copy)
+    if foreign:
+        return foreign[0]
     raise FormulaError("\n".join([f"There is no backup {name}. `salt-run k8s_rollout.backups` lists those that exist.", *errors]))
+
+
+def named(run: Run, listed: Sequence[Copy], name: str) -> Copy | None:
+    """Return the first copy of this name, if possible one of this cluster."""
+    matches = [copy for copy in listed if copy["name"] == name.partition(".")[0]]
+    return min(matches, key=lambda copy: backup.is_foreign(copy, cluster_id(run)), default=None)
 
 
 def newest(run: Run, listed: Sequence[Copy], complete: bool = True) -> Copy | None:

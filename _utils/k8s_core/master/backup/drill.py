@@ -22,19 +22,13 @@ def choose(run: Run, source: str) -> tuple[str | Copy, list[Copy]]:
     """Return the file or copy that ``source`` means, "" being the newest backup, and all copies of it."""
     if source and not catalog.is_name(source):
         return source, [copy for copy in catalog.copies(run, [catalog.MASTER])[0] if copy["path"] == source]
-    # Nobody reads the warnings of a scheduled drill, so it must not fall back on a copy that a disaster would take along.
-    offsite = run.request.scheduled and run.config["backups"]["destination"]
     listed, errors = catalog.copies(run, PLACES)
-    if offsite and not catalog.newest(run, [copy for copy in listed if copy["location"] == catalog.DESTINATION]):
-        raise FormulaError("\n".join([f"There is no complete backup of this cluster at {offsite}.", *errors]))
     run.warnings += [f"Not all backups could be listed. {error}" for error in errors]
-    chosen = (
-        next((copy for copy in listed if copy["name"] == source.partition(".")[0]), None)
-        if source
-        else catalog.newest(run, listed)
-    )
-    if not chosen:
-        missing = f"backup {source}" if source else "complete backup"
+    # Nobody reads the warnings of a scheduled drill, so it must not fall back on a copy that a disaster would take along.
+    offsite = run.config["backups"]["destination"] if run.request.scheduled else ""
+    candidates = [copy for copy in listed if not offsite or copy["location"] == catalog.DESTINATION]
+    if not (chosen := catalog.named(run, candidates, source) if source else catalog.newest(run, candidates)):
+        missing = (f"backup {source}" if source else "complete backup") + f" at {offsite}" * bool(offsite)
         raise FormulaError(f"There is no {missing}. `salt-run k8s_rollout.backups` lists what exists.")
     return chosen, [copy for copy in listed if (copy["name"], copy["size"]) == (chosen["name"], chosen["size"])]
 

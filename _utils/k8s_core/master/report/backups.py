@@ -27,6 +27,7 @@ def _row(name: str, copies: list[Copy], now: float, is_foreign: bool) -> list[st
     proven = max((copy["proven"] or "" for copy in copies), default="")
     keys = "yes" if all(backup.is_encrypted(copy["path"]) for copy in copies) else "yes, NOT ENCRYPTED"
     marks = " (ANOTHER CLUSTER)" * is_foreign + " (NO QUORUM)" * any(copy["quorum"] is False for copy in copies)
+    marks += " (NOTE UNREADABLE)" * any(copy["unreadable_note"] for copy in copies)
     return [
         name,
         _ago(copies[0]["made"], now),

@@ -28,12 +28,14 @@ class Settings(TypedDict):
 def files(cfg: Shared, minion: str, components: Components) -> dict[str, str]:
     """Return the text of each file, by its path. No setting but the times is in a unit, which systemd would have to reload."""
     backups, place = cfg["backups"], list(cfg["controllers"]).index(minion)
+    command = ["/bin/sh", f"{cfg['conf_dir']}/{LAUNCHER}"]
     service = [
         ("Type", "oneshot"),
         ("TimeoutStartSec", place * DELAY_S + backups["timeout_s"] + SPARE_S),
         *{"UMask": "0077", "RuntimeDirectory": "kubernetes-backup", "RuntimeDirectoryMode": "0700"}.items(),
         *{"CPUWeight": 20, "IOWeight": 20, "OOMScoreAdjust": 900}.items(),
-        ("ExecStart", systemd.command(["/bin/sh", f"{cfg['conf_dir']}/{LAUNCHER}"])),
+        ("ExecStart", systemd.command(command)),
+        ("ExecStopPost", "-" + systemd.command([*command, "--ended"])),
     ]
     timer = [("OnCalendar", backups["schedule"]), ("Persistent", "true"), ("AccuracySec", "1s")]
     comment, head = "Written by the formula kubernetes_controller.", [("Description", "Backup of etcd")]

@@ -14,7 +14,7 @@ from pathlib import Path
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config import schedule
-from k8s_core.system import age, files, processes, run
+from k8s_core.system import age, files, run
 from k8s_core.system.destination import KEY
 from k8s_core.system.rclone import Rclone
 
@@ -24,11 +24,19 @@ MAIN = """\
 import os
 import sys
 
+# After every run, systemd calls this with --ended and the result. The other results have recorded themselves.
+was_killed = os.environ.get("EXIT_STATUS") in ("KILL", "SEGV", "ABRT", "BUS")
+if "--ended" in sys.argv and not was_killed:
+    sys.exit(0)
+
 from k8s_core.node.backup import timer
 
-sys.exit(0 if "--check" in sys.argv else timer.main(os.path.dirname(sys.argv[0]), "--masterless" in sys.argv))
+conf_dir = os.path.dirname(sys.argv[0])
+if "--ended" in sys.argv:
+    timer.record_kill(conf_dir, os.environ["SERVICE_RESULT"])
+elif "--check" not in sys.argv:
+    sys.exit(timer.main(conf_dir, "--masterless" in sys.argv))
 """
-SERVICE = f"{os.path.basename(schedule.UNIT)}.service"
 
 
 def outdated(conf_dir: str, masterless: bool) -> dict[str, bytes]:
@@ -52,11 +60,6 @@ def install(conf_dir: str, contents: dict[str, bytes]) -> None:
     except run.Failed:
         os.unlink(launcher)
         raise
-
-
-def needs_reload() -> bool:
-    """Salt reloads systemd only for the unit that it starts, which is the timer."""
-    return processes.systemctl("show", "--property=NeedDaemonReload", "--value", SERVICE, check=False).strip() == "yes"
 
 
 def check_tools(recipients: list[str], destination: str, rclone_config: str) -> None:

@@ -8,7 +8,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import backup, net
 from k8s_core.model.backup import Member
 from k8s_core.model.config import schema
@@ -71,5 +71,12 @@ def _probe(row: Row, access: etcdctl.Access) -> Member | str:
         header, values = response["header"], [base64.b64decode(pair.get("value", "")) for pair in response.get("kvs", [])]
         uid = identity.UID.search(values[0]) if values else None
         cluster = uid[0].decode() if uid else None if values else ""
-        return Member(url, consistency == "l", header.get("revision", 0), cluster, format(header["cluster_id"], "x"))
+        member = Member(url, consistency == "l", header.get("revision", 0), cluster, format(header["cluster_id"], "x"))
+        return member._replace(peers=_peers(row, access)) if member.quorum else member
     return f"{url}: {reason}"
+
+
+def _peers(row: Row, access: etcdctl.Access) -> int:
+    with suppress(CommandExecutionError, ValueError, KeyError):
+        return len(json.loads(etcdctl.ask(row, ["member", "list", "--write-out=json"], access))["members"])
+    return 0

@@ -80,6 +80,12 @@ def main(conf_dir: str, masterless: bool = False) -> int:
     return 1
 
 
+def record_kill(conf_dir: str, result: str) -> None:
+    """``result`` is systemd's word for how the service ended."""
+    with suppress(CommandExecutionError):
+        Backup(conf_dir, _settings(conf_dir), masterless=False).record(records.FAILED, error=f"It was killed ({result}).")
+
+
 def delay(settings: Settings, now: float) -> float:
     """Return how long this controller leaves the backup to those before it. All get their chance before the next one is due."""
     times = calendar.occurrences(settings["backups"]["schedule"], now, 2) if settings["place"] else []
