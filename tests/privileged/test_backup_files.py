@@ -492,7 +492,7 @@ def test_failed_command_is_recorded_and_the_next_controller_tries(take):
 
 def test_hanging_command_times_out_after_the_upload(take, master, identity, monkeypatch):
     (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
-    alarm = "kill -ALRM $PPID; exec sleep 600"  # the time is up, without the test depending on a clock
+    alarm = "sleep 1; kill -ALRM $PPID; exec sleep 600"  # the time is up, without the test depending on a clock
     monkeypatch.setattr(signal, "alarm", mock.Mock())
     assert take(recipients=[identity.recipient], destination=str(take.destination), command=alarm, timeout_s=77) == 1
     assert signal.alarm.call_args_list == [mock.call(77), mock.call(0)]

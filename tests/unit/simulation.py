@@ -234,7 +234,7 @@ class Cluster:
         nodes, warnings = making.sources(run.config, run.cluster)
         if self.backup_error:
             raise errors.FormulaError(self.backup_error)
-        return making.Backup("/backups/kubernetes.tar", nodes[0], warnings)
+        return making.Backup("/backups/kubernetes.tar", nodes[0], warnings, [])
 
     def _member_changes(self, lost=()):
         known = bootstrap.traces(bootstrap.parsed((self.directory / bootstrap.FILE).read_text()))

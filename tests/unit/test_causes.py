@@ -24,7 +24,7 @@ def problems(**nodes):
 @pytest.mark.parametrize("cause", Cause)
 def test_cause_has_command_and_section(cause):
     assert causes.TABLE[cause].section in re.findall(r"^## (.+)$", RUNBOOK, re.M)
-    assert re.match(r"salt c1 |salt-run k8s_rollout\.|kubectl ", Finding(cause, subject="x").problem("c1")["next"])
+    assert re.match(r"salt c1 |salt-run k8s_rollout\.|kubectl ", Finding(cause, subject="c1").problem("c1")["next"])
 
 
 def test_no_problem_is_hidden_entirely():

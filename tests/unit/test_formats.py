@@ -122,7 +122,7 @@ def test_an_environment_file_is_quoted_as_for_the_shell(values):
 @given(batches(texts(without="\n\r").filter(lambda text: "%(" not in text)))
 @example(["`a`", "`", '"""a"""', " a ", "a # b", "a ; b"])
 def test_rclone_reads_each_option(tmp_path_factory, values):
-    options = {"type": "s3", **{f"option{number}": value for number, value in enumerate(values)}}
+    options = {"type": "sftp", **{f"option{number}": value for number, value in enumerate(values)}}
     path = tmp_path_factory.mktemp("rclone") / "rclone.conf"
     path.write_bytes(rclone.config({"remote": options}).encode())
     assert json.loads(output("rclone", f"--config={path}", "config", "dump")) == {"remote": options}

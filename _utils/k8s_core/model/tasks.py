@@ -74,7 +74,8 @@ def overdue_finding(name: str, state: Task, now: float) -> Finding | None:
     if not is_overdue(state, now):
         return None
     last = f"The last one succeeded at {moment(state['succeeded'])}" if state["succeeded"] else "None has succeeded yet"
-    return Finding(CAUSES[name][0], f"The {name} is overdue (schedule: {state['schedule']}). {last}.")
+    timer = f" Check `systemctl status kubernetes-{name}.timer` on the master." * (name in (RENEWAL, DRILL))
+    return Finding(CAUSES[name][0], f"The {name} is overdue (schedule: {state['schedule']}). {last}.{timer}")
 
 
 def failure_finding(name: str, state: Task, now: float, node: str = "") -> Finding | None:

@@ -198,7 +198,9 @@ def _run_command(command: str, path: str) -> int:
     """Return its exit status. Its output goes to the journal."""
     process = subprocess.Popen(["sh", "-c", command, "backup", path], cwd=os.path.dirname(path), start_new_session=True)
     try:
-        return process.wait()
+        while True:  # a plain wait would miss a signal that arrives just before it
+            with contextlib.suppress(subprocess.TimeoutExpired):
+                return process.wait(1)
     finally:
         if process.returncode is None:
             os.killpg(process.pid, signal.SIGKILL)
