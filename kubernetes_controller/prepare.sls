@@ -28,7 +28,7 @@ needrestart leaves the control plane alone:
     - makedirs: True
     - contents: |
         # Written by the formula kubernetes_controller. These units must not restart on several controllers at once.
-        $nrconf{override_rc}{qr/^({{ units | join("|") }})\.service$/} = 0;
+        {{ "$" }}nrconf{override_rc}{qr/^({{ units | join("|") }})\.service$/} = 0;
     - require:
       - {{ before_packages }}
 {% set before_packages = "file: needrestart leaves the control plane alone" %}

@@ -41,11 +41,12 @@ def orchestrate(minion, minions, declared, tmp_path, monkeypatch):
     def run(*functions, test=False):
         steps = [Call(f"Step {number}", function) for number, function in enumerate(functions, 1)]
         monkeypatch.setitem(WORKFLOWS, Workflow.PKI, WORKFLOWS[Workflow.PKI]._replace(steps=lambda *_: steps))
-        (tmp_path / "site.sls").write_text(SLS)
+        (tmp_path / "states").mkdir(exist_ok=True)
+        (tmp_path / "states/site.sls").write_text(SLS)
         monkeypatch.setattr(declaration, "RECORD_DIR", str(tmp_path))
         own = {"pki": {"directory": str(tmp_path / "pki")}}
         (tmp_path / "salt/cachedir").mkdir(parents=True, exist_ok=True)
-        apply = minion(file_roots=[tmp_path], master=True).modules["state.sls"]
+        apply = minion(file_roots=[tmp_path / "states"], master=True).modules["state.sls"]
         states = apply("site", test=test, pillar={"kubernetes_controller": declared | own}, concurrent=True)
         assert isinstance(states, dict), states
         return {tag.split("_|-")[1]: state["result"] for tag, state in states.items()}
