@@ -55,7 +55,8 @@ JSON_SOURCES = {
     "k8s_etcd.members.members": [f"{CORE}/etcd/types.py:Member"],
     "k8s_health.status": [f"{CORE}/component/health.py:{name}" for name in ("status", "answers", "_own")]
     + [f"{CORE}/node/component/health.py:{name}" for name in ("_machine", "_members", "_endpoint", "_clock")]
-    + [f"{CORE}/node/backup/scheduled.py:checks", "_modules/k8s_health.py:status"],
+    + [f"{CORE}/node/backup/scheduled.py:{name}" for name in ("checks", "_checks")]
+    + ["_modules/k8s_health.py:status"],
     "k8s_upgrade.migrate": [f"{CORE}/model/upgrade.py:Migration"],
     "k8s_upgrade.usage": [f"{CORE}/model/upgrade.py:Usage"],
     "k8s_rollout.fleet": [

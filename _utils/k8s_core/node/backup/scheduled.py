@@ -77,7 +77,7 @@ def checks(cfg: NodeConfig) -> dict[str, Check]:
     except OSError as exc:
         log_ignored(exc)
         message = "none is scheduled on this node yet. Apply kubernetes_controller here"
-    return {PREFIX + tasks.BACKUP: Check(message, Finding(Cause.BACKUP, message))} if cfg["backups"]["schedule"] else {}
+    return {"last backup": Check(message, Finding(Cause.BACKUP, message))} if cfg["backups"]["schedule"] else {}
 
 
 def _checks(cfg: NodeConfig, entries: Mapping[str, Entry], known: Mapping[str, Task], now: float) -> Iterator[tuple[str, Check]]:
@@ -97,7 +97,7 @@ def _checks(cfg: NodeConfig, entries: Mapping[str, Entry], known: Mapping[str, T
             yield f"{PREFIX}{name} attempt", Check(finding.detail, finding)
     declared, proven = cfg["backups"], entries[records.PROVEN]
     if declared["schedule"] and (declared["recipients"] or proven):
-        yield f"{PREFIX}proven backup", _proof(proven, declared["max_proven_age_h"], now)
+        yield "last proven backup", _proof(proven, declared["max_proven_age_h"], now)
 
 
 def _task(cfg: NodeConfig, succeeded: float, scheduled: float, now: float) -> Task:
