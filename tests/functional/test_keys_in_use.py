@@ -41,7 +41,8 @@ def cluster(node, minions, resolve, rows, tmp_path):
         this.steps.append((what, nodes))
         if (what, *nodes) in this.faults:
             raise FormulaError(this.faults[(what, *nodes)])
-        facts = {"revision": 7, "quorum": True, "totalKey": 5, "hash": 1, "binaries": {}, "encryption": this.config()["encryption"]}
+        facts = {"revision": 7, "quorum": True, "totalKey": 5, "hash": 1, "binaries": {}}
+        facts["encryption"] = this.config()["encryption"]
         return dict.fromkeys(nodes, facts | {"whole": True, "joins": False, "keys": this.keys, "seconds": 1, "step": None})
 
     def manage(test=False):
