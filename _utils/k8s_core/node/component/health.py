@@ -26,6 +26,8 @@ from k8s_core.system.pki import expiry
 
 Rows = Iterator[tuple[str, Answer]]  # a later row replaces an earlier one of the same name
 
+STAGGER_S = 0.5  # after which a check counts as slow
+
 
 def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = None) -> dict[str, Answer]:
     """
@@ -35,8 +37,10 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | Non
     by then is returned.
 
     With ``scan_s``, the members of etcd hash all their data, and objects that cannot be decrypted are searched for that long.
-    Both pause etcd's writes, the longer the more it holds. So by default, which suits a schedule, only a small etcd is scanned.
+    Both pause etcd's writes, the longer the more it holds. So by default, which suits a schedule, only a small etcd is scanned,
+    and a check starts once the one before has ended or is slow: a burst of processes makes etcd wait for a core.
     """
+    stagger_s = STAGGER_S if scan_s is None else 0
     if scan_s is None:
         client = cfg["components"].get("etcd") or cfg["components"].get(API)
         scan_s = cluster.SCAN_S if client and quota.is_small(client) else 0
@@ -65,6 +69,7 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | Non
     deadline = None if timeout_s is None else time.monotonic() + timeout_s
     for thread in threads.values():
         thread.start()
+        thread.join(stagger_s)
     table: dict[str, Answer] = {}
     for name, thread in threads.items():
         thread.join(deadline and max(deadline - time.monotonic(), 0))
