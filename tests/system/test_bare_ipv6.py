@@ -108,9 +108,15 @@ def test_a_control_plane_is_founded_on_ipv6_alone(alone):
     declare(alone, 6)
     roll_out(alone)
     assert_served(alone)
-    said = json.loads(alone.kubectl("get", "endpointslice", "kubernetes", "-o", "json").stdout)
-    assert said["addressType"] == "IPv6"
-    assert sorted(one["addresses"][0] for one in said["endpoints"]) == [node.ipv6 for node in alone.nodes]
+
+    def endpoint_slice():
+        return json.loads(alone.kubectl("get", "endpointslice", "kubernetes", "-o", "json").stdout)
+
+    # Each API server adds itself some seconds after it is ready.
+    alone.wait_for("an endpoint for each API server", lambda: len(endpoint_slice()["endpoints"] or ()) == len(alone.nodes))
+    endpoints = endpoint_slice()
+    assert endpoints["addressType"] == "IPv6"
+    assert sorted(endpoint["addresses"][0] for endpoint in endpoints["endpoints"]) == [node.ipv6 for node in alone.nodes]
     assert families(alone, "first") == [6]
     assert families_of_pods(alone, "first") == [6]
     for node in alone.nodes:
