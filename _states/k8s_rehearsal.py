@@ -51,4 +51,5 @@ def passed(name: str, components: Components) -> dict[str, Any]:
             return ret | {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
         changed = f"\nWhat differs from what runs: {decision.reasons(components)}." if isinstance(exc, Failed) else ""
         return ret | {"result": False, "comment": f"The rehearsal failed: {steps.explain(exc)}{changed}"}
-    return ret | {"comment": f"{answer['said']}, in {answer['seconds']} s."}
+    warnings = {"warnings": answer["warnings"]} if answer["warnings"] else {}
+    return ret | {"comment": f"{answer['said']}, in {answer['seconds']} s.", **warnings}

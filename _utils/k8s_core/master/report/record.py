@@ -102,6 +102,8 @@ class Recorder:
             }
             if state.get("result") is False and state.get("__state_ran__") is False:  # a requisite failed
                 continue
+            for warning in state.get("warnings") or () if tag.module == "k8s_rehearsal" else ():
+                _add(self.record["warnings"], str(warning))
             if is_component and affected:
                 self._component(node, tag, state)
             if state.get("result") is False:

@@ -1,10 +1,11 @@
 """The steps of a rehearsal: data, etcd, API server, controllers, checks."""
 
+import contextlib
 import math
 import os
 import shutil
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import TypedDict
 
 from salt.exceptions import CommandExecutionError
@@ -12,7 +13,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
 from k8s_core.model.status import same_data
 from k8s_core.node.component import endpoint, gate, identity, process
@@ -21,7 +22,7 @@ from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, quota, snapshot
 from k8s_core.node.etcd.etcdctl import Access
 from k8s_core.node.generation import disk, store
-from k8s_core.node.rehearsal import checks, outside, sandbox, stamps
+from k8s_core.node.rehearsal import checks, outside, release, sandbox, stamps
 from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.system import processes
 from k8s_core.system.loader import __salt__
@@ -37,6 +38,7 @@ SLOW_S = 12  # a copy of large data takes longer to be ready; until then it is l
 class Passed(TypedDict):
     seconds: float
     said: str  # for the operator
+    warnings: list[str]
 
 
 class NoSandbox(FormulaError):
@@ -49,7 +51,10 @@ def alone(row: Row) -> Passed:
 
     Returns and raises what ``perform`` does.
     """
-    return perform(stamps.with_neighbours(row), [row["name"]])
+    passed = perform(stamps.with_neighbours(row), [row["name"]])
+    for warning in passed["warnings"]:  # no state of the rehearsal's own reports them
+        process.tell(row["name"], "rehearsal", warning)
+    return passed
 
 
 def perform(components: Components, names: list[str]) -> Passed:
@@ -108,6 +113,44 @@ def on_snapshot(components: Components, path: str, look: Callable[[Access], None
     return _rehearse(components, generations, list(generations), lambda place: shutil.copy(path, f"{place}/snapshot.db"), look)[0]
 
 
+@contextlib.contextmanager
+def serving(
+    components: Components, path: str, look: Callable[[Access], None], flags: Settings
+) -> Iterator[tuple[Row, Access, int]]:
+    """
+    Run the live API server on a snapshot with other ``flags``, and check nothing but that it is ready.
+
+    Yields its row, the access to its etcd, and the revision at which that has all objects. See ``on_snapshot`` for the rest.
+    """
+    generations, rows = _taking_part(components, []), dict[str, Row]()
+    with _sandbox(components, API, lambda place: shutil.copy(path, f"{place}/snapshot.db")) as (data, deadline):
+        access = _start_etcd(components, generations, data, deadline, rows)
+        look(access)
+        api, revision = _start_apiserver(components[API], generations[API], access, [], deadline, rows, flags)
+        yield api, access, revision
+
+
+@contextlib.contextmanager
+def _sandbox(components: Components, name: str, copy: Callable[[str], str | None]) -> Iterator[tuple[str | None, float]]:
+    """Hold the sandbox with the limits of the component ``name``. Yields the path of the data, and the deadline for starts."""
+    asked, memory_max_mib = components[name]["rehearsal"], 0
+    place = _build(_addresses(components), asked["timeout_s"] + asked["window_s"], asked["directory"])
+    deadline = time.monotonic() + asked["timeout_s"]
+    try:
+        data = copy(place)
+        memory_max_mib = asked["memory_max_mib"] or _enough_mib(data)
+        sandbox.bound(memory_max_mib)
+        yield data, deadline
+    except OSError as exc:  # no room in /run, for instance
+        raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
+    except CommandExecutionError as exc:
+        if short := sandbox.out_of_memory():
+            raise NoSandbox(_out_of_memory(short, memory_max_mib)) from exc
+        raise
+    finally:
+        sandbox.leave()
+
+
 def _rehearse(
     components: Components,
     generations: dict[str, str],
@@ -121,27 +164,17 @@ def _rehearse(
     the path of the data.
     """
     tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else process.tell
-    asked, started = components[names[0]]["rehearsal"], time.monotonic()
+    started = time.monotonic()
     tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
-    place = _build(_addresses(components), asked["timeout_s"] + asked["window_s"], asked["directory"])
-    deadline = time.monotonic() + asked["timeout_s"]
     try:
-        data = copy(place)
-        memory_max_mib = asked["memory_max_mib"] or _enough_mib(data)
-        sandbox.bound(memory_max_mib)
-        outcome = _run(components, generations, names, data, deadline, look)
-    except OSError as exc:  # no room in /run, for instance
-        raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
+        with _sandbox(components, names[0], copy) as (data, deadline):
+            outcome, warnings = _run(components, generations, names, data, deadline, look)
     except CommandExecutionError as exc:
-        short = sandbox.out_of_memory()
-        outcome = NoSandbox(_out_of_memory(short, memory_max_mib)) if short else exc
-        tell(getattr(outcome, "component", names[0]), "rehearsal", f"failed: {outcome}", result="failed")
-        raise outcome from exc
-    finally:
-        sandbox.leave()
+        tell(getattr(exc, "component", names[0]), "rehearsal", f"failed: {exc}", result="failed")
+        raise
     seconds = round(time.monotonic() - started, 1)
     tell(", ".join(names), "rehearsal", outcome, seconds=seconds)
-    return {"seconds": seconds, "said": outcome}, data
+    return {"seconds": seconds, "said": outcome, "warnings": warnings}, data
 
 
 def explain(error: Exception) -> str:
@@ -236,10 +269,10 @@ def _run(
     data: str | None,
     deadline: float,
     look: Callable[[Access], None] | None = None,
-) -> str:
-    """Start the generations in its order and ask of each what it has to show; raise Failed with the reason."""
+) -> tuple[str, list[str]]:
+    """Start the generations in their order and check each. Returns what passed, and warnings. Raises Failed with the reason."""
     rows: Components = {}
-    ready = {}
+    ready, warnings, read_all = {}, list[str](), ""
     environment = _start_etcd(components, generations, data, deadline, rows)
     ready["etcd"] = time.monotonic()
     if look:
@@ -263,10 +296,13 @@ def _run(
             _wait(rows[name], deadline)
             ready[name] = time.monotonic()
         checks.controllers(api, rows, deadline - time.monotonic())
+        if data and release.changes(api, live):
+            warnings = release.read_all(api, live, revision, deadline)
+            read_all = "; the new release read the stored objects" + " that could be checked" * bool(warnings)
     _stay(rows, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
     others = [name for name in generations if name not in names]
     beside = f", with {', '.join(others)} as live" if others else ""
-    return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{beside}"
+    return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{beside}{read_all}", warnings
 
 
 def _start_etcd(
@@ -293,7 +329,13 @@ def _start_etcd(
 
 
 def _start_apiserver(
-    row: Row, generation: str, environment: Access, leases: list[str], deadline: float, rows: Components
+    row: Row,
+    generation: str,
+    environment: Access,
+    leases: list[str],
+    deadline: float,
+    rows: Components,
+    extra: Settings | None = None,
 ) -> tuple[Row, int]:
     """
     Start the API server against the throw-away etcd and wait until it is ready. Return the row to ask it by, and the revision
@@ -304,6 +346,7 @@ def _start_apiserver(
         "etcd-servers": ",".join(etcdctl.servers(environment)),
         "etcd-servers-overrides": None,
         **outside.changed(declared),
+        **(extra or {}),
     }
     staged = outside.shut(sandbox.adapt(row, generation, changed))
     flags = disk.flags(staged["home"])

@@ -1,0 +1,80 @@
+"""The rehearsal of another release reads all stored objects, and refuses only what that release is the cause of."""
+
+import json
+
+import pytest
+import stored
+import yaml
+from kclab import binaries
+
+OLD, NEW = "1.36.3", "1.37.2"
+OBJECTS = """
+apiVersion: apiextensions.k8s.io/v1
+kind: CustomResourceDefinition
+metadata: {name: gadgets.example.com}
+spec:
+  group: example.com
+  scope: Cluster
+  names: {plural: gadgets, kind: Gadget}
+  versions:
+    - {name: v1, served: true, storage: true, schema: {openAPIV3Schema: {type: object}}}
+    - {name: v2, served: true, storage: false, schema: {openAPIV3Schema: {type: object}}}
+---
+apiVersion: autoscaling/v2
+kind: HorizontalPodAutoscaler
+metadata: {name: web}
+spec: {maxReplicas: 2, scaleTargetRef: {apiVersion: apps/v1, kind: Deployment, name: web}}
+---
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1.metrics.example.com}
+spec:
+  group: metrics.example.com
+  version: v1
+  groupPriorityMinimum: 1
+  versionPriority: 1
+  service: {namespace: default, name: gone}
+"""
+WEBHOOK = {"conversionReviewVersions": ["v1"], "clientConfig": {"url": "https://127.0.0.1:1/convert"}}
+
+
+@pytest.fixture(scope="session")
+def lab(smaller_lab):
+    return smaller_lab
+
+
+@pytest.fixture(scope="module")
+def controller(bare_shared):
+    cluster = bare_shared
+    binaries.ensure(kubernetes=[OLD, NEW])
+    cluster.pillar({"release": OLD})
+    assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
+    cluster.kubectl("create", "-f", "-", input=OBJECTS)
+    cluster.kubectl("wait", "--for=condition=Established", "crd/gadgets.example.com")
+    cluster.kubectl("create", "-f", "-", input="apiVersion: example.com/v1\nkind: Gadget\nmetadata: {name: old}")
+    spec = next(yaml.safe_load_all(OBJECTS))["spec"] | {"conversion": {"strategy": "Webhook", "webhook": WEBHOOK}}
+    for version in spec["versions"]:
+        version["storage"] = not version["storage"]
+    cluster.kubectl("patch", "crd/gadgets.example.com", "--type=merge", "-p", json.dumps({"spec": spec}))
+    return cluster
+
+
+def test_kind_that_is_no_longer_served_is_refused(controller):
+    before = controller.processes()
+    controller.pillar(
+        {"release": NEW, "apiserver": {"settings": {"runtime-config": "autoscaling/v1=false,autoscaling/v2=false"}}}
+    )
+    result = controller.orchestrate(sls=["k8s_rollout.deploy"])
+    assert result.returncode == 1
+    assert f"{NEW} does not serve horizontalpodautoscalers.autoscaling" in result.stdout
+    assert "removed-apis" in result.stdout
+    assert not controller.renewed(before)
+
+
+def test_other_causes_are_named_and_refuse_nothing(controller):
+    controller.nodes[0].exec(["bash", "-euc", f"{stored.ACCESS}$etcdctl put /registry/podtemplates/default/damaged garbage"])
+    controller.pillar({"release": NEW})
+    output = controller.orchestrate(sls=["k8s_rollout.deploy"]).stdout
+    for text in ("elsewhere: metrics.example.com/v1.", "webhooks: gadgets.example.com.", "either: podtemplates."):
+        assert text in output
+    assert f"v{NEW}" in controller.kubectl("get", "--raw", "/version").stdout

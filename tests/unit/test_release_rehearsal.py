@@ -1,0 +1,84 @@
+"""What the rehearsal of another release makes of objects that it cannot read. Both API servers are fakes."""
+
+import json
+import math
+import urllib.parse
+
+import pytest
+
+from k8s_core.errors import FormulaError
+from k8s_core.node.rehearsal import inventory, release
+from k8s_core.node.rehearsal.checks import Failed
+
+OLD, NEW = "1.36.3", "1.37.2"
+DEFINITION = {
+    "spec": {
+        "group": "example.com",
+        "scope": "Cluster",
+        "names": {"plural": "gadgets", "kind": "Gadget"},
+        "versions": [{"name": "v1", "served": True, "storage": True}],
+        "conversion": {"strategy": "Webhook"},
+    }
+}
+
+
+def server(version, pages=(), **fields):
+    """``pages`` has the statuses of the pages of each core resource; 204 is an empty one."""
+    return {"name": "kube-apiserver", "home": version, "ignore": [], "pages": {"pods": [200], **dict(pages)}, **fields}
+
+
+@pytest.fixture(autouse=True)
+def _servers(monkeypatch):
+    def api(row, path, **_):
+        url = urllib.parse.urlsplit(path)
+        entries = [{"name": name, "kind": name, "namespaced": True, "verbs": ["watch"]} for name in row["pages"]]
+        lists = {inventory.SERVICES: row.get("services", []), inventory.DEFINITIONS: row.get("definitions", [])}
+        fixed = {"/apis": {"groups": []}, "/api/v1": {"resources": entries}}
+        fixed |= {key: {"items": items, "metadata": {}} for key, items in lists.items()}
+        if url.path in fixed:
+            return {"status": 200, "body": json.dumps(fixed[url.path])}
+        statuses = row["pages"].get(url.path.rpartition("/")[2], [500])
+        page = int(dict(urllib.parse.parse_qsl(url.query)).get("continue", 0))
+        metadata = {"continue": str(page + 1)} if page + 1 < len(statuses) else {}
+        body = {"items": [{"metadata": {}}] * (statuses[page] == 200), "metadata": metadata, "message": "undecodable"}
+        return {"status": 200 if statuses[page] == 204 else statuses[page], "body": json.dumps(body)}
+
+    monkeypatch.setattr(release.endpoint, "api", api)
+    monkeypatch.setattr(release.endpoint, "serves", lambda row: not row.get("down"))
+    monkeypatch.setattr(release.disk, "release", lambda home: home)
+
+
+def read_all(new, live, deadline=math.inf):
+    return " ".join(release.read_all(new, live, 7, deadline))
+
+
+def test_object_that_only_the_live_release_reads_is_refused():
+    assert read_all(server(NEW), server(OLD)) == ""
+    with pytest.raises(Failed, match=f"{NEW} cannot read the stored pods.*undecodable"):
+        read_all(server(NEW, {"pods": [200, 200, 500]}), server(OLD))
+
+
+@pytest.mark.parametrize(
+    ("new", "live", "warning"),
+    [
+        (server(NEW, {"pods": [500]}), server(OLD, {"pods": [200, 500]}), "either: pods."),
+        (server(NEW, {"pods": [500]}), server(OLD, down=True), "does not answer: pods."),
+        (server(NEW, {"pods": [200, 410]}), server(OLD), "timeout_s has passed: pods."),
+        (server(NEW, definitions=[DEFINITION]), server(OLD), "webhooks: gadgets.example.com."),
+        (server(NEW, services=[{"spec": {"group": "m.io", "version": "v1", "service": {"name": "m"}}}]), server(OLD), "m.io/v1."),
+    ],
+)
+def test_other_causes_are_named_as_not_checked(new, live, warning):
+    assert warning in read_all(new, live)
+
+
+def test_deadline_refuses_nothing():
+    assert "timeout_s has passed: pods." in read_all(server(NEW), server(OLD), deadline=0)
+
+
+def test_kind_that_is_no_longer_served():
+    assert read_all(server(NEW), server(OLD, {"gone": [204]})) == ""
+    with pytest.raises(FormulaError, match=r"does not serve gone.*removed-apis"):
+        read_all(server(NEW), server(OLD, {"gone": [200]}))
+    assert "does not serve gone" in read_all(server(NEW), server(OLD, {"gone": [200]}, ignore=["removed-apis"]))
+    assert "does not serve gone" in read_all(server(OLD), server(NEW, {"gone": [200]}))
