@@ -21,7 +21,7 @@ from k8s_core.master.report import plan as planned
 from k8s_core.master.runner import Runner
 from k8s_core.master.workflows import fleet as several
 from k8s_core.master.workflows import scheduled as unattended
-from k8s_core.model import arguments, request
+from k8s_core.model import arguments, extraction, request
 from k8s_core.model.arguments import (
     Address,
     ExactName,
@@ -44,7 +44,7 @@ from k8s_core.model.arguments import (
 )
 from k8s_core.model.config import clusters
 from k8s_core.model.record import Record
-from k8s_core.model.request import Request, User, Worker, Workflow
+from k8s_core.model.request import Request, Selection, User, Worker, Workflow
 from k8s_core.system import rendering
 from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki.kubeconfig import EMERGENCY
@@ -515,6 +515,52 @@ def drill(
     """
     source = {"file": catalog.as_source(file)} if file else {}
     return _run(Workflow.DRILL, cluster, pillar, test, saltenv, pillarenv, source=source, identity=identity, signer=signer)
+
+
+@RUNNER.command()
+def extract(
+    file: Name,
+    namespace: ExactNames = None,
+    kind: ExactNames = None,
+    name: ExactNames = None,
+    output: OutputFile = None,
+    identity: Name = "",
+    signer: Name = "",
+    cluster: KnownName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Write objects from a backup to a file for ``kubectl apply``. A controller reads them in a sandbox; the cluster is not changed.
+
+    file
+        A name from ``backups``, or the path on the master of a backup or snapshot.
+    namespace, kind, name
+        What to extract; at least one of them. Each is a list or comma-separated. A kind has any name that kubectl takes.
+    output
+        A new file on the master, which only its owner can read (default: ``extract-STAMP.yaml`` in ``backups:sets``).
+    identity, signer
+        See ``restore``. The identity never leaves the master.
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``.
+
+    Prints what was extracted and what was left out (docs/backup.md), but never the content of an object. Exits with 1 if nothing
+    matches, or if an object cannot be read; the file then has the others.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.extract kubernetes-20261217T020000Z namespace=shop identity=/srv/kubernetes_controller/backup.key
+        salt-run k8s_rollout.extract kubernetes-20261217T020000Z namespace=shop kind=secret name=db output=/tmp/db.yaml
+    """
+    selection = Selection(*(tuple(dict.fromkeys(words or ())) for words in (namespace, kind, name)))
+    extraction.validate(selection)
+    source, path = {"file": catalog.as_source(file)}, os.path.abspath(output) if output else ""
+    values = {"source": source, "selection": selection, "path": path, "identity": identity, "signer": signer}
+    return _run(Workflow.EXTRACT, cluster, pillar, test, saltenv, pillarenv, **values)
 
 
 @RUNNER.command()

@@ -72,6 +72,10 @@ def salt_run(runner, master_opts, monkeypatch):
         ("fleet at_once=two", "at_once"),
         ("fleet at_once=0", "at_once"),
         *((f"emergency_kubeconfig days={days}", "days") for days in ("0", "-1", "3650", "1.5", "True")),
+        ("extract namespace=shop", "file"),
+        ("extract etcd.db kind=deploy/web", "kind"),
+        ("extract etcd.db 'name=web-*'", "name"),
+        ("extract etcd.db name=a output=new/", "output"),
         ("kubeconfig", "user"),
         ("kubeconfig alice days=31", "days"),
         ("kubeconfig alice groups=a,,b", "groups"),
@@ -92,7 +96,7 @@ def test_wrong_argument_is_refused_by_name(salt_run, line, argument):
     assert (result["retcode"], result["error"].partition(":")[0]) == (1, argument)
 
 
-@pytest.mark.parametrize("line", ["restore", "restore etcd.db from=controller-1", "last a b"])
+@pytest.mark.parametrize("line", ["restore", "restore etcd.db from=controller-1", "last a b", "extract etcd.db"])
 def test_wrong_number_of_arguments_exits_with_1(salt_run, line):
     assert salt_run(line)["retcode"] == 1
 
@@ -117,6 +121,8 @@ PROD = {"cluster": "prod"}
         ("deploy None True", {"test": True}),
         ("deploy null null True", {"cluster": None, "test": True}),
         ("deploy cluster=None pillarenv=null", {"cluster": None, "pillarenv": None}),
+        ("extract etcd.db 1e3 kind=no name=007,a", {"selection": request.Selection(("1e3",), ("no",), ("007", "a"))}),
+        ("extract etcd.db name=007", {"selection": request.Selection(names=("007",))}),
         ("kubeconfig alice days=7d", {"user": request.User("alice", (), 7)}),
         ("reboot timeout_s=20m", {"reboot": request.Reboot(timeout_s=1200)}),
         ("worker w1 1:2:3:4:5:6:7:8", {"worker": request.Worker("w1", "1:2:3:4:5:6:7:8")}),

@@ -58,6 +58,12 @@ class Kubeconfig(TypedDict):
     issued_by: str  # the account on the master that ran the command
 
 
+class Extraction(TypedDict):
+    path: str
+    objects: dict[str, int]  # by kind
+    omitted: dict[str, dict[str, int]]  # by reason and resource
+
+
 class Record(TypedDict, total=False):
     error: str  # alone, with ``retcode``, if there is no record
     runs: list[dict[str, Any]]  # with ``retcode``, of ``k8s_rollout.scheduled``
@@ -74,6 +80,7 @@ class Record(TypedDict, total=False):
     backup: str  # the path of the backup that the run made
     backups: list[Copy]  # of the command of this name, with ``signer`` and ``problems``
     kubeconfig: Kubeconfig  # that the run wrote
+    extraction: Extraction  # that the run wrote
     archive: str  # the path of the support archive that the run wrote,
     missing: list[str]  # and what it lacks
     signer: str

@@ -54,10 +54,11 @@ class Workflow(str, enum.Enum):
     MIGRATE = "migrate"
     SUPPORT = "support"
     KUBECONFIG = "kubeconfig"
+    EXTRACT = "extract"
 
 
 READ_ONLY = (Workflow.BACKUPS, Workflow.STATUS, Workflow.SUPPORT)  # these wait for no other run, and leave no record
-RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG)
+RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT)
 
 
 @dataclass(frozen=True)
@@ -80,6 +81,19 @@ class User:
     name: str
     groups: tuple[str, ...] = ()
     days: int = 1
+
+
+@dataclass(frozen=True)
+class Selection:
+    """Of objects in a backup. A field that is empty matches all."""
+
+    namespaces: tuple[str, ...] = ()
+    kinds: tuple[str, ...] = ()
+    names: tuple[str, ...] = ()
+
+    def __str__(self) -> str:
+        fields = {"namespace": self.namespaces, "kind": self.kinds, "name": self.names}
+        return " ".join(f"{argument}={','.join(words)}" for argument, words in fields.items() if words)
 
 
 @dataclass(frozen=True)
@@ -109,6 +123,7 @@ class Request:
     worker: Worker | None = None
     reboot: Reboot = Reboot()
     user: User | None = None
+    selection: Selection = Selection()
     path: str = ""  # of the file that the command writes
     timeout_s: int = STATUS_S  # for the controllers to report their status
 

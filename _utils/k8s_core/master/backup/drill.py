@@ -35,7 +35,7 @@ def choose(run: Run, source: str) -> tuple[str | Copy, list[Copy]]:
 
 def prove(run: Run, source: str) -> str:
     """Return what was proven, and record it. Raises FormulaError if the backup fails."""
-    pki, node = run.config["pki"], _controller(run)
+    pki, node = run.config["pki"], controller(run)
     chosen, copies = choose(run, source)
     contents = catalog.open_backup(run, chosen)
     keys.require(contents)
@@ -63,11 +63,11 @@ def prove(run: Run, source: str) -> str:
     )
 
 
-def _controller(run: Run) -> str:
+def controller(run: Run) -> str:
     """Return a controller that has an API server, if possible a healthy one that does not lead etcd."""
     statuses = {node: status for node, status in run.cluster.nodes.items() if API in status["live"]}
     if not statuses:
-        raise FormulaError("\n".join(["A drill needs a controller on which an API server is installed.", *run.cluster.errors]))
+        raise FormulaError("\n".join(["This needs a controller on which an API server is installed.", *run.cluster.errors]))
     return min(statuses, key=lambda node: (API not in statuses[node]["runs"], bool(statuses[node]["member"].get("leads"))))
 
 

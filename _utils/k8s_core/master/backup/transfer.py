@@ -36,7 +36,7 @@ ACTIVITIES = {  # for the operator, who waits
     "save": "making a snapshot of the data", "give": "fetching the snapshot", "take": "sending the snapshot",
     "check": "verifying the snapshot", "rehearse": "trying the snapshot", "prepare": "writing the data of the snapshot",
     "stop": "stopping all components", "replace": "exchanging the data", "start": "starting all components",
-    "drill": "starting an API server on the backup",
+    "drill": "starting an API server on the backup", "extract": "reading the objects in the backup",
 }  # fmt: skip
 NO_PUSH = "This transfer uses the event bus, and slows other Salt commands. `file_recv: True` on the master is much faster."
 NO_ROOT = (

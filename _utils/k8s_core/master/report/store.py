@@ -13,7 +13,7 @@ from k8s_core.master.report import summary
 from k8s_core.model.record import Record
 from k8s_core.system import clock, files
 
-NO_ROLLOUT = ("preparation", "backup", "drill", "survey", "kubeconfig")  # runs that change no controller
+NO_ROLLOUT = ("preparation", "backup", "drill", "extraction", "survey", "kubeconfig")  # runs that change no controller
 KEEP, NEWEST = 100, 20  # records: how many of each kind stay, and how many tell how long a change takes
 # Records of release 0.2.0 have no ``kind``. These texts stood for it.
 FORMER_KINDS = {"To do it, run this again with confirm=True.": "question", "The next rollout goes on from there.": "silence"}

@@ -47,7 +47,9 @@ def outage(record: Record) -> list[str]:
     then = (
         "Run the same command again" if record["result"] == "stopped" else "Fix the cause above, and run the same command again"
     )
-    return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}. {then} to bring it back."]
+    is_reader = record.get("what") in ("backup", "drill", "extraction")  # it starts nothing
+    advice = "Next: salt-run k8s_rollout.status" if is_reader else f"{then} to bring it back."
+    return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}. {advice}"]
 
 
 def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[str, str]]:

@@ -3,7 +3,19 @@
 from typing import NamedTuple
 
 from k8s_core.master.engine import Steps
-from k8s_core.master.workflows import access, apiserver, deploy, evict, maintenance, reboot, repair, rotate, support, upgrade
+from k8s_core.master.workflows import (
+    access,
+    apiserver,
+    deploy,
+    evict,
+    extract,
+    maintenance,
+    reboot,
+    repair,
+    rotate,
+    support,
+    upgrade,
+)
 from k8s_core.model.request import Workflow
 
 
@@ -25,6 +37,7 @@ WORKFLOWS = {
     Workflow.BACKUP: Entry(maintenance.backup, "backup"),
     Workflow.BACKUPS: Entry(maintenance.backups, "listing"),
     Workflow.DRILL: Entry(maintenance.drill, "drill"),
+    Workflow.EXTRACT: Entry(extract.extract, "extraction"),
     Workflow.RESTORE: Entry(maintenance.restore, "restore"),
     Workflow.DEFRAGMENT: Entry(maintenance.defragment, "defragmentation"),
     Workflow.WORKER: Entry(maintenance.worker, "preparation"),

@@ -20,7 +20,8 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row, Settings
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.encryption import configuration
-from k8s_core.node.backup import data, objects, part, scheduled, source, transfer
+from k8s_core.model.request import Selection
+from k8s_core.node.backup import data, extraction, objects, part, scheduled, source, transfer
 from k8s_core.node.component import endpoint, gate, identity, process
 from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, quota, snapshot
@@ -252,6 +253,20 @@ def drill(components: Components, order: Order) -> dict[str, Any]:
     return facts
 
 
+def extract(components: Components, order: Order) -> dict[str, Any]:
+    """Offer the objects of the snapshot that ``selection`` names, read with the encryption configuration that came with it."""
+    path = transfer.received(_path(components, order))
+    selection = Selection(**{field: tuple(words) for field, words in order["selection"].items()})
+    return extraction.extract(components, path, files.text(f"{path}{ENCRYPTION}"), selection)
+
+
+def discard(components: Components, order: Order) -> dict[str, Any]:
+    """Remove what ``clear`` does, and what has arrived of the files with these ``sha256s``."""
+    for sha256 in order["sha256s"]:
+        transfer.clear(transfer.partial_path(_directory(components), sha256))
+    return clear(components, order)
+
+
 def expect(cfg: NodeConfig, order: Order) -> dict[str, Any]:
     """Prepare to receive ``what``: a snapshot, the encryption configuration of a drill, or the master's part of backups."""
     directory = _directory(cfg["components"])
@@ -284,6 +299,7 @@ def publish(cfg: NodeConfig, order: Order) -> dict[str, Any]:
 STEPS: dict[str, Callable[[Components, Order], dict[str, Any]]] = {
     function.__name__: function for function in (save, check, known, rehearse, drill, prepare, stop, replace, start, clear)
 }
+STEPS |= {"extract": extract, "discard": discard}
 WITH_CONFIG: dict[str, Callable[[NodeConfig, Order], dict[str, Any]]] = {
     "expect": expect,
     "offer": offer,

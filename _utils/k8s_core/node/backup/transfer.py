@@ -77,7 +77,7 @@ def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
 
     The partial file is named by its checksum in the directory ``partial``. So a later command continues with it.
     """
-    path, unpacked = os.path.join(partial, f"{PREFIX}{order['sha256'][:16]}.db.part"), target.removesuffix(".gz")
+    path, unpacked = partial_path(partial, order["sha256"]), target.removesuffix(".gz")
     was_received = files.text(f"{target}.sha256") == order["sha256"]
     if was_received and (_sha256(target) == order["sha256"] if os.path.exists(target) else os.path.exists(unpacked)):
         return {"offset": order["size"]}
@@ -85,6 +85,10 @@ def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
     offset = present - present % sealed.PIECE
     backups.require_room(partial, order["room"] - offset, "the transfer")
     return {"offset": offset, "path": path, "target": target, "public": public_key()}
+
+
+def partial_path(directory: str, sha256: str) -> str:
+    return os.path.join(directory, f"{PREFIX}{sha256[:16]}.db.part")
 
 
 def take(order: Order) -> dict[str, Any]:

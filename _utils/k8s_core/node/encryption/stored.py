@@ -13,6 +13,7 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.encryption import configuration
+from k8s_core.model.resources import Resource
 from k8s_core.node.component import endpoint
 from k8s_core.node.encryption import kms
 from k8s_core.node.etcd import etcdctl
@@ -99,6 +100,14 @@ def without_key(row: Row, deadline: float) -> Iterator[tuple[str, bool]]:
                     yield key.decode(), not configuration.unread({_writer(value)}, readers[1])
             if time.monotonic() > deadline:
                 return
+
+
+def values(row: Row, resource: Resource, namespace: str, access: etcdctl.Access, revision: int) -> Iterator[tuple[str, bytes]]:
+    """Yield the place (namespace/name, or name) and the stored bytes of each object at a revision; "" is any namespace."""
+    root = schema.prefix(disk.flags(row["home"]))
+    for prefix in [f"{root}/{resource.group}/{resource.plural}/".encode()] if resource.custom else _prefixes(row, resource.name):
+        for key, value in _stored(row, prefix + f"{namespace}/".encode() * bool(namespace), access, revision):
+            yield key[len(prefix) :].decode(errors="replace"), value
 
 
 def left(row: Row | None = None) -> dict[str, int]:
@@ -241,11 +250,12 @@ def _prefixes(row: Row, resource: str) -> list[bytes]:
     return [f"{root}/{place}/".encode() for place in places]
 
 
-def _stored(row: Row, prefix: bytes, access: etcdctl.Access | None = None) -> Iterator[tuple[bytes, bytes]]:
+def _stored(row: Row, prefix: bytes, access: etcdctl.Access | None = None, revision: int = 0) -> Iterator[tuple[bytes, bytes]]:
     """Yield key and value of all that etcd, or one that is reached by ``access``, holds below a prefix, page by page."""
     end, last, limit = prefix[:-1] + bytes([prefix[-1] + 1]), b"", min(PAGE, SMALL_PAGE)
     while True:  # each page begins with the last key of the one before: what follows it at once is no argument of a process
         command: run.Command = [row["etcdctl"], "get", last or prefix, end, f"--limit={limit}", "--write-out=json"]
+        command = [*command, f"--rev={revision}"] if revision else command
         try:
             access = access or etcdctl.environment(row)
             page = run.output(run.program(command, access, timeout_s=60, most_mib=MOST_MIB, account=etcdctl.reader(access)))

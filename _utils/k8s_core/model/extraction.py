@@ -1,0 +1,156 @@
+"""Which objects of a backup an extraction takes: those that are selected, and what they need and the cluster lacks."""
+
+import collections
+import itertools
+from collections.abc import Callable, Iterable, Iterator, Sequence
+
+from k8s_core.errors import ConfigError
+from k8s_core.model import manifests, messages, resources
+from k8s_core.model.request import Selection
+from k8s_core.model.resources import Object, Resource
+
+NAMESPACES, VOLUMES, CLAIMS = "namespaces", "persistentvolumes", "persistentvolumeclaims"
+DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
+EVENTS = "events.events.k8s.io"  # the same objects as the core group's
+NAMED = 5  # objects in a note
+Read = Callable[[Resource, str, str], Iterable[Object]]  # from the backup, by namespace and name; "" for any
+Live = Callable[[Resource, str], Object | None]  # a cluster-scoped object of the cluster: {} if absent, None if unknown
+
+# Each is followed by the names that it concerns.
+AMBIGUOUS = "The kind also names these, which were not taken"
+UNMATCHED = "The backup has nothing for"
+CONTENT = "To get the content of a namespace too, use namespace= instead of name="
+TERMINATING = "Still being deleted in the cluster, so wait until they are gone"
+UNKNOWN = "The cluster did not answer, so these are included although it may have newer ones"
+TWICE = "If kubectl reports `no matches for kind`, apply the file again. The first run creates these definitions"
+DEFINED = "These CustomResourceDefinitions are left out, as the cluster has them"
+EMPTY_VOLUME = "These claims get new, EMPTY volumes, as theirs were deleted"
+UNSERVED = "Stored in a version that is not served, so convert them before you apply them"
+NEW_TOKEN = "The cluster issues new tokens for"  # noqa: S105 (a sentence)
+
+
+class Extraction:
+    """``manifests`` does the work, and fills ``omitted`` and ``notes``."""
+
+    def __init__(self, selection: Selection, served: Sequence[Resource], read: Read, live: Live) -> None:
+        self._selection, self._served, self._read, self._live = selection, served, read, live
+        self._by_name = {resource.name: resource for resource in served}
+        self._selecting: set[tuple[str, str]] = set()
+        self._taken: set[tuple[str, str]] = set()  # resource and name of cluster-scoped objects
+        self._needed: dict[tuple[str, str], None] = {}
+        self._subjects: dict[str, list[str]] = collections.defaultdict(list)  # by note
+        self.omitted: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)  # by reason and resource
+
+    @property
+    def notes(self) -> list[str]:
+        return [f"{note}: {messages.some(subjects, NAMED)}." for note, subjects in self._subjects.items()]
+
+    def manifests(self) -> Iterator[Object]:
+        """Raises FormulaError for a kind that the backup does not have."""
+        matched: set[str] = set()
+        for resource, is_explicit in self._resources().items():
+            for stored in self._matches(resource):
+                metadata = stored["metadata"]
+                namespace = metadata["name"] if resource.name == NAMESPACES else metadata.get("namespace")
+                matched |= {f"namespace={namespace}", f"name={metadata['name']}"} & {*self._wanted()}
+                if resource.name == "services" and stored["spec"].get("selector"):
+                    self._selecting.add((namespace, metadata["name"]))
+                if not is_explicit and (reason := manifests.omission(resource, stored, self._selecting)):
+                    self.omitted[reason.value][resource.name] += 1
+                else:
+                    yield from self._take(resource, stored)
+        for key in [*self._needed]:
+            yield from self._take_if_missing(self._by_name[key[0]], key[1])
+        if matched and (unmatched := [word for word in self._wanted() if word not in matched]):
+            self._subjects[UNMATCHED] += unmatched
+
+    def _wanted(self) -> list[str]:
+        selection = self._selection
+        return [*(f"namespace={name}" for name in selection.namespaces), *(f"name={name}" for name in selection.names)]
+
+    def _resources(self) -> dict[Resource, bool]:
+        """Return what to read, Services before their Endpoints, and whether each was asked for by its own name."""
+        selection, chosen = self._selection, dict[Resource, bool]()
+        for word in selection.kinds:
+            if candidates := resources.named(word, self._served):
+                chosen[candidates[0]] = True
+                if others := [resource.name for resource in candidates[1:] if resource.name != EVENTS]:
+                    self._subjects[AMBIGUOUS] += others
+            else:
+                chosen = dict.fromkeys(resources.in_category(word, self._served), False) | chosen
+        if not selection.kinds:
+            for resource in self._served:
+                is_within = resource.namespaced or resource.name == NAMESPACES and not selection.names
+                if resource.name != EVENTS and (is_within or not selection.namespaces):
+                    chosen[resource] = False
+        return dict(sorted(chosen.items(), key=lambda entry: manifests.rank(entry[0].kind)))
+
+    def _matches(self, resource: Resource) -> Iterator[Object]:
+        """As for kubectl, a namespace does not restrict cluster-scoped kinds."""
+        namespaces = self._selection.namespaces if resource.namespaced else ()
+        names = self._selection.names or (self._selection.namespaces if resource.name == NAMESPACES else ())
+        for namespace, name in itertools.product(namespaces or [""], names or [""]):
+            yield from self._read(resource, namespace, name)
+
+    def _take(self, resource: Resource, stored: Object) -> Iterator[Object]:
+        manifest, metadata = manifests.clean(resource, stored), stored["metadata"]
+        label = "/".join(filter(None, (metadata.get("namespace"), metadata["name"])))
+        if resource.namespaced:
+            self._needed[NAMESPACES, metadata["namespace"]] = None
+        else:
+            self._taken.add((resource.name, label))
+        if resource.custom:
+            self._needed[DEFINITIONS, resource.name] = None
+            if stored["apiVersion"].rpartition("/")[2] not in resource.versions:
+                self._subjects[UNSERVED].append(f"{resource.name} {label}")
+        elif resource.name == NAMESPACES and self._selection.names:
+            self._subjects[CONTENT].append(label)
+        elif resource.name == "secrets" and stored.get("type") == manifests.TOKEN:
+            self._subjects[NEW_TOKEN].append(label)
+        elif resource.name == VOLUMES and _is_released(self._live(resource, label), stored):
+            manifest["spec"]["claimRef"] |= {"uid": None, "resourceVersion": None}  # kubectl removes them, which frees the volume
+        elif resource.name == CLAIMS and manifest["spec"].get("volumeName"):
+            yield from self._take_volume(manifest, label)
+        yield manifest
+
+    def _take_volume(self, claim: Object, label: str) -> Iterator[Object]:
+        """Take the volume of a claim if it has to be created or freed. If its storage is gone, the claim asks for a new one."""
+        resource, name = self._by_name[VOLUMES], claim["spec"]["volumeName"]
+        for volume in () if (VOLUMES, name) in self._taken else self._read(resource, "", name):
+            live = self._live(resource, name)
+            if live == {} and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
+                del claim["spec"]["volumeName"]
+                self._subjects[EMPTY_VOLUME].append(label)
+            elif not live or _is_released(live, volume):
+                yield from self._take(resource, volume)
+
+    def _take_if_missing(self, resource: Resource, name: str) -> Iterator[Object]:
+        """One that the cluster has is not taken unasked: an old definition would replace a newer one in all namespaces."""
+        live, is_taken = self._live(resource, name), (resource.name, name) in self._taken
+        is_missing = not live or "deletionTimestamp" in live["metadata"]
+        if live and is_missing:
+            self._subjects[TERMINATING].append(f"{resource.kind} {name}")
+        if live is None and not is_taken:
+            self._subjects[UNKNOWN].append(f"{resource.kind} {name}")
+        if resource.name == DEFINITIONS and live is not None and (is_missing or not is_taken):
+            self._subjects[TWICE if is_missing else DEFINED].append(name)
+        if is_missing and not is_taken:
+            yield from (manifests.clean(resource, stored) for stored in self._read(resource, "", name))
+
+
+def validate(selection: Selection) -> None:
+    """Raise ConfigError for a selection that can match nothing, whatever the backup."""
+    if selection == Selection():
+        raise ConfigError(["Name what to extract: namespace=, kind= or name=."])
+    for argument, words in (("namespace", selection.namespaces), ("kind", selection.kinds), ("name", selection.names)):
+        for word in words:
+            if word in (".", "..") or {*word} & {*"/%*"}:
+                raise ConfigError([f"{argument}: expected exact names, as in namespace=shop kind=secret name=db, got {word!r}."])
+
+
+def _is_released(live: Object | None, volume: Object) -> bool:
+    """Tell whether a volume of the cluster still waits for the deleted claim that it has in the backup."""
+    if not live or live.get("status", {}).get("phase") != "Released":
+        return False
+    now, then = ([spec.get("claimRef", {}).get(key) for key in ("namespace", "name")] for spec in (live["spec"], volume["spec"]))
+    return now == then
