@@ -8,7 +8,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.node.etcd import members as etcd_members
-from k8s_core.node.rollout import repair
+from k8s_core.node.rollout import quarantine as objects
 from k8s_core.system import pillar
 from k8s_core.system.loader import __context__
 
@@ -34,14 +34,18 @@ def members(name: str = "etcd") -> dict[str, Any]:
     return status
 
 
-def quarantine(key: str, test: bool = False) -> str:
+def quarantine(key: str, test: bool = False, force: bool = False) -> str:
     """
-    Save an object that the API server cannot read to a file on this node, then delete it from etcd.
+    Save an object that no API server can read to a file on this node, then delete it from etcd. The output has the command that
+    puts it back.
 
     key
-        The object's etcd key, as reported by ``k8s_rollout.status``. Any other key is refused.
+        The object's etcd key, as reported by ``k8s_rollout.status``. It is refused unless its stored bytes are the cause.
     test
         True: dry run; only show what would be done (default False).
+    force
+        True: also if an API server that may have the key does not answer, or if a running KMS plugin or this release of
+        Kubernetes rejects the object (default False).
 
     CLI Example:
 
@@ -49,4 +53,24 @@ def quarantine(key: str, test: bool = False) -> str:
 
         salt 'controller-1' k8s_etcd.quarantine /registry/secrets/default/damaged
     """
-    return repair.quarantine(pillar.components(fresh=True), key, test)
+    return objects.move_aside(pillar.components(fresh=True), key, test, force is True)
+
+
+def unquarantine(file: str, test: bool = False, replace: bool = False) -> str:
+    """
+    Put an object that ``k8s_etcd.quarantine`` has saved on this node back into etcd, byte for byte. The file stays.
+
+    file
+        Its path, or its name in the quarantine directory. The error for an unknown one lists the saved objects.
+    test
+        True: dry run; only show what would be done (default False).
+    replace
+        True: if the object was created again, save that one in the same way, and overwrite it (default False: refuse).
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt 'controller-1' k8s_etcd.unquarantine 20261217T201500Z-3f2a9c1b7d4e.json
+    """
+    return objects.put_back(pillar.components(fresh=True), file, test, replace is True)

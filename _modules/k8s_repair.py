@@ -5,7 +5,7 @@ What ``k8s_rollout.repair`` asks of a controller.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.rollout import promotion, repair
+from k8s_core.node.rollout import repair
 from k8s_core.system import pillar
 
 
@@ -16,4 +16,4 @@ def move_data_aside() -> list[str]:
 
 def restart_apiserver() -> list[str]:
     """Restart the live generation of the API server, under the restart lock. Returns the answer of its gate."""
-    return [promotion.restart(pillar.components(fresh=True)["kube-apiserver"])]
+    return [repair.restart_apiserver(pillar.components(fresh=True)["kube-apiserver"])]

@@ -65,6 +65,6 @@ def ready(
         return ret | {"result": unwell, "comment": str(exc)}
     lines = [f"{'ok    ' if answer.ok else 'NOT OK'} {key}  {answer.message}" for key, answer in answers.items()]
     lines += [f"NOT OK {fault}" for fault in faults.persistent + faults.transient]
-    good = not any(faults) and all(answer.ok for answer in answers.values())
+    good = not (faults.persistent or faults.transient) and all(answer.ok for answer in answers.values())
     report = {"certificates": expiry.expiry(components), "comment": "\n".join(lines)}
     return ret | report | {"result": good or (False if faults.persistent else unwell)}

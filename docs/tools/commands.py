@@ -17,6 +17,7 @@ FUNCTIONS = (
     "k8s_component.start",
     "k8s_etcd.members",
     "k8s_etcd.quarantine",
+    "k8s_etcd.unquarantine",
     "k8s_encryption.live",
     "k8s_encryption.left",
     "k8s_preflight.publish",

@@ -160,7 +160,7 @@ def test_garbage_or_silence_of_etcd_is_no_backup(controller):
         controller.values |= dict.fromkeys([records.TAKEN, records.FAILED, records.MASTER], garbage)
         assert controller.causes() == {"last backup": Cause.BACKUP}
     controller.ask.side_effect = CommandExecutionError("timeout")
-    assert (controller.causes(), controller.causes(schedule="")) == ({"last backup": Cause.BACKUP}, {})
+    assert (controller.causes(), controller.causes(schedule="")) == ({"last backup": Cause.CHECK_FAILED}, {})
 
 
 def test_failure_shows_until_a_backup_succeeds(controller):

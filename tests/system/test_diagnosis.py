@@ -56,6 +56,28 @@ kind: ValidatingAdmissionPolicyBinding
 metadata: {name: limits}
 spec: {policyName: limits, validationActions: [Deny], paramRef: {name: all, parameterNotFoundAction: Deny}}
 """
+CONVERSION = {
+    "versions": [
+        {"name": name, "served": True, "storage": name == "v2", "schema": {"openAPIV3Schema": {"type": "object"}}}
+        for name in ("v1", "v2")
+    ],
+    "conversion": {
+        "strategy": "Webhook",
+        "webhook": {"conversionReviewVersions": ["v1"], "clientConfig": {"url": "https://127.0.0.1:9/"}},
+    },
+}
+API_SERVICE = """
+apiVersion: apiregistration.k8s.io/v1
+kind: APIService
+metadata: {name: v1.dead.example.org}
+spec:
+  group: dead.example.org
+  version: v1
+  groupPriorityMinimum: 1
+  versionPriority: 1
+  service: {name: dead, namespace: default}
+"""
+NO_PEERS = "table inet no_peers { chain input { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }; }"
 
 
 def run(cluster, command, *arguments):
@@ -164,7 +186,12 @@ def test_unreadable_secret_is_moved_aside(cluster, healthy):
     assert "Correct the declaration" not in rollout.stdout
     assert "Nothing was touched" in str(cluster.salt("k8s_etcd.quarantine", "/registry/namespaces/default", target=node.name))
     assert entry["next"] == documented(entry)
-    (path,) = re.findall(r"saved to (\S+),", follow(cluster, entry["next"]))
+    (path, undo), *_ = re.findall(r"saved to (\S+),.* put it back: (.*)", follow(cluster, entry["next"]))
+    etcdctl(node, f"put {key} newer")
+    assert "etcd has a newer" in str(cluster.salt("k8s_etcd.unquarantine", path, target=node.name))
+    assert "A stored object cannot be read" in follow(cluster, f"{undo} replace=True")
+    assert etcdctl(node, f"get --print-value-only {key}").strip() == value
+    follow(cluster, entry["next"])
     assert new_master.run(node, f'grep -o \'"value": "[^"]*\' {path} | cut -c11- | base64 -d') == value
 
 
@@ -173,6 +200,90 @@ def test_undecodable_object_is_moved_aside(cluster, healthy):
     etcdctl(cluster.nodes[0], f"put {key} garbage")
     entry = problem(cluster, "UnreadableObject")
     assert entry["next"].endswith(key)
+    follow(cluster, entry["next"])
+
+
+def test_dead_conversion_webhook_is_named(cluster, healthy):
+    key, node = "/registry/example.org/limits/all", cluster.nodes[0].name
+    cluster.kubectl("create", "-f", "-", input=LIMIT)
+    cluster.kubectl("wait", "--for=condition=established", "crd/limits.example.org")
+    cluster.kubectl("create", "-f", "-", input=f"---{POLICY.partition('---')[0]}")
+    patch = ["patch", "crd", "limits.example.org", "--type=merge", "-p"]
+    cluster.kubectl(*patch, json.dumps({"spec": CONVERSION}))
+    try:
+        cluster.wait_for("a failed read", lambda: cluster.kubectl("get", "limits.v2.example.org", check=False).returncode)
+        entry = problem(cluster, "ConversionWebhookFails")
+        run(cluster, "status")
+        assert "CRD limits.example.org" in entry["message"]
+        assert entry["next"] == documented(entry)
+        assert "127.0.0.1:9" in cluster.kubectl(*shlex.split(entry["next"])[1:]).stdout
+        print(refusal := cluster.salt("k8s_etcd.quarantine", key, "force=True", target=node)[node])
+        assert "Nothing was touched" in refusal
+        assert cluster.salt("k8s_reboot.problems", target=node) == {node: []}
+    finally:
+        cluster.kubectl(*patch, json.dumps({"spec": {"conversion": {"strategy": "None", "webhook": None}}}))
+    cluster.wait_for("the object", lambda: not cluster.kubectl("get", "limits.v2.example.org", "all", check=False).returncode)
+    cluster.kubectl("delete", "-f", "-", input=LIMIT)
+
+
+def test_unavailable_aggregated_api_is_named(cluster, healthy):
+    cluster.kubectl("create", "-f", "-", input=API_SERVICE)
+    try:
+        entry = problem(cluster, "AggregatedAPIUnavailable")
+        run(cluster, "status")
+        assert entry["next"] == documented(entry)
+        assert "ServiceNotFound" in cluster.kubectl(*shlex.split(entry["next"])[1:]).stdout
+        assert cluster.health()[0] == 0
+    finally:
+        cluster.kubectl("delete", "-f", "-", input=API_SERVICE)
+
+
+def test_member_that_is_cut_off_is_stopped_and_keeps_its_data(cluster, healthy):
+    node, identity = cluster.nodes[0], "stat -c %i /var/lib/etcd/member/wal"
+    before = new_master.run(node, identity)
+    node.exec(["nft", NO_PEERS])
+    try:
+        entry = problem(cluster, "MemberCutOff")
+        for _ in range(3):
+            assert [(entry["cause"], entry["nodes"]) for entry in status(cluster, 12)["problems"]] == [
+                ("MemberCutOff", [node.name])
+            ]
+        run(cluster, "status")
+        assert run(cluster, "repair", "confirm=True").returncode
+        assert entry["next"] == documented(entry)
+        follow(cluster, entry["next"])
+        entry = problem(cluster, "PeersUnreachable")
+        run(cluster, "status")
+        for _ in range(12):
+            cluster.kubectl(
+                "--server", f"https://{cluster.nodes[1].address}:6443", "--request-timeout=5s", "get", "ns", "default"
+            )
+        assert run(cluster, "repair", "confirm=True").returncode
+    finally:
+        node.exec(["nft", "delete table inet no_peers"])
+    assert "Successfully connected" in follow(cluster, entry["next"])
+    assert run(cluster, "deploy").returncode == 0
+    assert new_master.run(node, identity) == before
+
+
+def test_check_that_cannot_run_is_no_pass(cluster, healthy):
+    node = cluster.lab.node("controller-2")
+    node.write("/root/broken", "#!/bin/sh\necho 'Failed to open files' >&2; exit 1\n", 0o755)
+    node.exec(["mount", "--bind", "/root/broken", "/usr/bin/journalctl"])
+    try:
+        assert problem(cluster, "CheckFailed")["nodes"] == [node.name]
+        run(cluster, "status")
+        for command in ("reboot", "repair"):
+            refusal = run(cluster, command)
+            assert (refusal.returncode, "Unknown: the check of" in refusal.stdout) == (1, True)
+    finally:
+        new_master.run(node, "umount /usr/bin/journalctl; rm /root/broken")
+
+
+def test_stopped_api_server_is_one_problem(cluster, healthy):
+    cluster.nodes[1].exec(["systemctl", "stop", "kube-apiserver"])
+    entry = problem(cluster, "Stopped")
+    run(cluster, "status")
     follow(cluster, entry["next"])
 
 
@@ -191,7 +302,7 @@ def test_dead_webhook_is_named(cluster, healthy):
     cluster.wait_for("a stale lease", lambda: "last renewed" in str(cluster.health(target="controller-1", tries=1)))
     entry, rollout = problem(cluster, "WebhookBlocks"), run(cluster, "deploy")
     assert entry["next"] == documented(entry)
-    save, delete = (shlex.split(command.partition(" > ")[0])[1:] for command in entry["next"].split(" && "))
+    save, delete = (shlex.split(command.partition(" >> ")[0])[1:] for command in entry["next"].split(" && "))
     assert yaml.safe_load(cluster.kubectl(*save).stdout)["metadata"]["name"] == "dead"
     cluster.kubectl(*delete)
     assert rollout.returncode
@@ -284,7 +395,13 @@ def test_member_restored_alone_is_rebuilt(cluster, healthy):
     cluster.wait_for("the member", lambda: not node.exec(["systemctl", "is-active", "etcd"], check=False).returncode)
     entry = cluster.wait_for("a problem", lambda: status(cluster)["problems"], 120)[0]
     assert (entry["nodes"], entry["next"]) == ([node.name], "salt-run k8s_rollout.repair")
-    repair(cluster, entry)
+    etcdctl(node, "put /only-here written-during-the-split")
+    run(cluster, "status")
+    assert "would be missing from the cluster" in run(cluster, "repair").stdout
+    (place,) = set(re.findall(r"former data of etcd are in (\S+)\. Writes that only", repair(cluster, entry)))
+    assert place.startswith("/var/lib/etcd.before-repair-")
+    assert not etcdctl(node, "get /only-here").strip()
+    new_master.run(node, f"grep -q written-during-the-split {place}/member/snap/db && rm -r {place}")
 
 
 def test_rehearsal_blames_the_cluster_if_the_live_configuration_fails(cluster, healthy):

@@ -7,18 +7,37 @@ import pytest
 
 from k8s_core.master.report import status
 from k8s_core.master.step import Report
+from k8s_core.master.steps.status import MoveDataAside
 from k8s_core.master.workflows import repair
 from k8s_core.model import causes
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
+from k8s_core.model.config.schema import API
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Outcome
 
 RUNBOOK = (Path(__file__).parents[2] / "docs/runbook.md").read_text()
+CONFIG = {"etcd": {"data_dir": "/var/lib/etcd"}}
 STATES = {"etcd": "follower", "kube-apiserver": "ready", "kube-controller-manager": "standby", "kube-scheduler": "leader"}
 
 
 def problems(**nodes):
-    return causes.problems((node, Finding(cause)) for node, listed in nodes.items() for cause in listed)
+    return causes.problems(findings(**nodes))
+
+
+def findings(**nodes):
+    return [(node, Finding(entry) if isinstance(entry, Cause) else entry) for node, listed in nodes.items() for entry in listed]
+
+
+def down(component, *needs, cause=Cause.NOT_READY):
+    return Finding(cause, component, component=component, needs=needs)
+
+
+def unhealthy(peer):
+    return Finding(Cause.MEMBERS, peer, needs=(ETCD, causes.at(ETCD, peer)))
+
+
+def shown(entries):
+    return [f"{problem['cause']} {' '.join(problem['nodes'])}" for problem in causes.problems(entries)]
 
 
 @pytest.mark.parametrize("cause", Cause)
@@ -33,18 +52,51 @@ def test_no_problem_is_hidden_entirely():
             assert problems(c1=[first], c2=[second])
 
 
-def test_consequences_are_hidden():
-    (problem,) = problems(c1=[Cause.MEMBERS], c2=[Cause.MEMBERS, Cause.TIMEOUT], c3=[Cause.DEPENDENCY, Cause.MEMBER_DAMAGED])
-    assert (problem["cause"], problem["nodes"]) == ("MemberDamaged", ["c3"])
+NO_API, DIFFER = causes.unknown("objects", "down", (API, READS)), Finding(Cause.MEMBERS_DIFFER, needs=(SAME_DATA,))
 
 
-def test_split_members_are_not_hidden_by_an_unrelated_problem():
-    causes_shown = [problem["cause"] for problem in problems(c1=[Cause.HOST_SETTING, Cause.STOPPED], c2=[Cause.MEMBERS_DIFFER])]
-    assert "MembersDiffer" in causes_shown
+@pytest.mark.parametrize(
+    ("nodes", "expected"),
+    [
+        ({"c1": [unhealthy("c3"), DIFFER], "c3": [Cause.MEMBER_DAMAGED, unhealthy("c1")]}, ["MemberDamaged c3"]),
+        ({"c1": [unhealthy("c3")], "c2": [unhealthy("c3")], "c3": [Cause.NOT_SYNCED]}, ["NotSynced c3"]),
+        ({"c1": [down(API, cause=Cause.STOPPED), down("kube-scheduler", API, WRITES), NO_API]}, ["Stopped c1"]),
+        ({"c1": [Cause.MEMBER_CUT_OFF], "c2": [down(API, READS), NO_API, unhealthy("c1")]}, ["MemberCutOff c1"]),
+        ({"c1": [Cause.BACKUP], "c2": [Cause.UPLOAD]}, ["BackupOverdue c1"]),
+        ({"c1": [down(API, cause=Cause.STOPPED)], "c2": [NO_API]}, ["Stopped c1", "CheckFailed c2"]),
+        ({"c1": [unhealthy("c2")], "c3": [Cause.NO_RESPONSE]}, ["NoResponse c3", "MembersUnhealthy c1"]),
+        ({"c1": [Cause.ETCD_FULL, down("kube-scheduler", WRITES)], "c2": [down(API, READS)]}, ["EtcdFull c1", "NotReady c2"]),
+        ({"c1": [down(ETCD, cause=Cause.STOPPED)], "c2": [DIFFER]}, ["MembersDiffer c2", "Stopped c1"]),
+        (
+            {"c1": [Cause.RBAC_DEFAULTS], "c2": [down(API, READS)], "c3": [Cause.BACKUP]},
+            ["RBACDefaultsMissing c1", "NotReady c2", "BackupOverdue c3"],
+        ),
+    ],
+)
+def test_a_problem_hides_only_its_own_consequences(nodes, expected):
+    assert shown(findings(**nodes)) == expected
+
+
+@pytest.mark.parametrize(
+    ("has_leader", "expected"),
+    [
+        ({"c1": False, "c2": True, "c3": True}, ["MemberCutOff c1"]),
+        ({"c1": False, "c2": True}, ["NotReady c1"]),
+        ({"c1": False, "c2": False}, ["NoQuorum c1 c2"]),
+    ],
+)
+@pytest.mark.parametrize("symptom", [down(ETCD, READS), down(ETCD, READS, cause=Cause.TIMEOUT), Finding(Cause.NO_QUORUM)])
+def test_a_member_is_stopped_only_if_a_quorum_was_seen_without_it(has_leader, expected, symptom):
+    assert shown(causes.with_quorum(findings(c1=[symptom]), has_leader, 3)) == expected
+
+
+def test_finding_of_a_node_with_an_older_formula():
+    assert Finding.load(["Stopped", "a", "b"]) == Finding(Cause.STOPPED, "a", "b")
+    assert Finding.load(["Stopped", "a", "b", API, [ETCD]]) == Finding(Cause.STOPPED, "a", "b", API, (ETCD,))
 
 
 def test_equal_findings_are_merged():
-    (problem,) = problems(c1=[Cause.WEBHOOK, Cause.WEBHOOK], c2=[Cause.WEBHOOK])
+    (problem,) = problems(c1=[Cause.WEBHOOK, Cause.WEBHOOK], c2=[Finding(Cause.WEBHOOK, "other evidence")])
     assert problem["nodes"] == ["c1", "c2"]
 
 
@@ -64,14 +116,10 @@ def test_screen_of_seven_controllers():
     assert status.line(overview, []).startswith("healthy (7/7")
 
 
-def test_reinstalled_controller_is_one_problem_that_a_rollout_fixes():
-    (problem,) = problems(c1=[Cause.MEMBERS], c2=[Cause.MEMBERS], c3=[Cause.NOT_SYNCED])
-    assert (problem["nodes"], problem["next"]) == (["c3"], "salt-run k8s_rollout.deploy")
-
-
 def test_screen_without_any_response():
     overview, silent = status.overview(["c1"], {}, [], []), problems(c1=[Cause.NO_RESPONSE])
     assert "Next: salt c1 test.ping" in status.screen(overview, silent, 0)
+    assert re.search(r"Drift: +unknown on c1", status.screen(overview, silent, 0))
     assert status.line(overview, silent).startswith("1 problem: NoResponse (0/1")
 
 
@@ -85,15 +133,32 @@ def test_screen_without_any_response():
         ({"c1": [Cause.RBAC_DEFAULTS, Cause.UNREADABLE_OBJECT]}, True, Outcome.FAILED),
         ({"c1": [Cause.RBAC_DEFAULTS, Cause.HOST_SETTING]}, True, Outcome.FAILED),
         ({"c1": [Cause.WEBHOOK]}, True, Outcome.FAILED),
+        ({"c1": [Cause.CHECK_FAILED]}, True, Outcome.FAILED),
+        ({"c1": [Cause.MEMBER_CUT_OFF]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS, Cause.MISSING_KEY]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS], "c2": [Cause.CHECK_FAILED]}, True, Outcome.FAILED),
+        ({"c1": [Cause.RBAC_DEFAULTS], "c2": [Cause.NO_RESPONSE]}, True, Outcome.FAILED),
+        ({"c1": [Cause.TIMEOUT], "c3": [Cause.MEMBER_DAMAGED]}, True, Outcome.FAILED),
     ],
 )
 def test_repair_touches_nothing(nodes, confirm, outcome):
-    (step,) = repair.repairs({}, Request(Workflow.REPAIR, confirm=confirm), problems(**nodes))
+    (step,) = repair.repairs(CONFIG, Request(Workflow.REPAIR, confirm=confirm), problems(**nodes))
     assert isinstance(step, Report)
     assert step.result.outcome is outcome
 
 
+@pytest.mark.parametrize("cause", causes.BROKEN_MEMBER)
+def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
+    (preview,) = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
+    steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, test=True), problems(c3=[cause]))
+    (move,) = [step for step in steps if isinstance(step, MoveDataAside)]
+    (warning,) = move.describe(new_run(), ["/var/lib/etcd.before-repair-1"]).warnings
+    for text in (preview.result.message, warning):
+        assert "/var/lib/etcd.before-repair-" in text
+        assert ("only this member accepted" in text) is (cause is not Cause.MEMBER_DAMAGED)
+
+
 def test_repair_restarts_one_server():
-    findings = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
-    _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), findings)
+    listed = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
+    _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
     assert [(step.node, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]

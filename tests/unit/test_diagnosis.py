@@ -1,20 +1,22 @@
-"""When a member of etcd counts as broken, and may be rebuilt."""
+"""When a member of etcd counts as broken or cut off, and what the checks of the cluster conclude."""
 
 import json
 
 import pytest
 
 from k8s_core.model.causes import Cause
-from k8s_core.node.diagnosis import cluster, member
+from k8s_core.model.etcd.types import State
+from k8s_core.node.diagnosis import checks, cluster, member
 
 ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
 WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "said": ""}, {"said": "connection refused"}
+LEADERLESS = {**WELL, "state": State.ANSWERS, "healthy": False, "said": "it knows no leader"}
 ALARMED = {**WELL, "healthy": False, "said": "memberID:1 alarm:CORRUPT "}
 
 
 @pytest.fixture
 def cause(monkeypatch):
-    def diagnose(answers, complaint="", has_data=True, alone=False):
+    def diagnose(answers, complaint="", has_data=True, alone=False, peers=State.ANSWERS):
         urls = [f"https://10.0.0.{number}:2379" for number in range(1, len(answers) + 1)]
         members = [{"id": url, "peer_urls": [url], "client_urls": [url], "learner": False} for url in urls]
         asked = {url: {**answer, "member": url} for url, answer in zip(urls, answers, strict=True)}
@@ -24,6 +26,7 @@ def cause(monkeypatch):
         monkeypatch.setattr(member.members, "of_another", lambda *_: [])
         monkeypatch.setattr(member.datadir, "has_data", lambda _: has_data)
         monkeypatch.setattr(member.etcdctl, "is_isolated", lambda _: answers[0] is not DOWN)
+        monkeypatch.setattr(member.etcdctl, "reach", lambda *_: {"state": peers})
         monkeypatch.setattr(member, "_own_urls", lambda _: urls[:1])
         finding = member.failure({**ROW, "neighbours": dict.fromkeys(urls[1:])}, complaint)
         return finding and finding.cause
@@ -83,41 +86,69 @@ def test_webhooks_of_one_name_are_told_apart_by_their_url():
         assert cluster._owner(webhooks, "a.b.c", f'Post "https://policy.system.svc:443{path}?timeout=4s": refused') == path
 
 
-def rules(resource, *keys):
-    return [{"resources": [resource], "providers": [{"secretbox": {"keys": [*keys]}}, {"identity": {}}]}]
+@pytest.mark.parametrize(
+    ("own", "peers", "expected"),
+    [
+        (LEADERLESS, State.SILENT, Cause.MEMBER_CUT_OFF),
+        (DOWN, State.SILENT, Cause.PEERS_UNREACHABLE),
+        (DOWN, State.ANSWERS, None),
+    ],
+)
+def test_member_without_its_peers_is_not_broken(cause, own, peers, expected):
+    assert cause([own, WELL, WELL], peers=peers) is expected
 
 
-@pytest.fixture
-def unreadable(monkeypatch):
-    """Return a function: the finding for one object that is stored under the key `new`, while only `old` is live."""
-
-    def find(key, resource, declared_keys):
-        pair = key.encode(), b"k8s:enc:secretbox:v1:new:data"
-        monkeypatch.setattr(cluster.stored, "configured", lambda _: rules(resource, "old"))
-        monkeypatch.setattr(cluster.stored, "_stored", lambda _, prefix: [pair] * pair[0].startswith(prefix))
-        row = {"home": "/nowhere", "files": {"encryption.yaml": {"encryption": rules(resource, *declared_keys)}}}
-        return cluster.unreadable_object(row)
-
-    return find
+def test_member_is_not_stopped_if_the_others_need_it(cause):
+    assert cause([LEADERLESS, WELL, DOWN]) is Cause.NO_QUORUM
 
 
-@pytest.mark.parametrize(("key", "resource"), [("/registry/secrets/a/b", "secrets"), ("/registry/deployments/a/b", "*.apps")])
-def test_only_an_object_without_a_declared_key_is_offered_for_quarantine(unreadable, key, resource):
-    lost, outdated = unreadable(key, resource, ["old"]), unreadable(key, resource, ["old", "new"])
-    assert (lost.cause, lost.subject) == (Cause.UNREADABLE_OBJECT, key)
-    assert (outdated.cause, outdated.subject) == (Cause.DAMAGED_FILES, "")
+def test_aggregated_apis_of_one_service_are_one_finding(monkeypatch):
+    def api_service(name, service, status):
+        spec = {"service": service and {"namespace": "a", "name": service}}
+        return {"metadata": {"name": name}, "spec": spec, "status": {"conditions": [{"type": "Available", "status": status}]}}
+
+    items = [
+        api_service(*row) for row in (("v2.x", "x", "False"), ("v1.x", "x", "False"), ("v1.y", "y", "True"), ("v1.", None, ""))
+    ]
+    monkeypatch.setattr(cluster.endpoint, "read", lambda *_: {"items": items})
+    assert [(finding.cause, finding.subject) for finding in cluster.unavailable_apis({})] == [(Cause.AGGREGATED_API, "v1.x")]
+
+
+@pytest.mark.parametrize("check", [cluster.missing_rbac, cluster.blocking_webhook, cluster.unavailable_apis])
+@pytest.mark.parametrize("status", [401, 403, 429, 500, 504])
+def test_error_of_the_api_server_is_no_pass(monkeypatch, check, status):
+    monkeypatch.setattr(cluster.endpoint, "live_flags", lambda _: {"authorization-mode": "RBAC"})
+    monkeypatch.setattr(cluster.endpoint, "api", lambda *_, **__: {"status": status, "body": "no"})
+    assert [finding.cause for finding in checks.attempt("it", lambda: check({}))] == [Cause.CHECK_FAILED]
+
+
+@pytest.mark.parametrize(
+    ("policy", "log", "expected"),
+    [
+        ("Fail", [], [Cause.CHECK_FAILED]),
+        ("Fail", ["Failed calling webhook, failing closed a.b.c: deadline exceeded"], [Cause.WEBHOOK]),
+        ("Fail", ["Failed calling webhook, failing open d.e.f: deadline exceeded"], []),
+        ("Ignore", [], []),
+    ],
+)
+def test_dry_run_that_times_out(monkeypatch, policy, log, expected):
+    webhook = {"name": "a.b.c", "failurePolicy": policy, "clientConfig": {"url": "https://a"}}
+    monkeypatch.setattr(cluster.endpoint, "read", lambda *_: {"items": [{"metadata": {"name": "a"}, "webhooks": [webhook]}]})
+    monkeypatch.setattr(cluster.endpoint, "api", lambda *_: {"status": 504, "body": "timeout"})
+    monkeypatch.setattr(cluster.processes, "journal", lambda *_: log)
+    assert [finding.cause for finding in checks.attempt("it", lambda: cluster.blocking_webhook({}))] == expected
 
 
 @pytest.mark.parametrize("kind", ["clusterroles", "clusterrolebindings"])
 @pytest.mark.parametrize(("labels", "is_missing"), [(None, False), ({"kubernetes.io/bootstrapping": "rbac-defaults"}, True)])
 def test_only_a_default_role_or_binding_needs_its_counterpart(monkeypatch, kind, labels, is_missing):
     def api(_, path, **__):
-        collection = path.rpartition("/")[2]
+        if (collection := path.rpartition("/")[2]) not in cluster.DEFAULTS:
+            return {"status": 404, "body": ""}
         items = [{"metadata": {"name": name}} for name in cluster.DEFAULTS[collection]]
         items += [{"metadata": {"name": "system:controller:pvl-controller", "labels": labels}}] * (collection == kind)
-        return {"body": json.dumps({"items": items})}
+        return {"status": 200, "body": json.dumps({"items": items})}
 
     monkeypatch.setattr(cluster.endpoint, "live_flags", lambda _: {"authorization-mode": "Node,RBAC"})
     monkeypatch.setattr(cluster.endpoint, "api", api)
-    monkeypatch.setattr(cluster.endpoint, "get_json", lambda *_: None)
     assert bool(cluster.missing_rbac({})) is is_missing

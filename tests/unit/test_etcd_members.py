@@ -16,7 +16,7 @@ class Etcd:
     def __init__(self, *looks):
         self.looks, self.asked = list(looks), []
 
-    def run(self, row, arguments, access, partly=False):
+    def run(self, row, arguments, access, partly=False, timeout_s=3):
         urls, what = access["ETCDCTL_ENDPOINTS"].split(","), " ".join(arguments[:2])
         self.asked.append(what)
         if what == "member list":
@@ -65,7 +65,7 @@ def survey(node, rows, monkeypatch):
         found = node.core["node.etcd.survey.survey"](row, hashes=True)
         controllers = {row_id: url.split("/")[2].split(":")[0] for row_id, url in zip(("a", "b", "c"), URLS, strict=True)}
         lasting = node.core["node.etcd.membership.data_faults"](found)
-        return etcd, naps, lasting, node.core["node.etcd.membership.unwell"](controllers, found)
+        return etcd, naps, lasting, [*node.core["node.etcd.membership.unwell"](controllers, found)]
 
     return asked
 

@@ -53,7 +53,9 @@ def faults(core):
         listed = found["members"]
         strangers = core["node.etcd.membership.strangers"](CONTROLLERS, listed, {}) if listed is not None else []
         return (
-            core["node.etcd.membership.data_faults"](found) + strangers + core["node.etcd.membership.unwell"](CONTROLLERS, found)
+            core["node.etcd.membership.data_faults"](found)
+            + strangers
+            + [*core["node.etcd.membership.unwell"](CONTROLLERS, found)]
         )
 
     return all_of
@@ -196,7 +198,7 @@ def test_members_that_applied_the_same_log_have_the_same_revision(core, looks, f
 def test_what_is_decided_needs_no_second_look(core, change):
     asked = answer(1, **change) | answer(2, compacted=False, revision=50)
     assert core["node.etcd.membership.is_open"](asked, [AHEAD]) is False
-    assert core["node.etcd.membership.unwell"](CONTROLLERS, {"members": [member(1), member(2)], "asked": asked}) == []
+    assert core["node.etcd.membership.unwell"](CONTROLLERS, {"members": [member(1), member(2)], "asked": asked}) == {}
 
 
 FURTHER = {"hash": None, "compacted": True, "revision": 1409}

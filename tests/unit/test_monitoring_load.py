@@ -32,7 +32,7 @@ class Etcd:
     compactions: dict = field(default_factory=lambda: {0: 40, 40: 30})  # compact_rev_key, by the revision at which it is read
     scans: list = field(default_factory=list)
 
-    def ask(self, row, arguments, access, partly=False):
+    def ask(self, row, arguments, access, partly=False, timeout_s=3):
         urls = access["ETCDCTL_ENDPOINTS"].split(",")
         revision = next((int(word.removeprefix("--rev=")) for word in arguments if word.startswith("--rev=")), 0)
         match arguments[:2]:
@@ -90,6 +90,7 @@ def findings(node, resolve, etcd, monkeypatch):
         "node.component.space.full": "",
         "node.diagnosis.cluster.missing_rbac": None,
         "node.diagnosis.cluster.blocking_webhook": None,
+        "node.diagnosis.cluster.unavailable_apis": (),
         "node.diagnosis.member.slow_disk": None,
         "node.diagnosis.inherited.environment": {},
         "system.processes.of_unit": Process("active", 1),
@@ -99,14 +100,14 @@ def findings(node, resolve, etcd, monkeypatch):
     node.fake("node.etcd.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
     node.fake("node.etcd.etcdctl.ask", side_effect=etcd.ask)
     node.fake("node.encryption.stored._stored", side_effect=etcd.range)
-    node.fake("node.diagnosis.cluster._list_error", side_effect=lambda *_: etcd.range() or "")
+    node.fake("node.diagnosis.storage._list_error", side_effect=lambda *_: etcd.range() or "")
 
-    def check(failing=(), log=(), **options):
+    def check(failing=(), log=(), may_fail=False, **options):
         node.fake("node.component.gate.probe", side_effect=lambda row: Answer(row["name"] not in failing, ""))
         node.fake("system.processes.journal", return_value=[*log])
         answers = node.core["node.component.health.answers"](resolve(), **options)
         results = [answer.finding for answer in answers.values() if answer.finding]
-        assert [finding for finding in results if finding.cause == Cause.CHECK_FAILED] == []
+        assert may_fail or [finding for finding in results if finding.cause == Cause.CHECK_FAILED] == []
         return results
 
     return check
@@ -153,6 +154,45 @@ def test_a_member_without_a_comparable_hash_is_neither_scanned_nor_blamed(findin
 def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, compactions):
     etcd.compactions = compactions
     assert (findings(), etcd.scans) == ([], [])
+
+
+@pytest.mark.parametrize("error", [OSError("reset"), CommandExecutionError("etcd"), KeyError("hunter2"), TimeoutError()])
+@pytest.mark.parametrize(
+    "function",
+    [
+        "node.encryption.stored._stored",
+        "node.diagnosis.storage._stuck_caches",
+        "node.diagnosis.cluster.missing_rbac",
+        "node.diagnosis.cluster.blocking_webhook",
+        "node.diagnosis.cluster.unavailable_apis",
+        "node.etcd.members.problems",
+        "node.etcd.quota.state",
+    ],
+)
+def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, resolve, function, error):
+    assert findings(scan_s=9) == []
+    node.fake(function, side_effect=error)
+    (finding,) = findings(may_fail=True, scan_s=9)
+    assert finding.cause == (Cause.TIMEOUT if isinstance(error, TimeoutError) else Cause.CHECK_FAILED)
+    assert "hunter2" not in finding.detail
+    assert len(node.core["node.rollout.reboot.problems"](resolve())) == 1
+
+
+def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
+    monkeypatch.setattr(etcd, "hash", lambda url, revision: url != URLS[1] and {"hash": 1, "compact_revision": 40})
+    (finding,) = findings(may_fail=True, scan_s=9)
+    assert (finding.cause, URLS[1] in finding.detail) == (Cause.CHECK_FAILED, True)
+
+
+def test_a_scan_that_is_cut_short_is_unknown(findings, node):
+    node.fake("node.encryption.stored._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
+    assert causes(findings(scan_s=-1)) == {Cause.TIMEOUT}
+
+
+@pytest.mark.parametrize("failing", [(), ("kube-apiserver",)])
+def test_the_checks_of_an_api_server_that_is_down_are_quiet_only_beside_that_problem(findings, node, failing):
+    node.fake("node.component.endpoint.serves", side_effect=lambda row: row["name"] != "kube-apiserver")
+    assert causes(findings(failing, may_fail=True)) == {Cause.NOT_READY if failing else Cause.CHECK_FAILED}
 
 
 def test_an_unreadable_object_is_noticed_in_the_log(findings, etcd):

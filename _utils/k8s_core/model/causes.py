@@ -2,12 +2,21 @@
 The table of causes: what can be wrong with a running cluster, and the next command for each.
 
 Status, health, gate and rollout all word their advice by it. Each cause has a section of docs/runbook.md.
+
+A finding is the consequence of another if it needs a service that the other breaks. A service is a component of the finding's
+node, such as ``etcd``, one of another node (``at``), or one of ``SHARED``. Services form layers, and a finding needs only lower
+ones than it breaks, so findings cannot hide each other.
 """
 
 import enum
 import shlex
-from collections.abc import Iterable
-from typing import NamedTuple, TypedDict
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Any, NamedTuple, TypedDict
+
+from k8s_core.model.config.schema import API
+
+ETCD = "etcd"
+READS, WRITES, SAME_DATA, BACKUPS = SHARED = ("reads", "writes", "same data", "backups")  # of the whole cluster
 
 
 class Cause(str, enum.Enum):
@@ -20,11 +29,15 @@ class Cause(str, enum.Enum):
     MEMBER_DAMAGED = "MemberDamaged"
     MEMBER_REMOVED = "MemberRemoved"
     MEMBER_DIVERGED = "MemberDiverged"
+    MEMBER_CUT_OFF = "MemberCutOff"
+    PEERS_UNREACHABLE = "PeersUnreachable"
     MEMBERS_DIFFER = "MembersDiffer"
     ETCD_FULL = "EtcdFull"
     DISK_FULL = "DiskFull"
     SLOW_DISK = "SlowDisk"
     UNREADABLE_OBJECT = "UnreadableObject"
+    MISSING_KEY = "EncryptionKeyMissing"
+    READ_FAILS = "ObjectReadFails"
     RBAC_DEFAULTS = "RBACDefaultsMissing"
     WEBHOOK = "WebhookBlocks"
     HOST_SETTING = "HostSetting"
@@ -35,6 +48,8 @@ class Cause(str, enum.Enum):
     NOT_READY = "NotReady"
     DEPENDENCY = "DependencyDown"
     MEMBERS = "MembersUnhealthy"
+    CONVERSION_WEBHOOK = "ConversionWebhookFails"
+    AGGREGATED_API = "AggregatedAPIUnavailable"
     CERTIFICATE = "CertificateExpiring"
     CLOCK = "ClockSkew"
     ENDPOINT = "Endpoint"
@@ -55,10 +70,11 @@ class Cause(str, enum.Enum):
 
 class Advice(NamedTuple):
     summary: str  # "" if the detail of a finding says it all
-    command: str  # with the fields {node}, {subject}, and {file}, which is named after the subject
+    command: str  # with the fields {node}, {subject}, its {words}, and {file}, which is named after it
     section: str  # of the runbook
     final: bool = False  # waiting cannot help
-    hides: tuple[Cause, ...] = ()  # its usual consequences
+    breaks: tuple[str, ...] = ()  # services, beside the component of a finding
+    needs: tuple[str, ...] = ()  # beside those of a finding
 
 
 LOG = "Its log: "
@@ -68,75 +84,119 @@ DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A con
 HOST, STALE = "A component would not survive a restart", "A backup is overdue"
 UNATTENDED = "A renewal or drill is overdue"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
-INTACT = "The other members have a quorum and all data."
-SYMPTOMS = (Cause.MEMBERS, Cause.DEPENDENCY, Cause.TIMEOUT)
-REPAIRED = (*SYMPTOMS, Cause.MEMBERS_DIFFER)
-OUTAGE = (*SYMPTOMS, Cause.NOT_READY, Cause.ENDPOINT, Cause.BACKUP, Cause.BACKUP_UNPROVEN)
+CUT_OFF, SOUND, UNCHECKED = "A member of etcd is cut off", "A sound object cannot be read", "A check could not run"
+NO_RESTART = "Restart no API server: it may not become ready."
+OUTAGE = (ETCD, READS, WRITES)
 TABLE = {
-    Cause.NO_RESPONSE: Advice("", "salt {node} test.ping", GONE, hides=SYMPTOMS),
+    Cause.NO_RESPONSE: Advice("", "salt {node} test.ping", GONE, breaks=(ETCD, API)),
     Cause.NOT_SYNCED: Advice(
         "The minion lacks this version of the formula: the machine is new, or the formula was updated. "
         "A rollout brings it, along with any pending change of the pillar.",
         RUN + "deploy",
         DOWN,
-        hides=SYMPTOMS,
+        breaks=(ETCD, API),
     ),
     Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", "A rollout fails"),
     Cause.NO_QUORUM: Advice(
         "etcd has no quorum. Start its members; if most have lost their data, restore.",
         RUN + "deploy",
         "etcd has no quorum",
-        hides=OUTAGE,
+        breaks=OUTAGE,
     ),
-    Cause.MEMBER_DAMAGED: Advice(f"etcd cannot use its data. {INTACT}", RUN + "repair", BROKEN, True, REPAIRED),
-    Cause.MEMBER_REMOVED: Advice(f"etcd has the data of a removed member. {INTACT}", RUN + "repair", BROKEN, True, REPAIRED),
-    Cause.MEMBER_DIVERGED: Advice("etcd has other data than the majority.", RUN + "repair", BROKEN, True, (*OUTAGE, *REPAIRED)),
+    Cause.MEMBER_DAMAGED: Advice(
+        "etcd cannot use its data. The other members have a quorum.", RUN + "repair", BROKEN, True, (ETCD, SAME_DATA)
+    ),
+    Cause.MEMBER_REMOVED: Advice(
+        "etcd has the data of a removed member. The other members have a quorum.",
+        RUN + "repair",
+        BROKEN,
+        True,
+        (ETCD, SAME_DATA),
+    ),
+    Cause.MEMBER_DIVERGED: Advice("etcd has other data than the majority.", RUN + "repair", BROKEN, True, (*OUTAGE, SAME_DATA)),
+    Cause.MEMBER_CUT_OFF: Advice(
+        "etcd is cut off from its peers, so some requests to every API server time out. The other members have a quorum "
+        "without it. Stop it until the network is fixed. Its data need no repair.",
+        "salt {node} service.stop etcd",
+        CUT_OFF,
+        breaks=OUTAGE,
+    ),
+    Cause.PEERS_UNREACHABLE: Advice(
+        "etcd is out of service, and this node cannot connect to its peers, which have a quorum. Fix the network. Then "
+        f"`{RUN}deploy` starts it.",
+        "salt {node} network.connect {words}",
+        CUT_OFF,
+        breaks=(ETCD,),
+    ),
     Cause.MEMBERS_DIFFER: Advice("", "salt {node} k8s_etcd.members", "The members of etcd differ"),
-    Cause.ETCD_FULL: Advice("", RUN + "defragment", "etcd is full", hides=OUTAGE),
-    Cause.DISK_FULL: Advice("", "salt {node} disk.usage", "A disk is full", hides=SYMPTOMS),
-    Cause.SLOW_DISK: Advice("etcd's disk is too slow.", "salt {node} status.diskstats", "A disk is slow", hides=SYMPTOMS),
+    Cause.ETCD_FULL: Advice("", RUN + "defragment", "etcd is full", breaks=(WRITES,)),
+    Cause.DISK_FULL: Advice("", "salt {node} disk.usage", "A disk is full"),
+    Cause.SLOW_DISK: Advice("etcd's disk is too slow.", "salt {node} status.diskstats", "A disk is slow", breaks=(ETCD,)),
     Cause.UNREADABLE_OBJECT: Advice(
-        "A stored object cannot be read. Restart no API server: it may not become ready. Bring its key back, or move it aside.",
+        f"A stored object cannot be read. {NO_RESTART} Bring its key back, or move it aside.",
         "salt {node} k8s_etcd.quarantine {subject}",
         "An object cannot be read",
         True,
-        SYMPTOMS,
+    ),
+    Cause.MISSING_KEY: Advice(
+        f"This API server lacks what it needs to decrypt an object. {NO_RESTART} Delete nothing.",
+        "salt {node} k8s_encryption.live",
+        SOUND,
+    ),
+    Cause.READ_FAILS: Advice(
+        f"This API server fails to read objects whose stored bytes may be sound. {NO_RESTART} Delete nothing.", JOURNAL, SOUND
     ),
     Cause.RBAC_DEFAULTS: Advice(
-        "Kubernetes' default RBAC objects are missing.", RUN + "repair", "RBAC defaults are missing", True, OUTAGE
+        "Kubernetes' default RBAC objects are missing.", RUN + "repair", "RBAC defaults are missing", True
     ),
     Cause.WEBHOOK: Advice(
-        "An admission webhook blocks writes. Repair its service, or save and delete its configuration.",
-        "kubectl get {subject} -o yaml > {file} && kubectl delete {subject}",
+        "An admission webhook blocks writes. Repair its service, or save and delete its configuration, which switches off "
+        "what it enforces.",
+        "kubectl get {subject} -o yaml >> {file} && kubectl delete {subject}",  # a second run must not empty the file
         "A webhook blocks writes",
         True,
-        (Cause.NOT_READY,),
     ),
-    Cause.HOST_SETTING: Advice("", "salt {node} cmd.run {subject}", HOST, hides=SYMPTOMS),
-    Cause.PORT_IN_USE: Advice("", "salt {node} cmd.run 'systemctl status {subject}'", DOWN, True, SYMPTOMS),
+    Cause.HOST_SETTING: Advice("", "salt {node} cmd.run {subject}", HOST),
+    Cause.PORT_IN_USE: Advice("", "salt {node} cmd.run 'systemctl status {subject}'", DOWN, True),
     Cause.DAMAGED_FILES: Advice("It would not survive a restart.", RUN + "deploy", HOST),
-    Cause.STOPPED: Advice("", RUN + "deploy", DOWN, hides=SYMPTOMS),
-    Cause.CRASHING: Advice("", JOURNAL, DOWN, hides=SYMPTOMS),
-    Cause.NOT_READY: Advice("", JOURNAL, DOWN, hides=SYMPTOMS),
+    Cause.STOPPED: Advice("", RUN + "deploy", DOWN),
+    Cause.CRASHING: Advice("", JOURNAL, DOWN),
+    Cause.NOT_READY: Advice("", JOURNAL, DOWN),
     Cause.DEPENDENCY: Advice("", RUN + "status", DOWN),
     Cause.MEMBERS: Advice("", "salt {node} k8s_etcd.members", DOWN),
+    Cause.CONVERSION_WEBHOOK: Advice(
+        "A conversion webhook fails, so custom objects cannot be read. Repair its service. Delete neither the objects nor "
+        "their CRD.",
+        "kubectl get crd {subject} -o jsonpath={{.spec.conversion.webhook.clientConfig}}",
+        "A conversion webhook fails",
+    ),
+    Cause.AGGREGATED_API: Advice(
+        "An aggregated API is unavailable, so discovery is incomplete and namespaces cannot be deleted. Repair its service.",
+        "kubectl describe apiservice {subject}",
+        "An aggregated API is unavailable",
+    ),
     Cause.CERTIFICATE: Advice("", RUN + "renew", "Everything has expired"),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),
     Cause.ENDPOINT: Advice("", RUN + "deploy", "The shared address has several holders, or none"),
     Cause.RENEWAL_FAILED: Advice("", RUN + "scheduled renewal", UNATTENDED),
     Cause.RENEWAL: Advice("", RUN + "scheduled renewal", UNATTENDED),
     Cause.BACKUP_FAILED: Advice("", "salt {subject} cmd.run 'journalctl -n 50 -u kubernetes-backup'", STALE),
-    Cause.BACKUP: Advice("", BACKUP_LOG, STALE, hides=(Cause.UPLOAD,)),
+    Cause.BACKUP: Advice("", BACKUP_LOG, STALE, breaks=(BACKUPS,)),
     Cause.DESTINATION: Advice("", RUN + "backup", STALE),
-    Cause.UPLOAD: Advice("", BACKUP_LOG, STALE),
+    Cause.UPLOAD: Advice("", BACKUP_LOG, STALE, needs=(BACKUPS,)),
     Cause.DRILL_FAILED: Advice("", RUN + "scheduled drill", UNATTENDED),
     Cause.DRILL: Advice("", RUN + "scheduled drill", UNATTENDED),
     Cause.BACKUP_UNPROVEN: Advice("A drill of an encrypted backup needs identity=FILE.", RUN + "drill", STALE),
-    Cause.TIMEOUT: Advice("", RUN + "status timeout_s=60", DOWN),
-    Cause.CHECK_FAILED: Advice("", RUN + "support", DOWN),
+    Cause.TIMEOUT: Advice("", RUN + "status timeout_s={subject}", UNCHECKED),
+    Cause.CHECK_FAILED: Advice("", RUN + "support", UNCHECKED),
 }
+UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
+MAY_HAVE_OWN_WRITES = (Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)  # it may have served apart from the others
+CANNOT_READ = (Cause.UNREADABLE_OBJECT, Cause.MISSING_KEY, Cause.READ_FAILS)
+OF_EXTENSIONS = (Cause.CONVERSION_WEBHOOK, Cause.AGGREGATED_API)  # the control plane starts and serves despite them
 OF_THE_CLUSTER = (Cause.UNREADABLE_OBJECT, Cause.RBAC_DEFAULTS, Cause.WEBHOOK)  # whichever generation runs
+LONGER_S = 60  # the least timeout that is advised after one was too short
 
 
 class Problem(TypedDict):
@@ -153,11 +213,20 @@ class Finding(NamedTuple):
     cause: Cause
     detail: str = ""  # the evidence
     subject: str = ""  # of the next command
+    component: str = ""  # of its node, which is out of service by it
+    needs: tuple[str, ...] = ()  # services whose failure explains it
+
+    @classmethod
+    def load(cls, fields: Sequence[Any]) -> "Finding":
+        """Salt delivers a list. That of a node with release 1.0.0 ends after the subject."""
+        finding = cls(Cause(fields[0]), *fields[1:])
+        return finding._replace(needs=tuple(finding.needs))
 
     def problem(self, node: str, cluster: str | None = None) -> Problem:
         advice = TABLE[self.cause]
         fields = {"node": node, "subject": self.subject, "file": f"{self.subject.replace('/', '-')}.yaml"}
-        command = advice.command.format_map({name: shlex.quote(value) for name, value in fields.items()})
+        quoted = {name: shlex.quote(value) for name, value in fields.items()}
+        command = advice.command.format(**quoted, words=shlex.join(self.subject.split()))
         return {
             "nodes": [node],
             "cause": self.cause.value,
@@ -174,16 +243,63 @@ class Finding(NamedTuple):
         return " ".join([*sentences, f"Next: `{problem['next']}` ({problem['runbook']})"])
 
 
+def unknown(check: str, reason: str = "", needs: Iterable[str] = ()) -> Finding:
+    """Return the finding of a check that could not run. Without a reason, it ran out of time."""
+    if reason:
+        return Finding(Cause.CHECK_FAILED, f"Unknown: the check of {check} failed: {reason}", needs=tuple(needs))
+    return Finding(Cause.TIMEOUT, f"Unknown: the check of {check} did not end in time.", str(LONGER_S), needs=tuple(needs))
+
+
+def at(component: str, node: str) -> str:
+    """Return the service that a component of a node is."""
+    return f"{component}@{node}"
+
+
+def roots(findings: Iterable[tuple[str, Finding]]) -> list[tuple[str, Finding]]:
+    """Return the findings of some nodes without those that are consequences of others."""
+
+    def services(node: str, names: Iterable[str]) -> set[str]:
+        return {name if name in SHARED or "@" in name else at(name, node) for name in names if name}
+
+    entries = list(findings)
+    broken = {name for node, finding in entries for name in services(node, (finding.component, *TABLE[finding.cause].breaks))}
+    return [
+        (node, finding) for node, finding in entries if not broken & services(node, (*finding.needs, *TABLE[finding.cause].needs))
+    ]
+
+
+def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str, bool], size: int) -> list[tuple[str, Finding]]:
+    """
+    Tell a lost quorum from a member that is cut off, which look the same on its node.
+
+    ``has_leader`` has the nodes whose voting member answered, and ``size`` is the number of controllers. Stopping a member is
+    advised only if most controllers were seen to have a leader without it.
+    """
+    followers = sum(has_leader.values())
+    if not followers:
+        return [*findings, *((node, Finding(Cause.NO_QUORUM)) for node in has_leader)]
+    isolated = Finding(Cause.NOT_READY, "etcd knows no leader, although another member does.", ETCD, ETCD)
+    verdict = Finding(Cause.MEMBER_CUT_OFF) if followers > size / 2 else isolated
+
+    def is_leaderless(node: str, finding: Finding) -> bool:
+        is_symptom = finding.component == ETCD and finding.cause in (Cause.NOT_READY, Cause.TIMEOUT)
+        return (is_symptom or finding.cause is Cause.NO_QUORUM) and has_leader.get(node) is False
+
+    return [(node, verdict if is_leaderless(node, finding) else finding) for node, finding in findings]
+
+
 def problems(findings: Iterable[tuple[str, Finding]], cluster: str | None = None) -> list[Problem]:
     """Return the findings of some nodes, each once, the gravest first, and without the consequences of others."""
-    ordered = sorted(findings, key=lambda entry: list(Cause).index(entry[1].cause))
-    hidden = {cause for _, finding in ordered for cause in TABLE[finding.cause].hides}
-    merged: dict[Finding, Problem] = {}
-    for node, finding in ordered:
-        if finding.cause not in hidden:
-            problem = merged.setdefault(finding, finding.problem(node, cluster))
-            problem["nodes"] = [*dict.fromkeys([*problem["nodes"], node])]
-    return list(merged.values())
+    groups: dict[tuple[str, ...], list[tuple[str, Finding]]] = {}
+    for node, finding in sorted(roots(findings), key=lambda entry: list(Cause).index(entry[1].cause)):
+        is_shared = finding.cause in (*OF_THE_CLUSTER, *OF_EXTENSIONS)  # each node has its own evidence of the same fault
+        groups.setdefault((finding.cause, finding.subject, "" if is_shared else finding.detail), []).append((node, finding))
+    merged = []
+    for group in groups.values():
+        nodes, fullest = [*dict.fromkeys(node for node, _ in group)], max(group, key=lambda entry: len(entry[1].detail))[1]
+        merged.append(fullest.problem(nodes[0], cluster))
+        merged[-1]["nodes"] = nodes
+    return merged
 
 
 def describe(problem: Problem) -> str:

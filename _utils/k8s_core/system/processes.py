@@ -118,14 +118,21 @@ def restart(name: str) -> None:
     systemctl("restart", "--no-block", f"{name}.service")
 
 
-def journal(name: str, since: float | None = None) -> list[str]:
-    """Return the last lines that a unit logged, from ``since`` on (in seconds of ``time.monotonic``)."""
+def journal(name: str, since: float | None = None, pattern: str = "") -> list[str]:
+    """
+    Return the last lines that a unit logged, from ``since`` on (in seconds of ``time.monotonic``).
+
+    With ``pattern``, only lines that match it count, so a flood of others cannot displace them. It then raises FormulaError if
+    the journal cannot be read, because the caller concludes something from their absence.
+    """
     # Without --reverse, --since makes -n count from the oldest line.
     command = ["journalctl", "--no-pager", "--reverse", "-o", "cat", "-n", "300", "-u", f"{name}.service"]
     if since:
         command.append(f"--since=@{int(time.time() - time.monotonic() + since)}")
-    lines = run.program(command).stdout.splitlines()
-    return [line for line in reversed(lines) if line[:1].strip()]  # help texts are indented
+    answer = run.program([*command, f"--grep={pattern}"] if pattern else command)
+    if pattern and (answer.returncode != 1 or answer.stderr.strip()):  # 1 alone: no line matches
+        run.output(answer)
+    return [line for line in reversed(answer.stdout.splitlines()) if line[:1].strip()]  # help texts are indented
 
 
 def complaint(name: str, since: float | None = None) -> str:

@@ -53,7 +53,7 @@ def screen(status: Overview, problems: Sequence[Problem], now: float, has_destin
 
 def line(status: Overview, problems: Sequence[Problem]) -> str:
     """The cluster among several."""
-    ready = sum(bool(states) and "FAILED" not in (states or {}).values() for states in status["nodes"].values())
+    ready = sum(bool(states) and not {"FAILED", "unknown"} & {*(states or {}).values()} for states in status["nodes"].values())
     facts = [f"{ready}/{len(status['nodes'])} controllers ready", _releases(status)]
     facts += [label for label in ("drift", "unfinished") if status.get(label)]
     verdict = f"{summary.count(problems, 'problem')}: {', '.join(dict.fromkeys(p['cause'] for p in problems))}"
@@ -81,7 +81,9 @@ def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tupl
         for name in components:
             drift.setdefault(name, []).append(node)
     changes = "; ".join(f"{name} on {', '.join(nodes)}" for name, nodes in drift.items())
-    yield "Drift:", f"{changes}. See `salt-run k8s_rollout.plan`." if drift else "none"
+    silent = ", ".join(node for node, states in status["nodes"].items() if states is None)
+    sentences = [f"{changes}. See `salt-run k8s_rollout.plan`."] * bool(drift) + [f"unknown on {silent}"] * bool(silent)
+    yield "Drift:", "; ".join(reversed(sentences)) or "none"
     for text in status["unfinished"] or ["none"]:
         yield "Unfinished:", text
 

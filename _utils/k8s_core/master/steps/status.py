@@ -8,7 +8,7 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, cast
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, origin
 from k8s_core.master import minion_keys, task_log
 from k8s_core.master.backup import catalog, offsite, restoring
 from k8s_core.master.pki import rotation
@@ -17,6 +17,7 @@ from k8s_core.master.step import Run, Step
 from k8s_core.model import backup, causes, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
+from k8s_core.model.config.rows import Config
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import Diagnosis
 from k8s_core.model.tasks import Task
@@ -42,24 +43,27 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
     )
     reports = {node: cast(Diagnosis, report) for node, report in responses.items() if isinstance(report, dict)}
     findings = [(node, finding) for node in nodes for finding in _findings(run, node, responses)]
-    members = [report["etcd"] for report in reports.values() if "etcd" in report]
-    if members and not any(member["has_leader"] for member in members):
-        findings += [(node, Finding(Cause.NO_QUORUM)) for node, report in reports.items() if "etcd" in report]
-    elif any(member["has_leader"] for member in members):  # a member that is cut off cannot know better
-        isolated = Finding(Cause.NOT_READY, "etcd cannot reach the other members, which have a quorum.", "etcd")
-        findings = [(node, isolated if finding.cause is Cause.NO_QUORUM else finding) for node, finding in findings]
+    members = {node: report["etcd"] for node, report in reports.items() if "etcd" in report}
+    has_leader = {node: member["has_leader"] for node, member in members.items() if member["role"] != "learner"}
+    longer_s = str(max(causes.LONGER_S, math.ceil(4 * (timeout_s or 0))))
+    findings = [
+        (node, finding._replace(subject=longer_s) if finding.cause is Cause.TIMEOUT else finding)
+        for node, finding in causes.with_quorum(findings, has_leader, len(nodes))
+    ]
     return reports, causes.problems(findings, run.request.cluster)
 
 
 def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding]:
     response = responses.get(node)
     if isinstance(response, dict):
-        return [Finding(Cause(cause), detail, subject) for cause, detail, subject in response["findings"]]
+        return [Finding.load(fields) for fields in response["findings"]]
     if node in responses:
         missing = "is not available" in str(response)
-        return [Finding(Cause.NOT_SYNCED) if missing else Finding(Cause.CHECK_FAILED, last_line(str(response)))]
+        return [
+            Finding(Cause.NOT_SYNCED) if missing else causes.unknown("this controller", last_line(str(response)) or "no result")
+        ]
     if node in run.transport.alive:
-        return [Finding(Cause.TIMEOUT, "Its checks did not end in time.")]
+        return [causes.unknown("this controller")]
     return [Finding(Cause.NO_RESPONSE, minion_keys.no_response(node, minion_keys.known(run.transport.opts)))]
 
 
@@ -72,11 +76,11 @@ class ShowStatus(Step):
         timeout_s, deadline = run.request.timeout_s, time.monotonic() + run.request.timeout_s + 1
         listing = offsite.start_listing(run, timeout_s) if run.config["backups"]["destination"] else None
         reports, problems = diagnose(run, timeout_s)
-        copies = catalog.copies(run, [catalog.MASTER])[0]
+        copies, errors = catalog.copies(run, [catalog.MASTER])
         for node, report in reports.items():
             copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {}))
         log, now = task_log.TaskLog(run.declaration, run.request), time.time()
-        states, findings = _tasks(log, reports), list[Finding]()
+        states, findings = _tasks(log, reports), [causes.unknown("the local backups", error) for error in errors]
         for name in filter(log.schedule, task_log.WORKFLOWS):  # of which the controllers have only a copy
             problems = [problem for problem in problems if problem["cause"] not in tasks.CAUSES[name]]
             findings += tasks.findings(name, states[name], now)
@@ -87,9 +91,11 @@ class ShowStatus(Step):
                 findings += offsite.findings(run, uploaded, log.state(tasks.UPLOAD), states.get(tasks.UPLOAD), now)
         except (FormulaError, concurrent.futures.TimeoutError) as exc:
             findings.append(Finding(Cause.DESTINATION, f"The destination cannot be listed: {str(exc) or 'timed out.'}"))
-        problems += causes.problems([("master", finding) for finding in findings], run.request.cluster)
-        with suppress(OSError, ValueError):
+        try:
             reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
+        except (OSError, ValueError) as exc:
+            findings.append(causes.unknown("the certificates", str(exc) if isinstance(exc, OSError) else origin(exc)))
+        problems += causes.problems([("master", finding) for finding in findings], run.request.cluster)
         last = catalog.newest(run, copies, complete=False)
         overview = status.overview(list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run)])
         overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
@@ -150,9 +156,28 @@ class Repair(Step):
 @dataclass(frozen=True)
 class MoveDataAside(Repair):
     function: str = "move_data_aside"
+    may_have_own_writes: bool = False
+
+    def preview(self, config: Config) -> str:
+        directory = config["etcd"]["data_dir"]
+        loss = " Writes that only this member accepted would be missing from the cluster, and exist only there."
+        return (
+            f"stop etcd on {self.node}, and rebuild the member from the others. Its data are kept in "
+            f"{directory}.before-repair-TIME, or inside {directory} if that is a mount.{loss * self.may_have_own_writes}"
+        )
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result(f"Would be done on {self.node}.", Outcome.PLANNED, warnings=[f"It would {self.preview(run.config)}"])
+        return super().execute(run)
 
     def describe(self, run: Run, response: list[str]) -> Result:
         rollout = run.config["rollout"]
         rollout["replace"] = [*dict.fromkeys([*rollout["replace"], self.node])]  # for the rollout that follows
-        notes = [f"{self.node}: the former data of etcd are in {place}. Delete them when all is well." for place in response]
+        advice = (
+            "Writes that only this member accepted exist nowhere else now. Keep these data until you know that none is missing."
+            if self.may_have_own_writes
+            else "Delete them when all is well."
+        )
+        notes = [f"{self.node}: the former data of etcd are in {place}. {advice}" for place in response]
         return Result(f"{self.node} has no data of etcd now.", changes={self.node: response}, warnings=notes)

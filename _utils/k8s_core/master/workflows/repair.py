@@ -34,8 +34,15 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem]) -> It
     members, unfit = nodes_with(*causes.BROKEN_MEMBER), nodes_with(Cause.HOST_SETTING, Cause.DAMAGED_FILES, Cause.DISK_FULL)
     servers = sorted(nodes_with(Cause.RBAC_DEFAULTS), key=lambda node: node in unfit)[:1]
     listing = "\n".join(map(causes.describe, problems))
-    if nodes_with(Cause.NO_QUORUM) or servers and nodes_with(Cause.UNREADABLE_OBJECT):
+    diverged = nodes_with(*causes.MAY_HAVE_OWN_WRITES)
+    moves = [
+        MoveDataAside(f"The broken member of {node} has no data", node, may_have_own_writes=node in diverged) for node in members
+    ]
+    if nodes_with(Cause.NO_QUORUM) or servers and nodes_with(*causes.CANNOT_READ):
         yield refusal(SAFE, f"{listing}\nNo repair is safe before the first problem is solved. Nothing was changed.")
+    elif (members or servers) and nodes_with(*causes.UNKNOWN, Cause.NO_RESPONSE, Cause.MEMBER_CUT_OFF):
+        advice = "No repair is safe while a check could not run or a member is cut off: solve that first."
+        yield refusal(SAFE, f"{listing}\n{advice} Nothing was changed.")
     elif servers and servers[0] in unfit:
         yield refusal(SAFE, f"{listing}\nNo API server is sure to start again: fix one controller first. Nothing was changed.")
     elif not problems:
@@ -43,14 +50,14 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem]) -> It
     elif not members and not servers:
         yield refusal(SAFE, f"{listing}\nThis command repairs none of these. Nothing was changed.")
     elif not request.confirm and not request.test:
-        actions = [f"- stop etcd on {node}, move its data aside, and rebuild the member from the others" for node in members]
+        actions = [f"- {move.preview(config)}" for move in moves]
         actions += [f"- restart the API server of {node}, which restores the RBAC defaults" for node in servers]
         findings = [f"{', '.join(problem['nodes'])}: {problem['message']}" for problem in problems]
         yield question(SAFE, "\n".join([*findings, "The repair would:", *actions, "- roll out the pillar, as `deploy` does."]))
     else:
         if members:
             yield BackUpFirst(required=False)
-        yield from (MoveDataAside(f"The broken member of {node} has no data", node) for node in members)
+        yield from moves
         yield from (Repair("The RBAC defaults are restored", node, "restart_apiserver") for node in servers)
         if not request.test:
             yield from deploy.rollout(config)

@@ -8,13 +8,14 @@ from typing import NamedTuple
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import log_ignored
-from k8s_core.model import backup, tasks
+from k8s_core.model import backup, causes, tasks
 from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.config import schedule
+from k8s_core.model.config import schedule, schema
 from k8s_core.model.config.rows import NodeConfig, Row
 from k8s_core.model.tasks import Task
 from k8s_core.node.backup import records
 from k8s_core.node.backup.records import Entry
+from k8s_core.node.generation import disk
 from k8s_core.system import calendar, files
 from k8s_core.system.loader import __opts__
 
@@ -73,7 +74,9 @@ def checks(cfg: NodeConfig) -> dict[str, Check]:
         return dict(_checks(cfg, entries, states(cfg, entries, now), now))
     except CommandExecutionError as exc:
         log_ignored(exc)
-        message = f"not known when the last one was taken: {exc}"
+        finding = causes.unknown("scheduled tasks", str(exc), (causes.ETCD, causes.READS))
+        is_asked = cfg["backups"]["schedule"] or _row(cfg)["name"] in (schema.API, causes.ETCD) and disk.flags(_row(cfg)["home"])
+        return {"last backup": Check(finding.detail, finding)} if is_asked else {}
     except OSError as exc:
         log_ignored(exc)
         message = "none is scheduled on this node yet. Apply kubernetes_controller here"

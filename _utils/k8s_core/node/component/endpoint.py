@@ -4,7 +4,7 @@ import json
 import os
 import time
 import urllib.parse
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
@@ -25,6 +25,7 @@ FORMULA_USER = {"X-Remote-User": schema.FORMULA, "X-Remote-Group": "system:maste
 REQUEST_S = 65  # an API server may wait for webhooks until its own request timeout, 60 s by default, and then says why
 LARGE: dict[str, Any] = {"whole_s": REQUEST_S, "most_mib": 1024}  # a page of a list may have 500 objects of more than 1 MiB
 HEADS = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"  # of a list: the API server reads all, and tells names
+HEAD = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"  # likewise, of one object
 STRANGER = (401, 403)  # the answers without a certificate if anonymous requests are off, or have no rights
 
 
@@ -87,6 +88,23 @@ def get_json(row: ApiRow, path: str) -> dict[str, Any] | None:
     return None
 
 
+def read(row: ApiRow, path: str, **options: Any) -> dict[str, Any] | None:
+    """Like ``get_json``, but None means that there is no such object. Any other failure raises FormulaError or OSError."""
+    answer = api(row, path, probe=True, **options)
+    if answer["status"] not in (200, 404):
+        raise FormulaError(f"the API server answered {answer['status']} for {path}: {error_of(answer)[:200]}")
+    return json.loads(answer["body"]) if answer["status"] == 200 else None
+
+
+def error_of(answer: https.Answer) -> str:
+    """Return the message of a failed request; "" if it succeeded."""
+    if answer["status"] < 400:
+        return ""
+    with suppress(ValueError, KeyError, TypeError):
+        return str(json.loads(answer["body"])["message"])
+    return answer["body"].strip() or f"status {answer['status']}"
+
+
 def collection(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> str | None:
     """
     Return the API path of all objects of a resource; None if the API server has no such resource.
@@ -96,14 +114,19 @@ def collection(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> st
     ask
         Returns what the API server says at a path, or None.
     """
+    return next(collections(resource, ask), None)
+
+
+def collections(resource: str, ask: Callable[[str], dict[str, Any] | None]) -> Iterator[str]:
+    """Yield the path of ``collection`` for each version that is served, the preferred one first."""
     name, _, group = resource.partition(".")
     if not group:
-        return f"/api/v1/{name}"
+        yield f"/api/v1/{name}"
+        return
     for version in (ask(f"/apis/{group}") or {"versions": []})["versions"]:
         root = f"/apis/{version['groupVersion']}"
         if name in [entry["name"] for entry in (ask(root) or {"resources": []})["resources"]]:
-            return f"{root}/{name}"
-    return None
+            yield f"{root}/{name}"
 
 
 def resources(ask: Callable[[str], dict[str, Any] | None]) -> list[str]:

@@ -2,22 +2,20 @@
 
 import contextvars
 import functools
-import itertools
+import math
 import threading
 import time
 from collections.abc import Callable, Iterable, Iterator
 
-from salt.exceptions import CommandExecutionError
-
-from k8s_core.errors import origin, suppress
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model import causes
+from k8s_core.model.causes import ETCD, READS, Cause, Finding
 from k8s_core.model.config import certificates, schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import API
 from k8s_core.node.backup import scheduled
 from k8s_core.node.component import endpoint, gate, neighbours, shared, space
 from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.diagnosis import cluster, component, inherited, member
+from k8s_core.node.diagnosis import checks, cluster, component, inherited, member, storage
 from k8s_core.node.etcd import datadir, members, quota
 from k8s_core.node.generation import disk
 from k8s_core.node.preflight import host, units
@@ -31,7 +29,8 @@ STAGGER_S = 0.5  # after which a check counts as slow
 
 def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = None) -> dict[str, Answer]:
     """
-    Return what each check of this node found, by its name. One that fails has a ``finding``.
+    Return what each check of this node found, by its name. One that fails has a ``finding``, and so has one that could not
+    run, unless another finding of this node explains that.
 
     The checks run side by side, because a controller that is gone costs each some seconds. After ``timeout_s``, what is known
     by then is returned.
@@ -40,59 +39,77 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | Non
     Both pause etcd's writes, the longer the more it holds. So by default, which suits a schedule, only a small etcd is scanned,
     and a check starts once the one before has ended or is slow: a burst of processes makes etcd wait for a core.
     """
-    stagger_s = STAGGER_S if scan_s is None else 0
+    components, on_request = cfg["components"], scan_s is not None
     if scan_s is None:
-        client = cfg["components"].get("etcd") or cfg["components"].get(API)
-        scan_s = cluster.SCAN_S if client and quota.is_small(client) else 0
-    checks: dict[str, Callable[[], Rows]] = {
-        name: functools.partial(_component, row, bool(scan_s)) for name, row in cfg["components"].items()
+        client = components.get(ETCD) or components.get(API)
+        scan_s = math.inf if client and quota.is_small(client) else 0
+    tasks: dict[str, Callable[[], Rows]] = {
+        name: functools.partial(_component, row, bool(scan_s)) for name, row in components.items()
     }
-    scans: dict[object, Callable[[], Rows]] = {
+    with_options: dict[object, Callable[[], Rows]] = {
         _members: functools.partial(_members, cfg, bool(scan_s)),
-        _objects: functools.partial(_objects, cfg, scan_s),
+        _objects: functools.partial(_objects, cfg, scan_s, on_request),
+        _clock: functools.partial(_clock, cfg, on_request),
     }
-    checks |= {name: scans.get(check, functools.partial(check, cfg)) for name, check in CHECKS.items()}
-    tables = {name: dict[str, Answer]() for name in checks}
+    tasks |= {name: with_options.get(check, functools.partial(check, cfg)) for name, check in CHECKS.items()}
+    tables = {name: dict[str, Answer]() for name in tasks}
+
+    def record_unknown(name: str, table: dict[str, Answer], finding: Finding) -> None:
+        is_component = name in components
+        if not is_component or name not in table or table[name].ok:  # otherwise the symptom stays
+            table[name] = _failed(finding._replace(component=name * is_component))
+
+    def needs(name: str) -> tuple[str, ...]:
+        return component.needs(components[name]) if name in components else NEEDS.get(CHECKS[name], ())
 
     def collect(name: str) -> None:
-        try:
-            for key, answer in checks[name]():
-                tables[name][key] = answer
-        except Exception as exc:  # noqa: BLE001 (the other checks still have their answers)
-            reason = exc if isinstance(exc, (CommandExecutionError, OSError)) else origin(exc)
-            tables[name].setdefault(name, _failed(Finding(Cause.CHECK_FAILED, f"The check of {name} failed: {reason}")))
+        for finding in checks.attempt(name, lambda: tables[name].update(tasks[name]()), needs(name)):
+            record_unknown(name, tables[name], finding)
 
     # Salt's loader keeps its globals in context variables. Daemon threads do not delay the end of the job.
-    threads = {
-        name: threading.Thread(target=contextvars.copy_context().run, args=(collect, name), daemon=True) for name in checks
-    }
+    threads = {name: threading.Thread(target=contextvars.copy_context().run, args=(collect, name), daemon=True) for name in tasks}
     deadline = None if timeout_s is None else time.monotonic() + timeout_s
     for thread in threads.values():
         thread.start()
-        thread.join(stagger_s)
+        thread.join(0 if on_request else STAGGER_S)
+    peers = [causes.at(ETCD, peer) for row in components.values() for peer in row["neighbours"]]
     table: dict[str, Answer] = {}
     for name, thread in threads.items():
         thread.join(deadline and max(deadline - time.monotonic(), 0))
-        late = _failed(Finding(Cause.TIMEOUT, f"The check of {name} did not end in time."))
-        table |= {name: late} if thread.is_alive() and all(answer.ok for answer in [*tables[name].values()]) else tables[name]
-    return table
+        is_late, rows = thread.is_alive(), tables[name].copy()
+        if is_late:  # a check that asks other controllers waits for one that is gone
+            waits_for = dict.fromkeys(peers if needs(name) and name not in components else ())
+            record_unknown(name, rows, causes.unknown(name, needs=(*needs(name), *waits_for)))
+        table |= rows
+    return _without_explained(table)
 
 
 def risks(cfg: NodeConfig) -> list[Finding]:
     """Return what the running components tolerate, on this machine and in the cluster, and no rollout repairs."""
-    findings = []
-    for check in (_host, _objects):
-        with suppress(CommandExecutionError, OSError, ValueError, KeyError):  # the rollout may be what repairs that
-            findings += [answer.finding for _, answer in check(cfg)]
-    return [finding for finding in findings if finding and finding.cause is not Cause.DAMAGED_FILES]
+    findings = checks.attempt("the machine", lambda: _host(cfg)) + _of_cluster(cfg, storage.SCAN_S, on_request=False)
+    return [finding for finding in findings if finding.cause not in (Cause.DAMAGED_FILES, *causes.OF_EXTENSIONS, *causes.UNKNOWN)]
+
+
+def _without_explained(table: dict[str, Answer]) -> dict[str, Answer]:
+    """Leave out the checks that could not run because of another finding. Each component keeps its row."""
+    roots = [finding for _, finding in causes.roots(("", answer.finding) for answer in table.values() if answer.finding)]
+    return {
+        name: answer
+        for name, answer in table.items()
+        if not answer.finding or answer.finding.cause not in causes.UNKNOWN or answer.finding.component or answer.finding in roots
+    }
+
+
+def _is_installed(row: Row) -> bool:
+    return bool(disk.links(row["home"])["live"])
 
 
 def _failed(finding: Finding) -> Answer:
     return Answer(False, finding.detail, finding=finding)
 
 
-def _judged(answer: Answer, cause: Cause, subject: str = "") -> Answer:
-    return answer if answer.ok else answer._replace(finding=Finding(cause, answer.message, subject))
+def _judged(answer: Answer, cause: Cause, needs: tuple[str, ...] = ()) -> Answer:
+    return answer if answer.ok else answer._replace(finding=Finding(cause, answer.message, needs=needs))
 
 
 def _numbered(name: str, findings: Iterable[Finding]) -> Rows:
@@ -101,12 +118,16 @@ def _numbered(name: str, findings: Iterable[Finding]) -> Rows:
 
 
 def _component(row: Row, scan: bool) -> Rows:
+    name = row["name"]
     if (answer := gate.probe(row)).ok:
-        yield row["name"], _judged(with_room(row, answer), Cause.ETCD_FULL)
+        assessed = with_room(row, answer)
+        yield name, _judged(assessed, Cause.ETCD_FULL)
+        if name == ETCD and assessed is answer and _is_installed(row):
+            yield "size of etcd", _failed(causes.unknown("etcd's size", "the member gives no status", (READS,)))
         return
-    yield row["name"], answer._replace(finding=component.symptom(row, answer.message))
+    yield name, answer._replace(finding=component.symptom(row, answer.message)._replace(component=name))
     if finding := component.cause(row, scan):
-        yield row["name"], answer._replace(finding=finding)
+        yield name, answer._replace(finding=finding._replace(component=name))
 
 
 def _machine(cfg: NodeConfig) -> Rows:
@@ -115,44 +136,71 @@ def _machine(cfg: NodeConfig) -> Rows:
     for name, ending in _ending(cfg).items():
         message = "; ".join(f"{file}: {expiry.said(facts)}" for file, facts in ending.items())
         yield f"certificates of {name}", Answer(False, message, finding=Finding(Cause.CERTIFICATE, f"{name}: {message}"))
-    yield from _host(cfg)
+    yield from _numbered("host", _host(cfg))
 
 
-def _host(cfg: NodeConfig) -> Rows:
-    live = {name: row for name, row in cfg["components"].items() if disk.links(row["home"])["live"]}
+def _host(cfg: NodeConfig) -> list[Finding]:
+    live = {name: row for name, row in cfg["components"].items() if _is_installed(row)}
     findings = [Finding(Cause.HOST_SETTING, error, "findmnt --df") for error in (host.unfit(live) if live else ())]
     findings += [Finding(Cause.HOST_SETTING, error, "systemctl list-unit-files --state=masked") for error in units.masked(live)]
-    return _numbered("host", findings + inherited.findings(live))
+    return findings + inherited.findings(live)
 
 
-def _objects(cfg: NodeConfig, scan_s: float = cluster.SCAN_S) -> Rows:
-    """Of an API server that does not serve, its own row tells the cause."""
+def _objects(cfg: NodeConfig, scan_s: float = storage.SCAN_S, on_request: bool = False) -> Rows:
+    yield from _numbered("cluster", _of_cluster(cfg, scan_s, on_request))
+
+
+def _of_cluster(cfg: NodeConfig, scan_s: float, on_request: bool) -> list[Finding]:
+    """Aggregated APIs come and go with their pods, so they are checked only ``on_request``, and raise no alert."""
     api = cfg["components"].get(API)
-    return _numbered("cluster", cluster.findings(api, scan_s=scan_s) if api and endpoint.serves(api) else [])
+    if not api or not _is_installed(api):
+        return []
+    if not endpoint.serves(api):
+        return [causes.unknown("the cluster's objects", f"{API} does not serve", checks.OF_API)]
+    findings = storage.findings(api, scan_s)
+    findings += checks.attempt("the RBAC defaults", lambda: cluster.missing_rbac(api), checks.OF_API)
+    findings += checks.attempt("admission webhooks", lambda: cluster.blocking_webhook(api), checks.OF_API)
+    if on_request:
+        findings += checks.attempt("aggregated APIs", lambda: cluster.unavailable_apis(api), checks.OF_API)
+    return findings
 
 
 def _members(cfg: NodeConfig, scan: bool = True) -> Rows:
-    row, faults = cfg["components"].get("etcd"), member_faults(cfg["components"], scan=scan)
-    pending = [fault for fault in itertools.chain(*faults) if fault.endswith(members.PENDING)]
-    findings = [Finding(Cause.MEMBERS if fault in pending else Cause.MEMBERS_DIFFER, fault) for fault in faults.persistent]
-    yield from _numbered("members of etcd", [*findings, *(Finding(Cause.MEMBERS, fault) for fault in faults.transient)])
+    row, faults = cfg["components"].get(ETCD), member_faults(cfg["components"], scan=scan)
+    pending = [fault for fault in (*faults.persistent, *faults.transient) if fault.endswith(members.PENDING)]
+    findings = [
+        Finding(
+            Cause.MEMBERS_DIFFER if fault in faults.persistent and fault not in pending else Cause.MEMBERS,
+            fault,
+            needs=(*[ETCD] * bool(row), *filter(None, [faults.needs.get(fault)])),  # a broken member's view is worth nothing
+        )
+        for fault in (*faults.persistent, *faults.transient)
+    ]
+    findings += [causes.unknown("etcd's members", faults.unknown, (ETCD, READS))] * bool(faults.unknown)
+    yield from _numbered("members of etcd", findings)
     suspect = row and (faults.persistent or pending or not datadir.has_data(member.as_live(row))) and endpoint.serves(row)
     if row and suspect and (finding := member.is_broken(row, scan)):
         yield "data of etcd", _failed(finding)
     if not cfg["etcd"]["managed"] and API in cfg["components"]:
         for server, answer in endpoint.etcd_servers(cfg["components"][API]).items():
-            finding = Finding(Cause.NOT_READY, f"The external etcd {server} is not healthy: {answer.message}", API)
+            finding = Finding(Cause.NOT_READY, f"The external etcd {server} is not healthy: {answer.message}", API, ETCD)
             yield f"etcd {server}", answer._replace(finding=None if answer.ok else finding)
 
 
 def _etcd_disk(cfg: NodeConfig) -> Rows:
-    if "etcd" in cfg["components"] and (finding := member.slow_disk(cfg["components"]["etcd"])):
+    row = cfg["components"].get(ETCD)
+    if row and _is_installed(row) and (finding := member.slow_disk(row)):
         yield "disk of etcd", _failed(finding)
 
 
 def _endpoint(cfg: NodeConfig) -> Rows:
-    if cfg["endpoint"]["managed"]:
-        yield "endpoint", _judged(shared.check(cfg["endpoint"], cfg["components"][API]), Cause.ENDPOINT)
+    if not cfg["endpoint"]["managed"]:
+        return
+    api = cfg["components"][API]
+    answer = shared.check(cfg["endpoint"], api)
+    is_running = not answer.ok and all(processes.of_unit(name).pid for name in shared.UNITS)
+    lacks_backend = is_running and not shared.probe(cfg["endpoint"], api).ok
+    yield "endpoint", _judged(answer, Cause.ENDPOINT, checks.OF_API if lacks_backend else ())
 
 
 def _backups(cfg: NodeConfig) -> Rows:
@@ -160,11 +208,15 @@ def _backups(cfg: NodeConfig) -> Rows:
         yield name, Answer(not finding, message, finding=finding)
 
 
-def _clock(cfg: NodeConfig) -> Rows:
+def _clock(cfg: NodeConfig, on_request: bool = False) -> Rows:
+    """On a schedule, it is no fault of this node that the other API servers are down."""
     if api := cfg["components"].get(API):
-        faults = neighbours.clock_faults(neighbours.neighbours(api), api["preflight"]["max_clock_skew_s"], here=api["minion"])
-        if faults:
+        others = neighbours.neighbours(api)
+        if faults := neighbours.clock_faults(others, api["preflight"]["max_clock_skew_s"], here=api["minion"]):
             yield "clock", _failed(Finding(Cause.CLOCK, "  ".join(faults.values())))
+        elif on_request and others and all(other.clock is None for other in others.values()):
+            needs = [causes.at(API, peer) for peer in others]
+            yield "clock", _failed(causes.unknown("clocks", "no other API server tells its time", needs))
 
 
 CHECKS: dict[str, Callable[[NodeConfig], Rows]] = {
@@ -175,6 +227,13 @@ CHECKS: dict[str, Callable[[NodeConfig], Rows]] = {
     "the shared address": _endpoint,
     "backups": _backups,
     "clocks": _clock,
+}
+NEEDS: dict[object, tuple[str, ...]] = {  # the services without which a check cannot run
+    _members: (ETCD, READS),
+    _etcd_disk: (ETCD,),
+    _objects: checks.OF_API,
+    _endpoint: checks.OF_API,
+    _backups: (ETCD, READS),
 }
 
 
@@ -201,9 +260,11 @@ def member_faults(components: Components, timeout_s: float = 0, scan: bool = Tru
     Return what is wrong with the members of etcd. Of an external etcd, only whether its servers are of several clusters.
 
     The members of a managed etcd are those that etcd itself lists, whatever the pillar declares; one may be silent for
-    ``timeout_s``. If this node's member does not run nothing is asked, as its own row says so. ``scan``: see ``survey.survey``.
+    ``timeout_s``. If this node's member does not serve, nothing is asked. ``scan``: see ``survey.survey``.
     """
     row, api = components.get("etcd"), components.get("kube-apiserver")
     if api and not api["etcd_managed"]:
-        return members.Faults(members.external_problems(api), [])
-    return members.problems(row, timeout_s, scan) if row and endpoint.serves(row) else members.Faults([], [])
+        return members.external_problems(api)
+    if not row or not _is_installed(row):
+        return members.Faults([], [])
+    return members.problems(row, timeout_s, scan) if endpoint.serves(row) else members.Faults([], [], {}, "etcd does not serve")

@@ -1,4 +1,4 @@
-"""Ask the other API servers for their release and time."""
+"""Ask the other API servers for their release and time, or for an object."""
 
 import concurrent.futures
 import email.utils
@@ -7,6 +7,7 @@ import os
 import time
 from typing import NamedTuple
 
+from k8s_core.errors import suppress
 from k8s_core.model.config.rows import Row
 from k8s_core.node.component import endpoint
 from k8s_core.node.generation import disk
@@ -42,6 +43,19 @@ def neighbours(row: Row, directory: str | None = None) -> dict[str, Neighbour]:
     with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
         answers = pool.map(lambda address: _ask(address, *access), row["neighbours"].values())
         return dict(zip(row["neighbours"], answers, strict=True))
+
+
+def read(row: Row, path: str) -> dict[str, https.Answer | None]:
+    """Return each other API server's answer for the metadata of one object, by minion; None if it gives none."""
+    access, headers = _access(row, None), {**endpoint.FORMULA_USER, "Accept": endpoint.HEAD}
+
+    def get(address: str) -> https.Answer | None:
+        with suppress(OSError):
+            return access and https.request(address, access[0], path, access[1], access[2], headers=headers)
+        return None
+
+    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
+        return dict(zip(row["neighbours"], pool.map(get, row["neighbours"].values()), strict=True))
 
 
 def clock_faults(answers: dict[str, Neighbour], limit_s: float, here: str) -> dict[str, str]:

@@ -1,25 +1,21 @@
 """Objects in the cluster that break the control plane. ``api`` is the row of this node's API server."""
 
-import functools
 import json
 import re
 import time
-import urllib.parse
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator
 from typing import Any
 
-from salt.exceptions import CommandExecutionError
-
-from k8s_core.errors import suppress
+from k8s_core.errors import FormulaError
 from k8s_core.model import messages
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import ApiRow, Row
+from k8s_core.model.config.rows import ApiRow
 from k8s_core.node.component import endpoint
-from k8s_core.node.encryption import stored
 from k8s_core.system import https, processes
 
 RBAC, ADMISSION = "/apis/rbac.authorization.k8s.io/v1", "/apis/admissionregistration.k8s.io/v1"
+API_SERVICES = "/apis/apiregistration.k8s.io/v1/apiservices"
 LEASE = "/apis/coordination.k8s.io/v1/namespaces/kube-system/leases/"
 # An API server creates these at its start. Each is a role and a binding of the same name.
 CLUSTER_DEFAULTS = (
@@ -65,22 +61,8 @@ WRITES: dict[str, dict[str, Any]] = {
     "namespaces/default/pods": {**PROBE, "spec": {"containers": [{"name": "probe", "image": "probe"}]}},
 }
 FAILED_CALL, DENIAL = r'failed calling webhook "([^"]+)"', r'admission webhook "([^"]+)" denied'
-STUCK_CACHE = re.compile(r"cacher \(([\w.-]+)\): unexpected ListAndWatch error")
-UNDECODABLE = re.compile(
-    r"corrupt object|unable to transform|not transformable|not decodable|could not be decoded|illegal (tag|wire)"
-)
-STORAGE_KEY = re.compile(r'[Kk]ey:? "?(/[^\s",]+)')
-WEBHOOK_S, RECENT_S, SCAN_S, PAGE = 4, 120, 3, 500
+WEBHOOK_S = 4
 Webhooks = list[tuple[str, dict[str, Any]]]  # each with the configuration that it belongs to
-
-
-def findings(api: Any, checks: Sequence[Callable[[Any], Finding | None]] = (), scan_s: float = SCAN_S) -> list[Finding]:
-    """A check that gets no answer finds nothing: the probe of the API server reports that."""
-    results: list[Finding] = []
-    for check in checks or (functools.partial(unreadable_object, scan_s=scan_s), missing_rbac, blocking_webhook):
-        with suppress(OSError, ValueError, KeyError, CommandExecutionError):
-            results += filter(None, [check(api)])
-    return results
 
 
 def missing_rbac(api: ApiRow, pattern: str = "") -> Finding | None:
@@ -121,7 +103,7 @@ def _is_default(metadata: dict[str, Any]) -> bool:
 def _edited_defaults(api: ApiRow) -> Iterator[str]:
     """The objects are read, not the authorizer asked: that of a new API server knows no roles for a moment."""
     for name, rights in RIGHTS.items():
-        role, binding = (endpoint.get_json(api, f"{RBAC}/{kind}/{name}") for kind in ("clusterroles", "clusterrolebindings"))
+        role, binding = (endpoint.read(api, f"{RBAC}/{kind}/{name}") for kind in ("clusterroles", "clusterrolebindings"))
         if binding and _is_reconciled(binding) and name not in [subject["name"] for subject in binding.get("subjects") or []]:
             yield f"the subject of clusterrolebinding/{name}"
         if role and _is_reconciled(role):
@@ -141,19 +123,20 @@ def blocking_webhook(api: ApiRow, leases_only: bool = False) -> Finding | None:
     webhooks = [
         (f"{kind}/{configuration['metadata']['name']}", webhook)
         for kind in ("mutatingwebhookconfiguration", "validatingwebhookconfiguration")
-        for configuration in (endpoint.get_json(api, f"{ADMISSION}/{kind}s") or {}).get("items", [])
+        for configuration in (endpoint.read(api, f"{ADMISSION}/{kind}s") or {}).get("items", [])
         for webhook in configuration.get("webhooks", [])
     ]
-    has_timed_out = False
+    error = ""
     for method, path, document, pattern in _writes(api) if webhooks else ():
         if leases_only and method != "PUT":
             break
         response = endpoint.api(api, f"{path}?dryRun=All&timeout={WEBHOOK_S}s", method, json.dumps(document))
-        message, resource = _message(response), "leases" if method == "PUT" else path.rpartition("/")[2]
+        message, resource = endpoint.error_of(response), "leases" if method == "PUT" else path.rpartition("/")[2]
         if (match := re.search(pattern, message)) and (owner := _owner(webhooks, match[match.lastindex or 0], message)):
             return Finding(Cause.WEBHOOK, f"For {resource}: {message[match.start() :][:200]}", owner)
-        has_timed_out |= response["status"] >= 500
-    return _stalled_webhook(webhooks) if has_timed_out else None
+        if response["status"] >= 500 or response["status"] == 429:
+            error = f"a dry run for {resource} got {response['status']}: {message[:200]}"
+    return _stalled_webhook(webhooks, error) if error else None
 
 
 def _owner(webhooks: Webhooks, name: str, error: str) -> str | None:
@@ -168,75 +151,47 @@ def _owner(webhooks: Webhooks, name: str, error: str) -> str | None:
     return max(owners, key=lambda entry: entry[0])[1] if owners else None
 
 
-def _stalled_webhook(webhooks: Webhooks) -> Finding | None:
-    """A webhook that hangs makes the dry run time out without its name. The API server logs that."""
-    for line in reversed(processes.journal(schema.API, time.monotonic() - WEBHOOK_S)):
+def _stalled_webhook(webhooks: Webhooks, error: str) -> Finding | None:
+    """
+    A webhook that hangs makes the dry run time out without its name. The API server logs that.
+
+    One that fails open only delays writes. Raises FormulaError if no webhook explains ``error``.
+    """
+    lines = processes.journal(schema.API, time.monotonic() - len(WRITES) * WEBHOOK_S, "Failed calling webhook")
+    for line in reversed(lines):
         match = re.search(r"Failed calling webhook, failing closed (\S+):", line)
         if match and "deadline exceeded" in line and (owner := _owner(webhooks, match[1], line)):
             return Finding(Cause.WEBHOOK, f'Webhook "{match[1]}" does not respond.', owner)
-    return None
+    if any("failing open" in line for line in lines) or all(webhook.get("failurePolicy") == "Ignore" for _, webhook in webhooks):
+        return None
+    raise FormulaError(error)
 
 
 def _writes(api: ApiRow) -> Iterator[tuple[str, str, dict[str, Any], str]]:
     for name in schema.API_CLIENTS:
-        if lease := endpoint.get_json(api, LEASE + name):
+        if lease := endpoint.read(api, LEASE + name):
             yield "PUT", LEASE + name, lease, f"{FAILED_CALL}|{DENIAL}"
     for collection, document in WRITES.items():
         yield "POST", f"/api/v1/{collection}", document, FAILED_CALL
 
 
-def unreadable_object(api: Row, scan_s: float = SCAN_S) -> Finding | None:
-    """
-    The cache of a running API server hides an object whose key is gone, and logs one that it cannot decode.
-
-    With a ``scan_s`` of 0 only the log is read: etcd counts all keys of a range for each page of it, and writes wait for that.
-    """
-    if not scan_s:
-        return _logged_object()
-    for key, is_declared in stored.without_key(api, time.monotonic() + scan_s):
-        if is_declared:
-            return Finding(Cause.DAMAGED_FILES, f"{schema.API} lacks the key of {key}, which the pillar declares.")
-        return Finding(Cause.UNREADABLE_OBJECT, f"{key} is encrypted with a key that the API server lacks.", key)
-    for resource in sorted(_stuck_caches()):
-        collection = endpoint.collection(resource, functools.partial(endpoint.get_json, api))
-        message = _list_error(api, collection) if collection else ""
-        if UNDECODABLE.search(message) and (match := STORAGE_KEY.search(message)):
-            root = schema.prefix(endpoint.live_flags(api))
-            key = match[1] if match[1].startswith(f"{root}/") else root + match[1]
-            return Finding(Cause.UNREADABLE_OBJECT, f"{key} cannot be decrypted or decoded.", key)
-    return None
-
-
-def _logged_object() -> Finding | None:
-    """The log does not tell whether the pillar has the key, so this offers no quarantine."""
-    if resources := sorted(resource for resource, error in _stuck_caches().items() if UNDECODABLE.search(error)):
-        detail = f"{schema.API} logged that it cannot read an object of {messages.some(resources, 2)}. Restart no API server."
-        return Finding(Cause.DEPENDENCY, detail)
-    return None
-
-
-def _stuck_caches() -> dict[str, str]:
-    """Return the API server's last recent error for each resource whose cache it could not fill."""
-    lines = processes.journal(schema.API, time.monotonic() - RECENT_S)
-    return {match[1]: line for line in lines if (match := STUCK_CACHE.search(line))}
-
-
-def _list_error(api: ApiRow, collection: str) -> str:
-    query = {"limit": str(PAGE)}
-    while True:
-        response = endpoint.api(api, f"{collection}?{urllib.parse.urlencode(query)}", accept=endpoint.HEADS, probe=True)
-        if response["status"] != 200:
-            return _message(response)
-        query["continue"] = json.loads(response["body"])["metadata"].get("continue", "")
-        if not query["continue"]:
-            return ""
+def unavailable_apis(api: ApiRow) -> Iterator[Finding]:
+    """Yield a finding for each service that fails to serve its aggregated APIs."""
+    services: dict[str, dict[str, str]] = {}
+    for item in (endpoint.read(api, API_SERVICES) or {}).get("items", []):
+        for condition in item.get("status", {}).get("conditions", []):
+            if (service := item["spec"].get("service")) and condition["type"] == "Available" and condition["status"] != "True":
+                reasons = services.setdefault(f"{service['namespace']}/{service['name']}", {})
+                reasons[item["metadata"]["name"]] = condition.get("message") or condition.get("reason", "")
+    for name, reasons in services.items():
+        first = min(reasons)
+        yield Finding(
+            Cause.AGGREGATED_API, f"{messages.some(sorted(reasons), 3)} (service {name}): {reasons[first][:200]}", first
+        )
 
 
 def _metadata(api: ApiRow, path: str, session: https.Session) -> dict[str, dict[str, Any]]:
-    """Return the metadata of a collection's objects, by name. Raises KeyError if the API server refuses."""
-    listing = json.loads(endpoint.api(api, path, session=session, accept=endpoint.HEADS, probe=True)["body"])
+    """Return the metadata of a collection's objects, by name."""
+    if (listing := endpoint.read(api, path, session=session, accept=endpoint.HEADS)) is None:
+        raise FormulaError(f"the API server does not serve {path}")
     return {item["metadata"]["name"]: item["metadata"] for item in listing["items"] or []}
-
-
-def _message(response: https.Answer) -> str:
-    return str(json.loads(response["body"]).get("message", "")) if response["status"] >= 400 else ""

@@ -1,19 +1,25 @@
 """Why a component fails its probe."""
 
-import functools
+import re
 import time
 
-from salt.exceptions import CommandExecutionError
-
 from k8s_core.errors import suppress
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model import causes
+from k8s_core.model.causes import ETCD, READS, WRITES, Cause, Finding
 from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API
 from k8s_core.node.component import endpoint, space
-from k8s_core.node.diagnosis import cluster, inherited, member
+from k8s_core.node.diagnosis import checks, cluster, inherited, member, storage
 from k8s_core.node.etcd import etcdctl
 from k8s_core.node.generation import disk
 from k8s_core.system import processes
+
+READY_WITHOUT_ETCD = re.compile(r"\[-\](?!etcd|informer-sync|poststarthook/)")  # a failed check of /readyz
+
+
+def needs(row: Row) -> tuple[str, ...]:
+    """Return the services without which a component cannot pass its probe."""
+    return (READS,) if row["name"] in (ETCD, API) else (API, WRITES)
 
 
 def symptom(row: Row, message: str) -> Finding:
@@ -25,16 +31,20 @@ def symptom(row: Row, message: str) -> Finding:
     if not unit.pid and unit.state == "inactive":
         return Finding(Cause.STOPPED, f"{name} is stopped.")
     if not unit.pid:
-        return Finding(Cause.CRASHING, f"{name} exits again and again: {processes.complaint(name) or 'see its journal'}", name)
+        complaint = processes.complaint(name)  # a leader that has lost its lease exits without one
+        detail = f"{name} exits again and again: {complaint or 'see its journal'}"
+        return Finding(Cause.CRASHING, detail, name, needs=() if complaint or name == ETCD else needs(row))
     error = processes.last_error(name)
-    return Finding(Cause.NOT_READY, f"{name} is not ready: {message}" + (f". Its log: {error}" if error else ""), name)
+    detail = f"{name} is not ready: {message}" + (f". Its log: {error}" if error else "")
+    return Finding(Cause.NOT_READY, detail, name, needs=() if name == API and READY_WITHOUT_ETCD.search(message) else needs(row))
 
 
 def cause(row: Row, scan: bool = True) -> Finding | None:
     """
     Return the cause behind the symptom, if one is found. It may take many seconds while other controllers are silent.
 
-    Without ``scan``, nothing is asked of etcd that costs more with more data.
+    The component has failed already, so a check that cannot run leaves the symptom. Without ``scan``, nothing is asked
+    of etcd that costs more with more data.
     """
     if held := port_holder(row):
         return held
@@ -42,9 +52,11 @@ def cause(row: Row, scan: bool = True) -> Finding | None:
         return Finding(Cause.DISK_FULL, full.strip(". "))
     if not disk.links(row["home"])["live"]:
         return None
-    with suppress(OSError, ValueError, KeyError, CommandExecutionError):
-        if finding := _of_etcd(row, scan) if row["name"] == "etcd" else _of_kubernetes(row, scan):
-            return finding
+    of_component = _of_etcd if row["name"] == ETCD else _of_kubernetes
+    return checks.first(lambda: of_component(row, scan), lambda: _inherited(row))
+
+
+def _inherited(row: Row) -> Finding | None:
     if processes.of_unit(row["name"]).state != "inactive":
         for variable, origin in inherited.variables(row, inherited.environment()).items():
             return inherited.inheritance(f"{row['name']} fails, and inherits", variable, origin)
@@ -80,16 +92,25 @@ def _of_kubernetes(row: Row, scan: bool) -> Finding | None:
     if row["name"] == API:
         errors = etcdctl.complaints(row)
         if errors and all(errors.values()):
-            return Finding(Cause.DEPENDENCY, f"{API} reaches no healthy etcd.")
-        rbac = functools.partial(cluster.missing_rbac, pattern="public-info-viewer|system:discovery")  # they open /readyz
-        unreadable = functools.partial(cluster.unreadable_object, scan_s=cluster.SCAN_S if scan else 0)
-        return next(iter(cluster.findings(row, (unreadable, rbac))), None)
+            return Finding(Cause.DEPENDENCY, f"{API} reaches no healthy etcd.", needs=(ETCD, READS))
+        return checks.first(
+            lambda: _unreadable(row, storage.SCAN_S if scan else 0),
+            lambda: cluster.missing_rbac(row, "public-info-viewer|system:discovery"),  # they open /readyz
+        )
     if not api:
         return None
-    rbac = functools.partial(cluster.missing_rbac, pattern=f"{row['name']}|authentication-reader")
-    if findings := cluster.findings(api, (rbac, functools.partial(cluster.blocking_webhook, leases_only=True))):
-        return findings[0]
+    if finding := checks.first(
+        lambda: cluster.missing_rbac(api, f"{row['name']}|authentication-reader"),
+        lambda: cluster.blocking_webhook(api, leases_only=True),
+    ):
+        return finding
     with suppress(OSError):
         if endpoint.api(api, "/readyz", probe=True)["status"] == 200:
             return None
-    return Finding(Cause.DEPENDENCY, f"{row['name']} waits for this node's API server.")
+    return Finding(Cause.DEPENDENCY, f"{row['name']} waits for this node's API server.", needs=(API, READS))
+
+
+def _unreadable(api: Row, scan_s: float) -> Finding | None:
+    """Where reads fail for another reason, such as a KMS plugin, the probe's own answer says more."""
+    unrelated = (Cause.READ_FAILS, *causes.OF_EXTENSIONS, *causes.UNKNOWN)
+    return next((finding for finding in storage.findings(api, scan_s) if finding.cause not in unrelated), None)

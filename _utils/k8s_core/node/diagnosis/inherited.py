@@ -33,7 +33,7 @@ def findings(components: Components) -> list[Finding]:
 
 def environment() -> dict[str, str]:
     """Return what systemd sets for every service, by its file; "" stands for what systemd has now."""
-    sources = {"": processes.systemctl("show-environment", check=False)}
+    sources = {"": processes.systemctl("show-environment")}
     for pattern in (*MANAGER, *(directory.format("service") for directory in DROP_INS)):
         for path in glob.glob(pattern):
             sources[path] = "\n".join(re.findall(r"^\s*(?:Default)?Environment=.*", files.text(path), re.M))

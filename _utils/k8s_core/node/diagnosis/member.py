@@ -3,15 +3,14 @@
 import collections
 import re
 import time
+import urllib.parse
 
-from salt.exceptions import CommandExecutionError
-
-from k8s_core.errors import suppress
+from k8s_core.errors import FormulaError
 from k8s_core.model import net
 from k8s_core.model.causes import LOG, Cause, Finding
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
-from k8s_core.model.etcd.types import Answer, Survey
+from k8s_core.model.etcd.types import Answer, State, Survey
 from k8s_core.node.component import endpoint
 from k8s_core.node.etcd import datadir, etcdctl, members, survey
 from k8s_core.system import https, processes
@@ -21,6 +20,7 @@ DAMAGE = re.compile(r"database|bolt|\bwal|snap|raft|crc|corrupt|tocommit|page|fr
 OF_THE_HOST = re.compile(r"permission denied|no space left|read-only|bind:|too many open|cannot allocate|locked|timeout", re.I)
 FSYNCS = re.compile(r'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(0\.128|\+Inf)"\} (\S+)$', re.M)
 OF_THE_FLAGS = re.compile(r"environment variable|flag provided|invalid value|verify flags|usage:", re.I)
+OWN_WRITES = "Some writes may exist only in its data."
 SAMPLE_S, LEAST_FSYNCS, RECENT_S = 2, 3, 30
 
 
@@ -41,15 +41,15 @@ def look(row: Row, scan: bool = True) -> Survey:
 
 
 def failure(row: Row, complaint: str, scan: bool = True) -> Finding | None:
-    """Return why the member does not serve, if its data or the quorum are the cause. ``complaint`` is why it last exited."""
+    """Return why the member does not serve, if data, peers or quorum are the cause. ``complaint`` is why it last exited."""
     row, cluster = as_live(row), look(row, scan)
     if not others_have_quorum(row, cluster):
         return Finding(Cause.NO_QUORUM) if etcdctl.is_isolated(row) else None
     if members.of_another(row, cluster):
-        return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(row)} at this node.")
+        return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(row)} at this node. {OWN_WRITES}")
     if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint) and not OF_THE_FLAGS.search(complaint):
         return Finding(Cause.MEMBER_DAMAGED, LOG + complaint)
-    return broken(row, cluster)
+    return broken(row, cluster) or _cut_off(row, cluster)
 
 
 def broken(row: Row, cluster: Survey) -> Finding | None:
@@ -58,15 +58,15 @@ def broken(row: Row, cluster: Survey) -> Finding | None:
         return None
     if not datadir.has_data(row):
         return Finding(Cause.MEMBER_DAMAGED, f"{row['settings'].get('data-dir')} has no data.")
-    answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
-    own = next((answers[host] for host in map(net.host, _own_urls(row)) if host in answers), Answer())
+    own = _own_answer(row, cluster)
     if own.get("apart"):
-        return Finding(Cause.MEMBER_DIVERGED, "It has become a cluster of its own.")
+        return Finding(Cause.MEMBER_DIVERGED, f"It has become a cluster of its own. {OWN_WRITES}")
     voters = sum(not member["learner"] for member in cluster["members"] or [])
+    answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
     for key, label in (("cluster", "cluster ID"), ("hash", "hash at the same revision")):
         counts = collections.Counter(answer.get(key) for answer in answers.values() if answer.get(key))
         if own.get(key) and any(value != own.get(key) and count > voters / 2 for value, count in counts.items()):
-            return Finding(Cause.MEMBER_DIVERGED, f"Its {label} differs.")
+            return Finding(Cause.MEMBER_DIVERGED, f"Its {label} differs. {OWN_WRITES}")
     return None
 
 
@@ -81,25 +81,42 @@ def others_have_quorum(row: Row, cluster: Survey) -> bool:
 
 
 def is_broken(row: Row, scan: bool = True) -> Finding | None:
-    with suppress(CommandExecutionError):
-        return broken(as_live(row), look(row, scan))
-    return None
+    return broken(as_live(row), look(row, scan))
 
 
 def slow_disk(row: Row) -> Finding | None:
     """Judge by the present: etcd's histogram counts since its start, so it is read twice if it has slow writes at all."""
-    stalls = [line for line in processes.journal(row["name"], time.monotonic() - RECENT_S) if "slow fdatasync" in line]
+    stalls = processes.journal(row["name"], time.monotonic() - RECENT_S, "slow fdatasync")
     if len(stalls) >= LEAST_FSYNCS:
         return Finding(Cause.SLOW_DISK, f"{len(stalls)} writes of its log took more than 1 s in the last {RECENT_S} s.")
-    with suppress(OSError, KeyError, ValueError):
-        slow_before, total_before = _fsyncs(row)
-        if slow_before >= LEAST_FSYNCS:
-            time.sleep(SAMPLE_S)
-            slow_after, total_after = _fsyncs(row)
-            slow, total = slow_after - slow_before, total_after - total_before
-            if slow >= LEAST_FSYNCS and slow > total / 2:
-                return Finding(Cause.SLOW_DISK, f"{slow} of the last {total} writes of its log took more than 128 ms.")
+    slow_before, total_before = _fsyncs(row)
+    if slow_before >= LEAST_FSYNCS:
+        time.sleep(SAMPLE_S)
+        slow_after, total_after = _fsyncs(row)
+        slow, total = slow_after - slow_before, total_after - total_before
+        if slow >= LEAST_FSYNCS and slow > total / 2:
+            return Finding(Cause.SLOW_DISK, f"{slow} of the last {total} writes of its log took more than 128 ms.")
     return None
+
+
+def _cut_off(row: Row, cluster: Survey) -> Finding | None:
+    """The other members have a quorum. A member that starts without its peers answers nobody, so only a running one does harm."""
+    own = _own_answer(row, cluster)
+    if own.get("state") == State.ANSWERS:
+        return Finding(Cause.MEMBER_CUT_OFF) if not own.get("healthy") and etcdctl.is_isolated(row) else None
+    others = [member for member in cluster["members"] or [] if row["address"] not in transition.addresses(member)]
+    urls = [url for member in others for url in member["peer_urls"]]
+    if not urls or any(etcdctl.reach(url, 1)["state"] == State.ANSWERS for url in urls):
+        return None
+    peer = urllib.parse.urlsplit(min(urls))
+    return Finding(
+        Cause.PEERS_UNREACHABLE, f"No connection to {', '.join(sorted(urls))}.", f"{peer.hostname} {peer.port} timeout=3"
+    )
+
+
+def _own_answer(row: Row, cluster: Survey) -> Answer:
+    answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
+    return next((answers[host] for host in map(net.host, _own_urls(row)) if host in answers), Answer())
 
 
 def _fsyncs(row: Row) -> tuple[int, int]:
@@ -108,6 +125,8 @@ def _fsyncs(row: Row) -> tuple[int, int]:
     identity = flags["peer-cert-file"], flags["peer-key-file"]
     metrics = https.request(*endpoint.place(row, flags), "/metrics", flags["trusted-ca-file"], identity, most_mib=16)["body"]
     buckets = {bound: int(float(count)) for bound, count in FSYNCS.findall(metrics)}
+    if len(buckets) < 2:
+        raise FormulaError("etcd's /metrics has no durations of its writes")
     return buckets["+Inf"] - buckets["0.128"], buckets["+Inf"]
 
 

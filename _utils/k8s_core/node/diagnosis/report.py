@@ -9,6 +9,7 @@ import time
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
+from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API_CLIENTS
@@ -16,6 +17,7 @@ from k8s_core.model.status import Diagnosis, EtcdStatus
 from k8s_core.node.backup import scheduled
 from k8s_core.node.component import health
 from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.diagnosis import checks
 from k8s_core.node.etcd import etcdctl, quota
 from k8s_core.node.generation import difference, disk
 from k8s_core.node.rollout import decision
@@ -33,28 +35,31 @@ def diagnose(timeout_s: float | None) -> Diagnosis:
     cfg = pillar.valid(pillar=present)
     components, remaining_s = cfg["components"], timeout_s and max(timeout_s - (time.monotonic() - started), LEAST_S)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        checks = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s, (remaining_s or math.inf) / 2)
+        future = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s, (remaining_s or math.inf) / 2)
         report: Diagnosis = {
             "drift": {name: reason for name, row in components.items() if (reason := _drift(row))},
             "releases": {name: release for name, row in components.items() if (release := disk.release(row["home"]))},
             "certificates": expiry.expiry(components),
         }
-        with suppress(OSError):
-            listing = backups.scan(cfg["backups"]["directory"])
-            report["backups"], report["notes"] = listing["sizes"], listing["notes"]
+        findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
         with suppress(CommandExecutionError, OSError):  # the checks report it
             report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
         if "etcd" in components and (member := _member(components["etcd"])):
             report["etcd"] = member
-        answers = checks.result()
+        answers = future.result()
     report["components"] = {name: _state(name, answers[name], report.get("etcd")) for name in components}
-    report["findings"] = [answer.finding for answer in answers.values() if answer.finding]
+    report["findings"] = [answer.finding for answer in answers.values() if answer.finding] + findings
     return report
+
+
+def _list_backups(report: Diagnosis, directory: str) -> None:
+    listing = backups.scan(directory)
+    report["backups"], report["notes"] = listing["sizes"], listing["notes"]
 
 
 def _state(name: str, answer: Answer, member: EtcdStatus | None) -> str:
     if not answer.ok:
-        return "FAILED"
+        return "unknown" if answer.finding and answer.finding.cause in causes.UNKNOWN else "FAILED"
     if name == "etcd" and member:
         return member["role"]
     if name in API_CLIENTS and "leader " in answer.message:
@@ -65,7 +70,7 @@ def _state(name: str, answer: Answer, member: EtcdStatus | None) -> str:
 def _member(row: Row) -> EtcdStatus | None:
     """A member tells this at once, also without a quorum."""
     if processes.of_unit(row["name"]).state == "active":
-        with suppress(CommandExecutionError):
+        with suppress(CommandExecutionError):  # the checks report it
             status = etcdctl.status(row, etcdctl.environment(row))
             usage, leads = quota.of(status), status.get("leader") == status["header"]["member_id"]
             role = "leader" if leads else "learner" if status.get("isLearner") else "follower"

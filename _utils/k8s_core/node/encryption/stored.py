@@ -4,7 +4,7 @@ import base64
 import json
 import time
 import urllib.parse
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
@@ -82,24 +82,49 @@ def unread(row: Row, access: etcdctl.Access, pairs: configuration.Pairs | None) 
     return sorted(missing)
 
 
-def without_key(row: Row, deadline: float) -> Iterator[tuple[str, bool]]:
+def without_key(row: Row, deadline: float) -> Iterator[tuple[str, bytes]]:
     """
-    Yield the keys in etcd of objects that the live configuration cannot decrypt, as far as it gets by ``deadline``. With each
-    comes whether the declared configuration can. Secrets are first, as no API server becomes ready without them.
+    Yield key and value of the objects that the live configuration cannot decrypt. Secrets are first, as no API server becomes
+    ready without them. Raises TimeoutError if objects are left at ``deadline``.
     """
-    pairs, wanted = configuration.flat(configured(row)), declared(row)
+    pairs = configuration.flat(configured(row))
     for resource in dict.fromkeys(["secrets", *("*.*" if "*" in name else name for name in sorted(pairs))]):
-        if resource == "*.*":  # a key in etcd does not tell its group, so any provider counts
-            prefixes = [f"{schema.prefix(disk.flags(row['home']))}/".encode()]
-            readers = [[configuration.PLAIN, *(pair for own in flat.values() for pair in own)] for flat in (pairs, wanted)]
-        else:
-            prefixes, readers = _prefixes(row, resource), [configuration.read_with(flat, resource) for flat in (pairs, wanted)]
+        prefixes = [f"{schema.prefix(disk.flags(row['home']))}/".encode()] if resource == "*.*" else _prefixes(row, resource)
         for key, value in (entry for prefix in prefixes for entry in _stored(row, prefix)):
-            with suppress(ValueError):  # a malformed prefix, which the API server logs
-                if configuration.unread({_writer(value)}, readers[0]):
-                    yield key.decode(), not configuration.unread({_writer(value)}, readers[1])
             if time.monotonic() > deadline:
-                return
+                raise TimeoutError
+            if not has_key(pairs, resource, value):
+                yield key.decode(), value
+
+
+def has_key(pairs: configuration.Pairs, resource: str, value: bytes) -> bool:
+    """Tell whether a configuration has the provider that a stored value names. For ``*.*``, that of any resource counts."""
+    readers = [configuration.PLAIN, *(pair for own in pairs.values() for pair in own)]
+    with suppress(ValueError):  # a malformed prefix names none
+        return not configuration.unread(
+            {_writer(value)}, readers if resource == "*.*" else configuration.read_with(pairs, resource)
+        )
+    return False
+
+
+def keys(row: Row, resource: str) -> Iterator[str]:
+    """Yield the keys in etcd of all objects of a resource."""
+    return (key.decode() for prefix in _prefixes(row, resource) for key, _ in _stored(row, prefix))
+
+
+def locate(row: Row, key: str, resources: Iterable[str]) -> tuple[str, str] | None:
+    """Return the first of some resources to which a key in etcd belongs, and the object's place (namespace/name, or name)."""
+    for resource in resources:
+        for prefix in map(bytes.decode, _prefixes(row, resource)):
+            if key.startswith(prefix):
+                return resource, key.removeprefix(prefix)
+    return None
+
+
+def object_path(collection: str, place: str) -> str:
+    root, _, plural = collection.rpartition("/")
+    namespace, _, name = (urllib.parse.quote(part, safe="") for part in place.rpartition("/"))
+    return f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{name}"
 
 
 def values(row: Row, resource: Resource, namespace: str, access: etcdctl.Access, revision: int) -> Iterator[tuple[str, bytes]]:
@@ -302,9 +327,7 @@ def request(row: Row, path: str, session: https.Session, **words: Any) -> https.
 
 def put_back(row: Row, collection: str, place: str, session: https.Session) -> None:
     """Write an object back unchanged. The API server stores it anew if its key or its storage version is outdated."""
-    root, _, plural = collection.rpartition("/")
-    namespace, _, name = place.rpartition("/")
-    path = f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{urllib.parse.quote(name, safe='')}"
+    path, plural = object_path(collection, place), collection.rpartition("/")[2]
     for _ in range(5):
         answer = request(row, path, session)
         if answer["status"] == 404:  # removed meanwhile

@@ -145,7 +145,9 @@ def reader(access: Access) -> run.Account:
     return run.Account(run.NOBODY.user if key.st_gid and not key.st_uid else key.st_uid, key.st_gid)
 
 
-def ask(row: Row, arguments: Sequence[str], access: Access, partly: bool = False, timeout_s: float = TIMEOUT_S) -> str:
+def ask(
+    row: Row, arguments: Sequence[str], access: Access, partly: bool = False, timeout_s: float = TIMEOUT_S, stdin: str = ""
+) -> str:
     """
     Run etcdctl and return what it prints.
 
@@ -158,7 +160,7 @@ def ask(row: Row, arguments: Sequence[str], access: Access, partly: bool = False
     _expect_one(servers(access))
     command = [program, f"--dial-timeout={TIMEOUT_S}s", f"--command-timeout={timeout_s}s", *arguments]
     try:
-        answer = run.program(command, access, timeout_s=timeout_s + 3 * TIMEOUT_S, account=reader(access))
+        answer = run.program(command, access, timeout_s=timeout_s + 3 * TIMEOUT_S, account=reader(access), told=stdin)
     except run.Failed as exc:
         raise FormulaError(f"{program}: {exc.reason}") from exc
     if answer.returncode and not (partly and answer.stdout.strip()):

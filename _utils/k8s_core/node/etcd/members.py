@@ -6,13 +6,13 @@ The members of a managed etcd, as etcd itself lists them, and how a member witho
 
 import os
 import time
-from collections.abc import Callable, Collection
+from collections.abc import Callable, Collection, Mapping
 from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import bootstrap, messages
+from k8s_core.model import bootstrap, causes, messages
 from k8s_core.model.config import components
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
@@ -40,6 +40,8 @@ class Faults(NamedTuple):
 
     persistent: list[str]  # somebody must act: members that are not declared, do not vote, or hold other data
     transient: list[str]  # may pass by itself: members that do not answer
+    needs: Mapping[str, str] = {}  # by fault, the service whose failure would explain it; see ``causes``
+    unknown: str = ""  # why their data could not be compared
 
 
 def problems(row: Row, timeout_s: float = 0, scan: bool = True) -> Faults:
@@ -61,18 +63,21 @@ def problems(row: Row, timeout_s: float = 0, scan: bool = True) -> Faults:
         time.sleep(1)
 
 
-def external_problems(row: Row) -> list[str]:
-    """Return a sentence, as a list, if the servers of an external etcd that the live API server asks are of several clusters."""
+def external_problems(row: Row) -> Faults:
+    """The only fault is that the servers of an external etcd, which the live API server asks, are of several clusters."""
     try:
         access = etcdctl.environment(row)
     except CommandExecutionError as exc:
         log_ignored(exc)
-        return []  # no API server is live, which other checks report
+        return Faults([], [])  # no API server is live, which other checks report
     urls = etcdctl.servers(access)
     reachable = [url for url in urls if len(urls) > 1 and etcdctl.reach(url)["state"] == State.ANSWERS]
-    statuses = survey.statuses(row, access, reachable) if len(reachable) > 1 else {}
+    if len(reachable) < 2:
+        return Faults([], [])
+    statuses = survey.statuses(row, access, reachable)
     asked: Answers = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
-    return membership.data_faults({"members": None, "asked": asked})
+    silent = ", ".join(url for url in reachable if url not in statuses)
+    return Faults(membership.data_faults({"members": None, "asked": asked}), [], {}, silent and f"no status from {silent}")
 
 
 def status(name: str = "etcd") -> dict[str, Any]:
@@ -374,7 +379,9 @@ def _first_start(row: Row, cluster: Survey | None) -> FirstStart:
 
 def _faults(row: Row, cluster: Survey) -> Faults:
     controllers = _controllers(row)
-    persistent, transient = membership.data_faults(cluster), membership.unwell(controllers, cluster)
+    persistent, unwell = membership.data_faults(cluster), membership.unwell(controllers, cluster)
+    transient, needs = list(unwell), dict.fromkeys(persistent, causes.SAME_DATA)
+    needs |= {fault: causes.at(causes.ETCD, minion) if minion else causes.READS for fault, minion in unwell.items()}
     known = bootstrap.traces(founding.mark(row))
     if cluster["members"] is not None:
         persistent += membership.strangers(controllers, cluster["members"], known)
@@ -382,7 +389,9 @@ def _faults(row: Row, cluster: Survey) -> Faults:
         if not (change.how == "add" and change.member):  # which ``unwell`` reports
             message = f"etcd: {change}. {PENDING}"
             (transient if change.how in ("add", "vote") else persistent).append(message)
-    return Faults(persistent, transient)
+            needs[message] = causes.at(causes.ETCD, change.minion)
+    unhashed = ", ".join(membership.without_hash(cluster["asked"]))
+    return Faults(persistent, transient, needs, unhashed and f"no hash of the data from {unhashed}")
 
 
 def _controllers(row: Row) -> dict[str, str]:

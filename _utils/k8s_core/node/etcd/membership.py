@@ -43,26 +43,33 @@ class LocalData(TypedDict):
     beside: list[str]  # directories with data that nothing names
 
 
-def unwell(controllers: dict[str, str], cluster: Survey) -> list[str]:
+def unwell(controllers: dict[str, str], cluster: Survey) -> dict[str, str | None]:
     """
-    Return a sentence for each member that is not healthy now. This may pass by itself: a member may be restarting.
+    Return a sentence for each member that is not healthy now, with its minion. This may pass by itself, as after a restart.
 
     controllers
         {minion: address} of all that the pillar declares.
     """
     if cluster["members"] is None:
         reasons = "; ".join(f"{url}: {answer['said']}" for url, answer in cluster["asked"].items() if answer["said"])
-        return [f"etcd: no member returns the list of members ({reasons or 'no answer'})."]
-    errors = []
+        return {f"etcd: no member returns the list of members ({reasons or 'no answer'}).": None}
+    errors = {}
     for member in cluster["members"]:
         who, answer = _who(member, controllers), transition.heard_of(member, cluster["asked"])
+        minion = _controller(member, controllers)
         if member["started"] and answer is not None and not answer.get("healthy"):
-            errors.append(f"etcd: member {member['id']} of {who} is not healthy: {answer['said'] or answer['state']}.")
-        elif not member["started"] and _controller(member, controllers):
-            errors.append(
-                f"etcd: member {member['id']} of {who} was added and has not started yet. Apply kubernetes_controller there."
-            )
-    return errors + _not_compared(cluster["asked"])
+            errors[f"etcd: member {member['id']} of {who} is not healthy: {answer['said'] or answer['state']}."] = minion
+        elif not member["started"] and minion:
+            error = f"etcd: member {member['id']} of {who} was added and has not started yet. Apply kubernetes_controller there."
+            errors[error] = minion
+    return errors | dict.fromkeys(_not_compared(cluster["asked"]))
+
+
+def without_hash(asked: Answers) -> list[str]:
+    """Return the URLs of the healthy members that were asked for a hash and gave none, unless a compaction is the reason."""
+    if any(answer.get("compacted") for answer in asked.values()):
+        return []
+    return [url for url, answer in asked.items() if answer.get("healthy") and "hash" in answer and not answer["hash"]]
 
 
 def strangers(controllers: dict[str, str], members: list[Member], known: transition.Known) -> list[str]:

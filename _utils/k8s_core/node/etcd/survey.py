@@ -15,6 +15,7 @@ from k8s_core.model.etcd.types import Answer, Answers, Look, Member, Position, S
 from k8s_core.node.etcd import etcdctl, membership
 from k8s_core.node.etcd.etcdctl import Access
 
+HASH_S = 30  # a member reads all its data for a hash
 LOOKS = 3  # at data that could not be compared at once
 COMPACTION = "compact_rev_key"  # API servers write the revision there before they compact (k8s.io/apiserver, etcd3/compact.go)
 
@@ -205,7 +206,7 @@ def _former_compaction(row: Row, access: Access) -> int:
 
 
 def _hashes(row: Row, access: Access, urls: list[str], revision: int) -> dict[str, dict[str, int]]:
-    entries = _query(row, access, urls, "endpoint", "hashkv", f"--rev={revision}") if urls else []
+    entries = _query(row, access, urls, "endpoint", "hashkv", f"--rev={revision}", timeout_s=HASH_S) if urls else []
     return {entry["Endpoint"]: entry["HashKV"] for entry in entries}
 
 
@@ -220,9 +221,11 @@ def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
     return False  # it had no time for so many keys
 
 
-def _query(row: Row, access: Access, urls: list[str], *arguments: str) -> list[dict[str, Any]]:
+def _query(
+    row: Row, access: Access, urls: list[str], *arguments: str, timeout_s: float = etcdctl.TIMEOUT_S
+) -> list[dict[str, Any]]:
     """Return what etcdctl tells of several endpoints, those left out that do not answer."""
     with suppress(CommandExecutionError, ValueError):
-        output = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True)
+        output = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True, timeout_s=timeout_s)
         return json.loads(output) or []
     return []

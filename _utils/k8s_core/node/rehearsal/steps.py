@@ -17,7 +17,7 @@ from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
 from k8s_core.model.status import same_data
 from k8s_core.node.component import endpoint, gate, identity, process
-from k8s_core.node.diagnosis import cluster
+from k8s_core.node.diagnosis import storage
 from k8s_core.node.encryption import stored
 from k8s_core.node.etcd import etcdctl, quota, snapshot
 from k8s_core.node.etcd.etcdctl import Access
@@ -84,9 +84,9 @@ def _fails_as_live(components: Components, name: str) -> str:
     live = _taking_part(components, [])
     if name not in live or not endpoint.serves(components[name]):  # then the change may be meant to repair it
         return ""
-    if name == API and (findings := cluster.findings(components[API], [cluster.unreadable_object])) and findings[0].subject:
+    if name == API and (finding := storage.unreadable_object(components[API])):
         first = min([components[API]["minion"], *components[API]["neighbours"]])  # the same text on all controllers
-        return findings[0].explain(first, "The live API server has the same fault")
+        return finding.explain(first, "The live API server has the same fault")
     needed = {other: live[other] for other in live if other == name or other not in API_CLIENTS and name != "etcd"}
     with suppress(CommandExecutionError):
         try:

@@ -12,6 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.model.causes import OF_EXTENSIONS
 from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import API
 from k8s_core.model.status import BootStatus
@@ -65,10 +66,13 @@ def _kernel(release: str) -> tuple[str, list[list[int]]]:
 
 
 def problems(config: NodeConfig) -> list[str]:
-    """Return what the health check finds. A scheduled task that is overdue does not keep a node from returning."""
-    answers = health.answers(config, scan_s=math.inf)
+    """Return what the health check finds or could not tell. Overdue tasks and broken extensions keep no node from returning."""
     return [
-        f"{name}: {answer.message}" for name, answer in answers.items() if not answer.ok and not name.startswith(scheduled.PREFIX)
+        f"{name}: {answer.message}"
+        for name, answer in health.answers(config, scan_s=math.inf).items()
+        if not answer.ok
+        and not name.startswith(scheduled.PREFIX)
+        and not (answer.finding and answer.finding.cause in OF_EXTENSIONS)
     ]
 
 
