@@ -145,6 +145,33 @@ def test_no_secret_leaves(site, runner, tmp_path):
     assert members["journals/controller-1/etcd.log"].count("cannot parse") == len(values)
 
 
+@pytest.mark.parametrize(
+    "declared",
+    [
+        *(
+            {"backups": {"command": command}}
+            for command in (
+                "upload -u me:horsefly",
+                "sshpass -p horsefly scp $1 a:",
+                "db -phorsefly",
+                "echo horsefly|tool",
+                "A=horsefly b",
+            )
+        ),
+        {"unit": {"Service": {"ExecStartPre": "/bin/login horsefly"}}},
+        {"unit": {"Service": {"Environment": "HTTPS_PROXY=http://me:horsefly@proxy:3128"}}},
+        *(
+            {"apiserver": {"files": {"a": {"text": text}}}}
+            for text in ("horsefly,alice,1", "auth = 'horsefly'", "password: horsefly", "machine a password horsefly")
+        ),
+    ],
+)
+def test_password_of_letters_is_masked(defaults, declared):
+    assert (
+        masking.redact("upload: horsefly was refused", masking.secrets(declared, defaults, {})) == "upload: (masked) was refused"
+    )
+
+
 def test_defaults_are_not_masked(defaults, resolve):
     config = resolve(node=None)
     assert masking.redact(masking.mask(config, defaults), []) == config

@@ -53,6 +53,15 @@ PRIVATE_KEY = re.compile(
     r"|LS0tLS1CRUdJTiB(?:QUklWQVRF|SU0EgUFJJVkFUR|FQyBQUklWQVRF|PUEVOU1NI|FTkNSWVBURUQg)"
     r"|(?<![A-Za-z0-9+/])(?:MII..[AQgw]IBA[A-D]|MI[GH].AgE[AB]|M[A-H].CAQ[A-H])[A-Za-z0-9+/]{40}"
 )
+COMMAND = r"command|args|Exec\w+"  # keys of the pillar whose values are command lines
+POSITIONS = [
+    re.compile(pattern)
+    for pattern in (
+        r"[=:,\"'] ?(?<![:,] )([^\s\"',;:=@&?/]+)(?=[\s\"',;@&]|$)",
+        r"(?m)^([^\s,]+),",
+        rf"(?i)(?:{SENSITIVE})\w{{0,20}}\W{{1,4}}([^\s\"',;]+)",
+    )
+]
 SHORTEST = 6  # a shorter value would match all over a text, and so give itself away
 
 
@@ -83,7 +92,9 @@ def secrets(declared: Any, defaults: Mapping[str, Any], pillar: Mapping[str, Any
         is_public = path[-1].endswith((".crt", ".pub", "cluster.json")) and "PRIVATE KEY" not in text
         if (is_referenced and not is_public) or re.search(SENSITIVE, path[-1], re.I):
             values.append(text)
-    parts = {part for value in values for part in _parts(value) if len(part) >= SHORTEST and part not in public}
+    candidates = [part for value in values for part in _parts(value)]
+    candidates += [word for path, text in _leaves(declared) if shown.get(path) != text for word in _arguments(path, text)]
+    parts = {part for part in candidates if len(part) >= SHORTEST and part not in public}
     return sorted({form for part in parts for form in (part, *_encodings(part))}, key=len, reverse=True)
 
 
@@ -144,6 +155,21 @@ def _parts(value: str) -> Iterator[str]:
     words = re.split(r"[\s\"',;:=@&?]+", value)
     words += [segment for word in words if word.startswith("//") for segment in word.split("/")]  # of a URL
     yield from (word for word in words if len(word) >= 16 or (len(word) >= 8 and re.search(r"\d", word)))
+
+
+def _arguments(path: tuple[str, ...], value: str) -> Iterator[str]:
+    """
+    Yield the words of a hidden value that may be a password by their position, however plain they look.
+
+    In a command, that is every word but the program and the names of options. Elsewhere, it is what is quoted, assigned, part of
+    a list or of credentials, or follows a sensitive name.
+    """
+    if any(re.fullmatch(COMMAND, key) for key in path):
+        arguments = value if path[-1].isdigit() else value.strip().partition(" ")[2]
+        words = re.split(r"[\s\"'`,;:=@&?|<>()]+", arguments)
+        yield from (word[2:] if word.startswith("-") else word for word in words if not word.startswith("--"))
+    for pattern in POSITIONS:
+        yield from pattern.findall(value)
 
 
 def _encodings(text: str) -> Iterator[str]:
