@@ -823,7 +823,7 @@ def kubeconfig(
     days
         Validity in days (1 to 30, default 1). The certificate cannot be revoked.
     path
-        Output file (default: ``kubeconfigs/USER`` in ``rollout:record_dir``).
+        Output file (default: ``kubernetes_controller/[CLUSTER/]kubeconfigs/USER`` in the salt-master's ``cachedir``).
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 

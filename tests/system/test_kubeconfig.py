@@ -2,7 +2,7 @@
 
 import json
 
-PATH = "/var/log/kubernetes_controller/kubeconfigs/alice"
+PATH = "/var/cache/salt/master/kubernetes_controller/kubeconfigs/alice"
 
 
 def record_of(cluster, *arguments):

@@ -41,7 +41,7 @@ def test_kubeconfig_and_record(pki, runner, minions, tmp_path, capsys, monkeypat
     monkeypatch.setenv("SUDO_USER", "carol")
     minions.jobs.clear()
     record = runner.kubeconfig("alice@example.com", groups="developers,On call,developers", days=7)
-    path, certificate = tmp_path / "records/kubeconfigs/alice@example.com", certificate_of(record)
+    path, certificate = tmp_path / "cache/kubernetes_controller/kubeconfigs/alice@example.com", certificate_of(record)
     assert (record["retcode"], minions.jobs, stat.S_IMODE(path.stat().st_mode)) == (0, [], 0o600)
     assert [part.value for part in certificate.subject] == ["developers", "On call", "alice@example.com"]
     assert is_signed_by(record, pki, "kubernetes-ca")
@@ -74,12 +74,16 @@ def test_kubeconfig_and_record(pki, runner, minions, tmp_path, capsys, monkeypat
 def test_refused_names(runner, tmp_path, user, groups):
     record = runner.kubeconfig(user, groups=groups)
     assert (record["retcode"], record["failures"][0]["said"].partition(":")[0]) == (1, "groups" if groups else "user")
-    assert not (tmp_path / "records/kubeconfigs").exists()
+    assert not (tmp_path / "cache/kubernetes_controller/kubeconfigs").exists()
 
 
 def test_test_run_writes_nothing(pki, runner, tmp_path):
     record = runner.kubeconfig("alice", test=True)
-    assert (record["retcode"], "kubeconfig" in record, (tmp_path / "records/kubeconfigs").exists()) == (0, False, False)
+    assert (record["retcode"], "kubeconfig" in record, (tmp_path / "cache/kubernetes_controller/kubeconfigs").exists()) == (
+        0,
+        False,
+        False,
+    )
 
 
 def test_replaces_only_its_own_file(pki, runner, tmp_path):

@@ -37,7 +37,7 @@ class WriteKubeconfig(Step):
 
     def execute(self, run: Run) -> Result:
         config, user = run.config, self.user
-        path = run.request.path or f"{run.declaration.record_dir(run.request.cluster)}/kubeconfigs/{user.name}"
+        path = run.request.path or _default_path(run, user.name)
         if os.path.lexists(path) and not _is_replaceable(path, config["cluster"]["name"], user.name):
             raise FormulaError(
                 f"{path} exists, and is not a kubeconfig that this command wrote for {user.name}. Use another path=."
@@ -64,6 +64,11 @@ class WriteKubeconfig(Step):
         return Result(
             message, run.changed, {path: "written"}, warnings, summary=f"{message}\n{advice}", fields={"kubeconfig": issued}
         )
+
+
+def _default_path(run: Run, user: str) -> str:
+    """The file has a private key. Log collectors read the directory of records, and backups keep that of the PKI."""
+    return os.path.join(run.declaration.opts["cachedir"], schema.PILLAR, run.request.cluster or "", "kubeconfigs", user)
 
 
 def _name_errors(config: Config, user: User) -> Iterator[str]:
