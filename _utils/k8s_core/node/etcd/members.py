@@ -76,7 +76,7 @@ def external_problems(row: Row) -> Faults:
         return Faults([], [])
     statuses = survey.statuses(row, access, reachable)
     asked: Answers = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
-    silent = ", ".join(url for url in reachable if url not in statuses)
+    silent = ", ".join(url for url in reachable if url not in statuses and not _denies_status(row, etcdctl.at(access, url)))
     return Faults(membership.data_faults({"members": None, "asked": asked}), [], {}, silent and f"no status from {silent}")
 
 
@@ -392,6 +392,15 @@ def _faults(row: Row, cluster: Survey) -> Faults:
             needs[message] = causes.at(causes.ETCD, change.minion)
     unhashed = ", ".join(membership.without_hash(cluster["asked"]))
     return Faults(persistent, transient, needs, unhashed and f"no hash of the data from {unhashed}")
+
+
+def _denies_status(row: Row, access: etcdctl.Access) -> bool:
+    """The owner of an external etcd need not grant that. Then the check does not apply."""
+    try:
+        etcdctl.status(row, access)
+    except (CommandExecutionError, KeyError, ValueError) as exc:
+        return isinstance(exc, etcdctl.PermissionDenied)
+    return False
 
 
 def _controllers(row: Row) -> dict[str, str]:
