@@ -90,6 +90,11 @@ def test_a_member_is_stopped_only_if_a_quorum_was_seen_without_it(has_leader, ex
     assert shown(causes.with_quorum(findings(c1=[symptom]), has_leader, 3)) == expected
 
 
+def test_a_member_that_leads_itself_is_no_part_of_that_quorum():
+    entries = findings(c1=[Cause.NO_QUORUM], c3=[Cause.MEMBER_DIVERGED])
+    assert "MemberCutOff c1" not in shown(causes.with_quorum(entries, {"c1": False, "c2": True, "c3": True}, 3))
+
+
 def test_finding_of_a_node_with_an_older_formula():
     assert Finding.load(["Stopped", "a", "b"]) == Finding(Cause.STOPPED, "a", "b")
     assert Finding.load(["Stopped", "a", "b", API, [ETCD]]) == Finding(Cause.STOPPED, "a", "b", API, (ETCD,))

@@ -275,9 +275,10 @@ def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str
     ``has_leader`` has the nodes whose voting member answered, and ``size`` is the number of controllers. Stopping a member is
     advised only if most controllers were seen to have a leader without it.
     """
-    followers = sum(has_leader.values())
-    if not followers:
+    if not any(has_leader.values()):
         return [*findings, *((node, Finding(Cause.NO_QUORUM)) for node in has_leader)]
+    apart = {node for node, finding in findings if finding.cause in BROKEN_MEMBER}  # it may lead a cluster of its own
+    followers = sum(has_leader[node] for node in has_leader.keys() - apart)
     isolated = Finding(Cause.NOT_READY, "etcd knows no leader, although another member does.", ETCD, ETCD)
     verdict = Finding(Cause.MEMBER_CUT_OFF) if followers > size / 2 else isolated
 
