@@ -78,3 +78,13 @@ def test_other_causes_are_named_and_refuse_nothing(controller):
     for text in ("elsewhere: metrics.example.com/v1.", "webhooks: gadgets.example.com.", "either: podtemplates."):
         assert text in output
     assert f"v{NEW}" in controller.kubectl("get", "--raw", "/version").stdout
+
+
+def test_downgrade_names_the_kinds_that_it_leaves_behind(controller):
+    controller.nodes[0].exec(["bash", "-euc", f"{stored.ACCESS}$etcdctl del /registry/podtemplates/default/damaged"])
+    migration = {"apiVersion": "storagemigration.k8s.io/v1", "kind": "StorageVersionMigration", "metadata": {"name": "new"}}
+    controller.kubectl("create", "-f", "-", input=json.dumps({**migration, "spec": {"resource": {"resource": "configmaps"}}}))
+    controller.pillar({"release": OLD, "rollout": {"ignore": ["downgrade", "plain-mirror"]}})
+    output = controller.orchestrate(sls=["k8s_rollout.deploy"]).stdout
+    assert f"{OLD} does not serve storageversionmigrations.storagemigration.k8s.io" in output
+    assert f"v{OLD}" in controller.kubectl("get", "--raw", "/version").stdout

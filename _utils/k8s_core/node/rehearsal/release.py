@@ -10,6 +10,7 @@ from k8s_core.model.config.rows import Row
 from k8s_core.model.resources import Resource
 from k8s_core.node.component import endpoint
 from k8s_core.node.generation import disk
+from k8s_core.node.rehearsal import sandbox
 from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.node.rehearsal.inventory import Refused, Server
 from k8s_core.system import https
@@ -41,7 +42,7 @@ def read_all(api: Row, live: Row, revision: int, deadline: float) -> list[str]:
             served, unchecked[AGGREGATED] = new.inventory()
         except Refused as exc:
             raise Failed(api["name"], f"{release} cannot list its resources: {exc}") from exc
-        for resource in served:
+        for resource in sorted(served, key=lambda resource: resource.plural == "events"):  # many, and they expire
             if reason := _check(resource, new, old, deadline):
                 unchecked[reason].append(resource.name)
         try:
@@ -83,8 +84,8 @@ def _check(resource: Resource, new: Server, old: Server | None, deadline: float)
         return f"they cannot be read, and {NO_LIVE}"
     try:
         present = next((other for other in old.inventory().resources if other.name == resource.name), None)
-        if present:
-            _read(old, present, float("inf"))
+        if present and not _read(old, present, deadline + sandbox.SPARE_S / 2):
+            return f"they cannot be read, and {NO_TIME}"
     except Refused as exc:
         log_ignored(exc)
         return UNREADABLE
