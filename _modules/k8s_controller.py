@@ -32,6 +32,7 @@ def survey(
     compare: dict[str, Any] | None = None,
     test: bool = True,
     wait: bool = False,
+    pending: bool = False,
 ) -> NodeStatus:
     """
     Return what this controller finds in its present pillar, what it runs, and what a rollout would have to do here.
@@ -46,6 +47,8 @@ def survey(
         False: also do what a rollout does where nothing changes, such as removing what interrupted runs left.
     wait
         True: unless ``test``, first let a state run end that is under way here (default False).
+    pending
+        True: also name what a rollout would change here (default False).
 
     CLI Example:
 
@@ -55,7 +58,7 @@ def survey(
     """
     if wait and not test:
         status.wait_for_state_runs()
-    return status.survey(known, lost, compare, test)
+    return status.survey(known, lost, compare, test, pending)
 
 
 def call(

@@ -43,6 +43,7 @@ from k8s_core.model.arguments import (
     Url,
 )
 from k8s_core.model.config import clusters
+from k8s_core.model.operation import Kind
 from k8s_core.model.record import Record
 from k8s_core.model.request import Request, Selection, User, Worker, Workflow
 from k8s_core.system import rendering
@@ -61,6 +62,15 @@ def _task(value: object) -> str:
 
 
 Task = Annotated[str | None, _task]
+
+
+def _operation(value: object) -> str:
+    if value not in list(Kind):
+        raise ValueError(f"one of {', '.join(Kind)}")
+    return str(value)
+
+
+OperationKind = Annotated[str | None, _operation]
 
 
 def _no_test_run(value: object) -> bool:
@@ -620,7 +630,8 @@ def restore(
         file may be encrypted (age) and compressed (gzip, xz, bzip2, zip, tar).
     confirm
         The token that a run without ``confirm`` prints. That run restores nothing: it tests the snapshot on one controller,
-        alongside the running cluster, shows what would be lost, and exits with 0 if the test passes.
+        alongside the running cluster, shows what would be lost, and exits with 0 if the test passes. The token expires after an
+        hour.
     former
         Instead of ``file``: the name of an earlier restore. Brings back the data that it moved aside.
     identity
@@ -754,6 +765,40 @@ def reboot(
     """
     options = request.parse_reboot({"nodes": nodes, "if_required": if_required, "sls": sls, "timeout_s": timeout_s})
     return _run(Workflow.REBOOT, cluster, pillar, test, saltenv, pillarenv, confirm=confirm, reboot=options)
+
+
+@RUNNER.command()
+def abandon(
+    operation: OperationKind = None,
+    confirm: Switch = False,
+    cluster: KnownName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+) -> Record:
+    """
+    Give up an unfinished operation safely (docs/operations.md).
+
+    operation
+        ``restore``, ``eviction``, ``repair``, ``members``, ``reboot``, ``rotation``, ``encryption`` or ``issuer``. Required only
+        if several are unfinished.
+    confirm
+        True: abandon it. Otherwise the command shows what would happen, changes nothing, and exits with 1.
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``. The output and the record are the same, too.
+
+    It starts what the operation has stopped, and deletes no data and no key. An operation whose new keys are in use already can
+    only be finished.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.abandon
+        salt-run k8s_rollout.abandon restore confirm=True
+    """
+    return _run(Workflow.ABANDON, cluster, pillar, test, saltenv, pillarenv, confirm=confirm, operation=operation or "")
 
 
 @RUNNER.command()

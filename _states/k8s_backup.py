@@ -9,8 +9,12 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.master.standalone import Standalone
+from k8s_core.master.step import Plan
 from k8s_core.master.steps import backup
 from k8s_core.master.steps.nodes import Survey
+from k8s_core.master.steps.restore import AdoptKeys, CheckConfirmation
+from k8s_core.master.steps.restore_preview import TrySnapshot, UnpackCertificates
+from k8s_core.master.workflows import restore
 from k8s_core.model.config import clusters
 from k8s_core.model.config.rows import Config, Pki
 from k8s_core.system.loader import __context__, __opts__, __pillar__
@@ -58,7 +62,7 @@ def unpacked(name: str, pki: Pki) -> dict[str, Any]:
             - name: /srv/kubernetes_controller/backups/kubernetes-20261217T201500Z.tar
             - pki: {{ cfg.pki | json }}
     """
-    return STANDALONE.state(name, backup.UnpackCertificates(name, name), {"pki": pki})
+    return STANDALONE.state(name, UnpackCertificates(name, name), {"pki": pki})
 
 
 def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
@@ -79,7 +83,7 @@ def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
             - cfg: {{ cfg | json }}
             - source: {file: /root/etcd.db}
     """
-    return STANDALONE.state(name, backup.TrySnapshot(name, source), cfg)
+    return STANDALONE.state(name, TrySnapshot(name, source), cfg)
 
 
 def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
@@ -101,4 +105,5 @@ def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
             - cfg: {{ cfg | json }}
             - source: {file: /root/etcd.db}
     """
-    return STANDALONE.state(name, backup.RestoreSnapshot(name, source, name), cfg)
+    steps = Plan(name, lambda run: restore.exchange(run, name, [AdoptKeys(name, name)]))
+    return STANDALONE.states(name, [CheckConfirmation(name, name, source, repeatable=True), steps], cfg)

@@ -10,7 +10,9 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.model import restore
 from k8s_core.model.config.rows import Components
+from k8s_core.node.backup import data
 from k8s_core.node.generation import build
 from k8s_core.node.preflight import address, check
 from k8s_core.system.loader import __opts__
@@ -43,6 +45,8 @@ def passed(
             - components: {{ cfg.components | json }}
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
+    if error := restore.refusal(data.last_note(components)):
+        return ret | {"result": False, "comment": error}
     if not __opts__["test"]:
         build.sweep_drafts()
     changing, errors, unknowable = check.compare(components, __opts__["test"])

@@ -21,7 +21,7 @@ The mirror of {{ key }} answers:
       - k8s_binary: The mirror of {{ row.mirror_key }} answers
 {% endfor %}
 
-{% for row in cfg.releases %}
+{% for row in cfg.releases if not pillar.get("kubernetes_controller_keep_releases") %}
 {{ quoted("Old releases are removed from " ~ row.directory) }}:
   k8s_binary.pruned:
     - name: {{ quoted(row.directory) }}

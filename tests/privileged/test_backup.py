@@ -12,7 +12,6 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.backup import restoring
-from k8s_core.master.step import Run, Stopped
 from k8s_core.model.causes import Cause
 from k8s_core.model.config import schedule
 from k8s_core.model.request import Request, Workflow
@@ -234,7 +233,7 @@ def test_the_question_says_what_would_be_lost():
     differing = objects.compared(present, stored, "/registry")
     assert differing == {"lost": {"pods": 1}, "back": {"namespaces": 1}, "former": {"configmaps": 1}, "names": ["pods/a/new"]}
     made = {"name": NAME, "source": {"from": "controller-1"}, "taken": "what it has", "revision": 9, "totalKey": 4}
-    said = restoring.question({**made, "differing": differing}, {"controller-1": "10.8.0.101"})
+    said = restoring.question({**made, "differing": differing}, Request(Workflow.RESTORE), {"controller-1": "10.8.0.101"}, [])
     for part in (
         "1 would be lost (pods 1)",
         "\nLost would be: pods/a/new.\n",
@@ -255,95 +254,18 @@ def test_the_question_names_what_controllers_cannot_make_again():
 @pytest.mark.parametrize(
     ("confirm", "source", "age_s", "state", "said"),
     [
-        (NAME, {"file": "/a b"}, 10, restoring.ASKED, None),
+        (NAME, {"file": "/a b"}, 10, restoring.ASKED, ""),
         ("yes", {"file": "/a b"}, 10, restoring.ASKED, "not what the last run named"),
         (NAME, {"file": "/other"}, 10, restoring.ASKED, "belongs to another source"),
         (NAME, {"file": "/a b"}, 4000, restoring.ASKED, "older than an hour"),
-        (NAME, {"file": "/a b"}, 4000, restoring.BEGUN, None),
+        (NAME, {"file": "/a b"}, 4000, restoring.BEGUN, ""),
     ],
 )
 def test_what_is_confirmed_is_what_was_asked(confirm, source, age_s, state, said):
-    made = {"name": NAME, "source": {"file": "/a b"}, "at": 1000, "state": state}
-    found = restoring.refusal(made, confirm, source, 1000 + age_s)
-    assert found is None if said is None else said in found
-    assert found is None or "salt-run k8s_rollout.restore '/a b'" in found or source["file"] == "/other"
-
-
-@pytest.fixture
-def cluster(node, resolve, tmp_path):
-    """A master with a plan that was asked about, and three controllers that only note what they are told to do."""
-    cfg = resolve({"backups": {"sets": str(tmp_path)}, "pki": {"directory": str(tmp_path)}}, node=None)
-    snapshot = tmp_path / "snapshot.gz"
-    snapshot.touch()
-    plan = {"name": NAME, "source": {"file": "/f"}, "state": restoring.ASKED, "at": time.time(), "revision": 7}
-    (tmp_path / restoring.PLAN).write_text(json.dumps({**plan, "path": str(snapshot)}))
-    done, faults, whole, joins = [], {}, list(cfg["controllers"]), []
-
-    def ask(_, nodes, step, order):
-        done.append((step, nodes))
-        if step in faults:
-            raise CommandExecutionError(faults[step])
-        moment = {"stopped": 100.0, "ready": 112.5} if step == "start" else {}
-        return {one: {"revision": 50, "whole": one in whole, "joins": one in joins, "step": "ready", **moment} for one in nodes}
-
-    node.fake("master.backup.transfer.ask", side_effect=ask)
-    node.fake("master.backup.transfer.deliver", return_value=True)
-
-    def run(stop=False):
-        return restoring.carry_out(Run(Request(Workflow.RESTORE), cfg, None, None, lambda: stop), {"file": "/f"}, NAME)
-
-    return SimpleNamespace(
-        run=run, done=done, faults=faults, whole=whole, steps=lambda: [step for step, _ in done if step != "known"],
-        directory=tmp_path, joins=joins,
-    )  # fmt: skip
-
-
-def test_all_have_stopped_before_one_gets_other_data_and_what_has_ended_is_not_done_again(cluster):
-    made = cluster.run()
-    assert cluster.steps() == ["prepare", "stop", "start"]
-    assert made["away_s"] == 12.5
-    assert made["bump"] > 1_000_000_000
-    assert cluster.run()["state"] == restoring.DONE
-    assert len(cluster.steps()) == 3
-
-
-def test_stop_request_ends_a_restore_before_it_stops_anything(cluster):
-    with pytest.raises(Stopped):
-        cluster.run(stop=True)
-    assert cluster.steps() == ["prepare"]
-    assert cluster.run()["state"] == restoring.DONE
-
-
-def test_a_copy_on_other_machines_is_a_cluster_of_its_own(cluster):
-    """The machines of a drill asked production's members, and joined them."""
-    mark = cluster.directory / "cluster.json"
-    mark.write_text(json.dumps({"state": "founded", "members": {"a": "1f"}, "etcd_cluster": "c", "nodes": {"a": "10.9.9.9"}}))
-    cluster.run()
-    found = json.loads(mark.read_text())
-    assert (found["members"], "etcd_cluster" in found) == ({}, False)
-    assert {"a", *cluster.whole} == {*found["nodes"]}
-
-
-def test_where_one_cannot_stop_all_start_again_with_their_own_data(cluster):
-    cluster.faults["stop"] = "controller-2: no answer"
-    with pytest.raises(CommandExecutionError, match="what had been stopped was started again"):
-        cluster.run()
-    assert cluster.steps() == ["prepare", "stop", "start"]
-    cluster.faults.clear()
-    assert cluster.run()["state"] == restoring.DONE
-
-
-def test_without_a_quorum_of_whole_controllers_the_rollout_starts_them(cluster):
-    del cluster.whole[1:]
-    assert "away_s" not in cluster.run()
-    assert cluster.steps() == ["prepare", "stop", "replace"]
-
-
-def test_where_a_key_of_the_data_is_declared_but_not_live_the_rollout_starts_the_api_servers(cluster):
-    """With the live ones they would never be ready."""
-    cluster.joins.append("controller-1")
-    assert "away_s" in cluster.run()
-    assert dict(cluster.done)["start"] == ["controller-2", "controller-3"]
+    made = {"name": NAME, "source": {"file": "/a b"}, "at": time.time() - age_s, "state": state}
+    error = restoring.refusal(made, Request(Workflow.RESTORE), source, confirm, {})
+    assert (said in error, bool(error)) == (True, bool(said))
+    assert not error or "salt-run k8s_rollout.restore '/a b'" in error or source["file"] == "/other"
 
 
 @pytest.fixture
@@ -408,6 +330,31 @@ def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(node, mem
     assert (kept / "member/snap/db").read_text() == "present"
 
 
+@pytest.mark.parametrize("step", ["ready", "aside", "in"])
+def test_rollback_puts_the_previous_data_back(node, member, step):
+    core, data = node.core, Path(member["settings"]["data-dir"])
+    core["node.backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
+    if step == "in":
+        core["node.backup.data.exchange"](member, NAME)
+    else:
+        core["node.backup.data.move_aside"](member, NAME)
+        core["node.backup.data.note"](member, NAME, step=step)
+    assert core["node.backup.data.is_touched"](member, NAME)
+    for _ in range(2):
+        core["node.backup.data.roll_back"](member, NAME)
+        assert ((data / "member/snap/db").read_text(), core["node.backup.data.is_touched"](member, NAME)) == ("present", False)
+
+
+def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
+    components = rows()
+    node.core["node.backup.data.note"](components["etcd"], NAME, step="ready", open=True)
+    results = [
+        node.state("k8s_preflight.passed", "preflight", components=components, test=testmode),
+        node.state("k8s_component.running", "etcd", component=components["etcd"], test=testmode),
+    ]
+    assert [(result.result, NAME in result.comment) for result in results] == [(False, True)] * 2
+
+
 @pytest.mark.parametrize("serves", [True, False])
 def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, rows, serves):
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
@@ -444,7 +391,7 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
     ):
         node.fake(quiet)
     node.core["node.backup.data.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
-    assert node.core["node.backup.node.start"](components, {"name": NAME, "back": "restored"})["ready"]
+    assert node.core["node.backup.node.start"](components, {"name": NAME})["ready"]
     assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 

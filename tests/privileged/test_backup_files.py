@@ -262,11 +262,11 @@ def empty_pki(resolve, tmp_path):
 
 def test_signed_keys_are_adopted(read, pack, master, empty_pki):
     contents = read(pack(master.members), signers=[master.signer])
-    assert keys.adopt(contents, empty_pki) == 3
-    assert archives.read_directory(empty_pki["directory"]) == master.part.pki
+    keys.require_either(contents, empty_pki)
+    for _ in range(2):
+        assert keys.adopt(contents.pki, empty_pki, contents.label).warnings == []
+        assert archives.read_directory(empty_pki["directory"]).items() >= master.part.pki.items()
     assert signing.own_signer(empty_pki["directory"]) == master.signer
-    assert keys.adopt(read(tar({**PLANTED, "etcd.db.gz": COMPRESSED})), empty_pki) == 0
-    assert archives.read_directory(empty_pki["directory"]) == master.part.pki
 
 
 def test_members_beside_signed_part_are_ignored(read, pack, master):
@@ -289,7 +289,7 @@ def test_forged_keys_are_never_adopted(read, pack, master, new_master, empty_pki
         "other's key": {**other.members, backup.SIGNATURE: json.dumps(claimed).encode()},
         "stripped": {**PLANTED, backup.KEYS: master.members[backup.KEYS]},
     }[case]
-    assert "sign" in refusal(lambda: keys.adopt(read(pack(members), signers=[master.signer]), empty_pki))
+    assert "sign" in refusal(lambda: keys.require_either(read(pack(members), signers=[master.signer]), empty_pki))
     assert not os.listdir(empty_pki["directory"])
     refusal(catalog.unpack, str(tmp_path / "file"), str(tmp_path / "out"), identity.path, master.signer)
     assert not (tmp_path / "out").exists()
@@ -355,7 +355,7 @@ def test_name_means_this_clusters_backup(resolve, identity, tmp_path):
 def test_snapshot_gives_no_keys(read, empty_pki):
     for contents in (None, read(SNAPSHOT)):
         with pytest.raises(FormulaError, match="k8s_rollout.deploy"):
-            keys.adopt(contents, empty_pki)
+            keys.require_either(contents, empty_pki)
     assert not os.listdir(empty_pki["directory"])
 
 

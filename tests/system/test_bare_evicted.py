@@ -129,8 +129,8 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(bare, tmp_path):
         with Watch(bare, [first, last]) as watch:
             stop = "Every controller is stopped and has the new keys: starts"
             status, output = signalled(bare, ["k8s_rollout.evict", taken.name, "confirm=True"], after=stop)
-            assert (status, "API is DOWN" in "".join(output.splitlines()[-2:])) == (1, True)
-            assert [bare.get(node, "/readyz")[0] for node in (first, last)] == [0, 0]
+            assert (status, "STOPPED" in output, "API is DOWN" in output) == (1, True, False)
+            assert [bare.get(node, "/readyz")[0] for node in (first, last)] == [200, 200]
             done = bare.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False, timeout=900)
         print(f"{done.stdout[-6000:]}\nNo API server was ready for {watch.away_s:.1f} s")
         assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]

@@ -37,7 +37,7 @@ def test_reboots_only_where_required(cluster, patches):
     assert cluster.orchestrate(*arguments, "timeout_s=120", "confirm=True", sls=REBOOT).returncode == 0
     assert [node for node, boot_id in boot_ids(cluster).items() if boot_id != before[node]] == ["controller-2"]
     assert cluster.health(tries=1)[0] == 0
-    assert not (cluster.lab.master.root / "var/log/kubernetes_controller/reboot.json").exists()
+    assert "reboot" not in (cluster.lab.master.root / "var/log/kubernetes_controller/operation.json").read_text()
     cluster.wait_for("leaders and endpoints", cluster.settled)
 
 

@@ -3,6 +3,7 @@ A simulated cluster, on which the real workflows run through the real engine, wi
 
 It stands in for the transport. Its nodes do what they are told, and have no restart lock and no quorum check. So the order of
 the steps alone has to be safe, and ``Cluster.violations`` lists where it was not. It proves nothing about real nodes.
+``simulated_data`` has what etcd stores, and what nodes do in backups and restores.
 """
 
 import contextlib
@@ -11,32 +12,38 @@ import functools
 import itertools
 import json
 import shutil
+import time
 from dataclasses import dataclass, field
 from pathlib import Path
 from types import SimpleNamespace
 from typing import NamedTuple
 from unittest import mock
 
+import simulated_data
 import yaml
+from simulated_data import Etcd
 
 from k8s_core import errors
 from k8s_core.master import engine, minion_keys
-from k8s_core.master.backup import making
-from k8s_core.master.step import Plan, Run
+from k8s_core.master.backup import making, transfer
+from k8s_core.master.step import Run
 from k8s_core.master.steps.nodes import Apply
 from k8s_core.master.workflows.catalog import WORKFLOWS
-from k8s_core.model import bootstrap
+from k8s_core.model import bootstrap, restore
+from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import resolve
 from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER
+from k8s_core.model.encryption import configuration
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.types import State
 from k8s_core.model.pki import pem
 from k8s_core.model.request import OVERRIDES, Request, Workflow, with_overrides
 from k8s_core.model.status import file_fingerprint
+from k8s_core.system.pki import fingerprints
 
 DEFAULTS = yaml.safe_load((Path(__file__).parents[2] / "kubernetes_controller/defaults.yaml").read_text())
 BUNDLES = ("kubernetes-ca.crt", "signer-ca.crt", "etcd-ca.crt", "front-proxy-ca.crt", "service-account.pub")  # the first signs
-FORMULA = SimpleNamespace(saltenv="base", matches=lambda digests: True, install=lambda transport, nodes: [])
+FORMULA = SimpleNamespace(saltenv="base", defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: [])
 NO_PODS = {group: {"count": 0, "names": []} for group in ("restart", "wait", "recreate")} | {"until": ""}
 RESPONSES = {  # that do not depend on the node, by function
     "test.ping": True,
@@ -44,13 +51,15 @@ RESPONSES = {  # that do not depend on the node, by function
     "k8s_controller.pods": {"now": "2026-01-01T00:00:00Z", "dependents": NO_PODS},
     "k8s_controller.kubelets": {},
     "k8s_review.listed": {},
+    "k8s_support.collect": {"versions": {}, "journals": {}, "missing": []},
     "k8s_upgrade.usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
     "k8s_upgrade.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
     "k8s_reboot.problems": [],
-    "k8s_reboot.required": True,
     "k8s_reboot.settle": True,
 }
+REAL_TIME, REAL_GMTIME = time.time, time.gmtime
 public_keys = functools.cache(pem.public_keys)
+trusted_keys = functools.cache(lambda text: sorted(fingerprints.of_public_keys(text)))
 
 
 def address(node):
@@ -77,6 +86,14 @@ class Machine:
     responds: bool = True
     boots: int = 0
     on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
+    requires_reboot: bool | None = None  # None: always
+    patches: int = 0  # how often it got an SLS of the operator's
+    data: int | None = None  # the index of the etcd whose data it has
+    damaged: bool = False  # these data
+    note: dict = field(default_factory=dict)  # of the last restore
+    snapshots: dict = field(default_factory=dict)  # by the name of a backup or restore, the writes in them
+    prepared: dict = field(default_factory=dict)  # by the name of a restore, the data that it makes
+    aside: dict = field(default_factory=dict)  # and those that it has moved aside
 
 
 class Refused(Exception):
@@ -88,10 +105,14 @@ class Killed(BaseException):
 
 
 class Interruption(NamedTuple):
-    """After so many steps: ``stop`` as by Ctrl-C, ``kill``, or ``fail``: the next state run fails."""
+    """
+    After so many steps, or at the first step of a class: ``stop`` as by Ctrl-C, ``kill``, ``fail``: the next state run fails,
+    ``silence``: the minion of ``node`` takes no more jobs, or ``crash``: it dies in the middle of the next one.
+    """
 
     kind: str
-    after: int
+    after: int | str
+    node: str = ""
 
 
 @dataclass
@@ -103,14 +124,26 @@ class Trace:
     steps: list = field(default_factory=list)
     results: list = field(default_factory=list)
     outcome: object = None
+    advice: list = field(default_factory=list)
+    runs: list = field(default_factory=list)
+    is_killed: bool = False
 
     def is_due(self, kind):
-        return bool(self.interruption) and self.interruption.kind == kind and len(self.results) >= self.interruption.after
+        if not self.interruption or self.interruption.kind != kind:
+            return False
+        after = self.interruption.after
+        return after in [type(step).__name__ for step in self.steps] if isinstance(after, str) else len(self.results) >= after
 
     def started(self, step):
-        if self.is_due("kill"):
-            raise Killed
         self.steps.append(step)
+        if self.is_due("kill"):
+            self.steps.pop()
+            self.is_killed = True
+            self.runs[0].undo.clear()
+            raise Killed
+
+    def advise(self, warnings):
+        self.advice += warnings
 
     def ended(self, step, result):
         self.results.append(result)
@@ -124,12 +157,19 @@ class Trace:
     def errors(self):
         return [(result.message, result.responses) for result in self.results if not result.passed]
 
+    @property
+    def text(self):
+        """What the operator reads at the end."""
+        texts = [[*result.warnings, result.summary if result.passed else result.message] for result in self.results]
+        return "\n".join(filter(None, [*itertools.chain(*texts), *self.advice]))
+
 
 class Cluster:
     def __init__(self, directory, nodes, pillar=None):
         self.directory = directory
         self.pillar = with_overrides({"release": "1.37.2", "interface": "tap0", "etcd": {"managed": True}}, pillar or {})
-        self.machines, self.members, self.ids = {}, {}, itertools.count(1)  # members: ids by node
+        self.machines, self.etcds, self.ids = {}, [], itertools.count(1)
+        self.lacks_rbac, self.writes_backups, self.backups, self.offset_s = False, False, 0, 0
         self.leader, self.etcd_full, self.rejected = None, False, set()
         self.responses, self.backup_error = dict(RESPONSES), ""
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
@@ -144,38 +184,103 @@ class Cluster:
         self.pillar = with_overrides(self.pillar, pillar)
         self.machines |= {node: Machine() for node in self.nodes if node not in self.machines}
         place = {"controllers": {node: address(node) for node in self.nodes}, "pki": {"directory": str(self.directory)}}
+        place["backups"] = {"sets": str(self.state / "sets")}
         self.config = resolve.resolve(DEFAULTS, with_overrides(self.pillar, place), master_id="master")
 
     def run(self, workflow, interruption=None, **arguments):
         request, trace = Request(Workflow(workflow), **arguments), Trace(interruption, self._read_shares)
-        declaration = SimpleNamespace(formula=FORMULA, record_dir=lambda cluster: str(self.directory))
-        run = Run(request, self.config, declaration, self, lambda: trace.is_due("stop"))
-        plan = Plan("The workflow is planned", lambda _: WORKFLOWS[request.workflow].steps(self.config, request))
-        self.trace, self.rehearsed = trace, {}
+        declaration = SimpleNamespace(
+            formula=FORMULA,
+            opts=self.opts,
+            record_dir=lambda cluster: str(self.state),
+            stored={"kubernetes_controller": self.pillar},
+            declared=lambda *_: self.pillar,
+        )
+        self.state.mkdir(exist_ok=True)
+        run = Run(request, copy.deepcopy(self.config), declaration, self, lambda: trace.is_due("stop"))
+        self.trace, self.rehearsed, self.shares, self.silenced = trace, {}, {}, False
+        self.silent, self.alive = set(), set()
+        trace.runs.append(run)
         keys = {"_list": lambda opts: self.salt_keys, "reject": lambda opts, node: self.rejected.add(node)}
-        with mock.patch.multiple(minion_keys, **keys), mock.patch.object(making, "make", self._back_up), _fast():
+        make = making.make if self.writes_backups and workflow == "backup" else self._back_up
+        with (
+            mock.patch.multiple(minion_keys, **keys),
+            mock.patch.object(making, "make", make),
+            mock.patch.multiple(transfer, fetch=simulated_data.fetch, deliver=simulated_data.deliver),
+            _fast(),
+            self._clock(),
+        ):
             try:
-                trace.outcome = engine.execute([plan], run, trace)
+                with run.cleanup:
+                    trace.outcome = engine.perform(WORKFLOWS[request.workflow].steps, run, trace)
             except Killed:
                 trace.outcome = None
-        assert [message for message, _ in trace.errors if message.startswith("Internal error")] == []
+        assert not (bugs := [message for message, _ in trace.errors if message.startswith("Internal error")]), bugs
         return trace
 
     def copy(self, directory):
         """Return the same cluster, whose master has a copy of the files."""
-        shutil.copytree(self.directory, directory, symlinks=True)
         other = copy.copy(self)
-        for name in ("machines", "members", "rejected", "responses", "exposed", "violations"):
-            setattr(other, name, copy.deepcopy(getattr(self, name)))
         other.directory = directory
+        shutil.copytree(self.directory, directory, symlinks=True)
+        shutil.copytree(self.state, other.state)
+        for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations"):
+            setattr(other, name, copy.deepcopy(getattr(self, name)))
         other.declare()
         return other
+
+    def now(self):
+        return REAL_TIME() + self.offset_s
+
+    def wait(self, seconds):
+        self.offset_s += seconds
+
+    def _clock(self):
+        return mock.patch.multiple(time, time=self.now, sleep=self.wait, gmtime=lambda at=None: REAL_GMTIME(at or self.now()))
+
+    def boot(self, node):
+        """systemd starts whatever is live. etcd ends without data that it can use."""
+        machine = self.machines[node]
+        self.lacks_rbac &= API in machine.running or API not in machine.live  # an API server restores them at its start
+        machine.running = {name for name in machine.live if name != "etcd" or machine.data is not None and not machine.damaged}
 
     # -- what there is
 
     @property
     def salt_keys(self):
         return {"minions": [node for node in self.machines if node not in self.rejected], "minions_rejected": [*self.rejected]}
+
+    @property
+    def state(self):
+        """The master's directory of records, with that of backups in it."""
+        return self.directory.with_name(f"{self.directory.name}-state")
+
+    @property
+    def etcd(self):
+        """The one whose data most controllers run with, or have."""
+
+        def weight(index):
+            holders = [node for node in self.etcds[index].members if self.machines[node].data == index]
+            return self._is_quorate(index), len(holders), index
+
+        return self.etcds[max(range(len(self.etcds)), key=weight)] if self.etcds else Etcd({})
+
+    @property
+    def members(self):
+        """The ids by node."""
+        return self.etcd.members
+
+    @property
+    def serves(self):
+        return any(self.serving(node) for node in self.machines)
+
+    def serving(self, node):
+        return API in self.machines[node].running and self.has_quorum()
+
+    def _is_quorate(self, index, without=()):
+        members = self.etcds[index].members
+        voters = [node for node in members.keys() & self.running("etcd") - {*without} if self.machines[node].data == index]
+        return len(voters) > len(members) // 2
 
     def share(self, node):
         if node not in self.shares:
@@ -186,8 +291,7 @@ class Cluster:
         return {node for node, machine in self.machines.items() if component in machine.running}
 
     def has_quorum(self, without=()):
-        voters = self.members.keys() & self.running("etcd") - {*without}
-        return not self.config["etcd"]["managed"] or len(voters) > len(self.members) // 2
+        return not self.config["etcd"]["managed"] or any(self._is_quorate(index, without) for index in range(len(self.etcds)))
 
     def declared(self, node, overrides=None):
         """Return the generations that a node is to run."""
@@ -230,8 +334,9 @@ class Cluster:
         return {"members": members, "asked": asked}
 
     def _back_up(self, run, resume, prune=True):
-        """The simulated etcd has no data, so no file is written."""
+        """Only `backup` writes a file, and only with ``writes_backups``."""
         nodes, warnings = making.sources(run.config, run.cluster)
+        self.backups += 1
         if self.backup_error:
             raise errors.FormulaError(self.backup_error)
         return making.Backup("/backups/kubernetes.tar", nodes[0], warnings, [])
@@ -254,26 +359,90 @@ class Cluster:
             if change.minion == node:
                 self._change_member(change)
                 if change.how == "add":
+                    self.machines[node].data = self.etcds.index(self.etcd)
                     return
         raise Refused(f"{node} is a member, and has no data")
 
     # -- the transport
 
+    def _begin_job(self, nodes):
+        """Return the nodes that take a job, and the one that dies in it."""
+        if self.trace.is_killed:
+            raise Killed
+        victim = self.trace.interruption and self.trace.interruption.node
+        if self.silenced or victim not in self._responding(nodes):
+            return self._responding(nodes), None
+        self.silenced, takers = self.trace.is_due("silence") or self.trace.is_due("crash"), self._responding(nodes)
+        self.machines[victim].responds = not self.silenced
+        return (takers, victim) if self.trace.is_due("crash") else (self._responding(nodes), None)
+
     def _responding(self, nodes):
         return [node for node in nodes if node in self.salt_keys["minions"] and self.machines[node].responds]
 
     def call(self, nodes, function, *arguments, **keywords):
+        takers, victim = self._begin_job([*nodes])
         handlers = {
             "file.directory_exists": lambda node, path, **_: bool(self.machines[node].live),
             "service.status": lambda node, name, **_: name in self.machines[node].running,
-            "k8s_component.start": lambda node, **_: self.machines[node].running.update(self.machines[node].live) or [],
+            "k8s_component.start": lambda node, **_: self.boot(node) or [],
             "k8s_controller.survey": self._survey,
             "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
-            "k8s_reboot.start": lambda node, **_: self.machines[node].running.update(self.machines[node].live) or True,
+            "k8s_reboot.start": lambda node, **_: self.boot(node) or True,
             "k8s_reboot.begin": self._reboot,
+            "k8s_reboot.required": lambda node, **_: self.machines[node].requires_reboot is not False,
+            "k8s_backup.step": lambda node, what, order, **_: simulated_data.step(self, node, what, order, node == victim),
+            "k8s_controller.diagnose": self._diagnose,
+            "k8s_controller.issuers": lambda node, *_, **__: self._live_settings(node)[0].get("service-account-issuer"),
+            "k8s_encryption.live": self._live_encryption,
+            "k8s_repair.move_data_aside": self._move_data_aside,
+            "k8s_repair.restart_apiserver": lambda node, **_: setattr(self, "lacks_rbac", False) or ["restarted"],
+            "file.is_link": lambda node, path, **_: bool(self.machines[node].live),
             "k8s_controller.report": lambda node, **_: {"kube_system": "uid", "members": self._declared_members()},
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
-        return {node: handlers[function](node, *arguments, **keywords) for node in self._responding(nodes)}
+        responses = {node: handlers[function](node, *arguments, **keywords) for node in takers}
+        return {node: response for node, response in responses.items() if node != victim}
+
+    def _live_settings(self, node):
+        return json.loads(self.machines[node].live[API].settings) if API in self.machines[node].live else [{}, [[], {}]]
+
+    def _live_encryption(self, node, **_):
+        return {"serves": self.serving(node), "providers": configuration.flat(self._live_settings(node)[1][0])}
+
+    def _member_fault(self, node):
+        machine = self.machines[node]
+        if "etcd" not in machine.live or not self.has_quorum(without=[node]):
+            return None
+        if machine.damaged or machine.data is None and node in self.members:
+            return Cause.MEMBER_DAMAGED
+        return Cause.MEMBER_REMOVED if machine.data is not None and self.etcds[machine.data] is not self.etcd else None
+
+    def _diagnose(self, node, *_, **__):
+        machine, fault = self.machines[node], self._member_fault(node)
+        stopped = [name for name in self.declared(node) if name not in machine.running and not (fault and name == "etcd")]
+        findings = [Finding(Cause.STOPPED, f"{name} is stopped.", name, name) for name in stopped]
+        findings += [Finding(cause) for cause in (fault, self.lacks_rbac and self.serving(node) and Cause.RBAC_DEFAULTS) if cause]
+        if self.has_quorum() and self.members.keys() != {*self.nodes}:
+            findings.append(Finding(Cause.STOPPED, "The members are not the declared controllers."))
+        member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
+        return {"findings": findings, "restore": machine.note, **({"etcd": member} if "etcd" in machine.running else {})}
+
+    def _move_data_aside(self, node, **_):
+        if not self._member_fault(node):
+            return "This member is not broken any more."
+        machine = self.machines[node]
+        machine.data, machine.damaged = None, False
+        machine.running.discard("etcd")
+        return ["/var/lib/etcd.before-repair"]
+
+    def keys(self, node):
+        files = self.machines[node].live[API].files if API in self.machines[node].live else {}
+        return {"encryption": {}, "trusted": {name: trusted_keys(files[name]) for name in BUNDLES if name in files}}
+
+    def pending(self, node):
+        live, declared = self.machines[node].live, self.declared(node)
+        flags = {name: [json.loads(generation.settings)[0] for generation in (live[name], declared[name])] for name in live}
+        changes = {name: [flag for flag in old | new if old.get(flag) != new.get(flag)] for name, (old, new) in flags.items()}
+        return {name: ", ".join(f"flag {flag}" for flag in names) for name, names in changes.items() if names}
 
     def _reboot(self, node, boot_id, overrides, **_):
         if down := [other for other in self.nodes if other not in self._responding(self.running(API))]:
@@ -284,12 +453,13 @@ class Cluster:
             machine.running.clear()
         else:
             machine.boots += 1
+            machine.requires_reboot = machine.requires_reboot and False
         return True
 
     def _declared_members(self):
         return {node: member for node, member in self.members.items() if node in self.nodes}
 
-    def _survey(self, node, known=None, lost=(), compare=None, **_):
+    def _survey(self, node, known=None, lost=(), compare=None, pending=False, **_):
         machine, due = self.machines[node], self.due(node)
         live = {name: machine.live[name].release for name in (API, "etcd") if name in machine.live}
         changes = self._member_changes(lost) if known and self.running("etcd") else []
@@ -302,8 +472,10 @@ class Cluster:
             "runs": [name for name in live if name in machine.running],
             "live": live,
             "good": [*live],
-            "data": "etcd" in live,
-            "keys": {"encryption": {}, "trusted": {}},
+            "data": machine.data is not None,
+            "keys": self.keys(node),
+            "restore": dict(machine.note),
+            **({"pending": self.pending(node)} if pending else {}),
             "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
             "due": due,
             "health": {"serving": API in machine.running if API in live else None},
@@ -311,12 +483,16 @@ class Cluster:
 
     def apply(self, nodes, sls, pillar, test):
         state = {"result": True, "changes": {}, "comment": ""}
+        takers, _ = self._begin_job(nodes)
         self.served = self.has_quorum() and bool(self.running(API) & {*self.nodes})
         try:
             if self.trace.is_due("fail") and not self.trace.errors:
                 raise Refused("the injected failure")
             for name in () if test else sls:
-                self._apply(self._responding(nodes), name.partition(".")[2], pillar)
+                if name.startswith("kubernetes_controller"):
+                    self._apply(takers, name.partition(".")[2], pillar)
+                for node in () if name.startswith("kubernetes_controller") else takers:
+                    self.machines[node].patches += 1
         except Refused as exc:
             state |= {"result": False, "comment": str(exc)}
         return {node: {"state": state} if self._responding([node]) else None for node in nodes}
@@ -324,6 +500,10 @@ class Cluster:
     # -- the SLS
 
     def _apply(self, nodes, sls, pillar):
+        if sls == "binaries":
+            return
+        if any(restore.is_open(self.machines[node].note) for node in nodes):
+            raise Refused("a restore is unfinished")
         overrides = pillar.get(OVERRIDES, {})
         rollout = with_overrides(self.config, overrides)["rollout"]
         declared = {node: self.declared(node, overrides) for node in nodes}
@@ -365,13 +545,16 @@ class Cluster:
         changed = [node for node, generation in generations.items() if generation != live[node]]
         if changed:
             self._check_order(component, changed, interrupts=start)
-        if component == "etcd" and not self.members:
-            self.members = {node: f"{next(self.ids):x}" for node in generations}
-            live = generations
-        for node in sorted(generations, key=lambda node: not live[node]):
-            if component == "etcd" and not live[node]:
-                self._join(node, rollout["replace"])
+        if component == "etcd" and generations and not self.etcds:
+            self.etcds.append(Etcd({node: f"{next(self.ids):x}" for node in generations}))
+            for node in generations:
+                self.machines[node].data = 0
+        for node in sorted(generations, key=lambda node: self.machines[node].data is None):
             machine = self.machines[node]
+            if component == "etcd" and start and (machine.damaged or self._member_fault(node) is Cause.MEMBER_REMOVED):
+                raise Refused(f"etcd cannot use its data on {node}")
+            if component == "etcd" and start and machine.data is None:
+                self._join(node, rollout["replace"])
             machine.live[component] = generations[node]
             if start:
                 machine.running.add(component)

@@ -8,7 +8,7 @@ import pytest
 from k8s_core.master.report import status
 from k8s_core.master.step import Report
 from k8s_core.master.steps.status import MoveDataAside
-from k8s_core.master.workflows import repair
+from k8s_core.master.workflows import pending, repair
 from k8s_core.model import causes
 from k8s_core.model.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
 from k8s_core.model.config.schema import API
@@ -147,14 +147,15 @@ def test_screen_without_any_response():
     ],
 )
 def test_repair_touches_nothing(nodes, confirm, outcome):
-    (step,) = repair.repairs(CONFIG, Request(Workflow.REPAIR, confirm=confirm), problems(**nodes))
+    steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, confirm=confirm), problems(**nodes))
+    (step,) = [step for step in steps if step.title != pending.TITLE]
     assert isinstance(step, Report)
     assert step.result.outcome is outcome
 
 
 @pytest.mark.parametrize("cause", causes.BROKEN_MEMBER)
 def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
-    (preview,) = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
+    _, preview = repair.repairs(CONFIG, Request(Workflow.REPAIR), problems(c3=[cause]))
     steps = repair.repairs(CONFIG, Request(Workflow.REPAIR, test=True), problems(c3=[cause]))
     (move,) = [step for step in steps if isinstance(step, MoveDataAside)]
     (warning,) = move.describe(new_run(), ["/var/lib/etcd.before-repair-1"]).warnings
@@ -165,5 +166,5 @@ def test_repair_warns_of_writes_that_only_the_member_has(cause, new_run):
 
 def test_repair_restarts_one_server():
     listed = problems(c1=[Cause.RBAC_DEFAULTS, Cause.DAMAGED_FILES], c2=[Cause.RBAC_DEFAULTS], c3=[Cause.MEMBER_REMOVED])
-    _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
+    _, _, _, *steps = repair.repairs({}, Request(Workflow.REPAIR, test=True), listed)
     assert [(step.node, step.function) for step in steps] == [("c3", "move_data_aside"), ("c2", "restart_apiserver")]

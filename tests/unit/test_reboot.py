@@ -2,6 +2,7 @@
 
 import contextlib
 import json
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -13,6 +14,7 @@ sys.path.append(str(Path(__file__).parent))
 from simulation import Cluster, Interruption
 
 from k8s_core.errors import FormulaError
+from k8s_core.master import operations
 from k8s_core.master.steps import reboot as steps
 from k8s_core.model.request import Reboot
 from k8s_core.model.result import Outcome
@@ -40,8 +42,8 @@ def boots(cluster):
 
 
 def progress(cluster):
-    path = cluster.directory / steps.FILE
-    return json.loads(path.read_text()) if path.exists() else None
+    path = cluster.state / operations.FILE
+    return next((entry["data"] for entry in json.loads(path.read_text())["operations"]), None) if path.exists() else None
 
 
 @pytest.mark.parametrize("kind", ["stop", "kill", "fail"])
@@ -63,7 +65,41 @@ def test_stops_at_a_node_that_does_not_return(cluster):
     assert run(cluster, confirm=False).outcome is Outcome.UNCONFIRMED
     cluster.machines["c2"].responds = True
     trace = run(cluster)
-    assert (trace.results[-1].summary, boots(cluster), cluster.violations) == ("Rebooted c1, c2, c3.", [1, 1, 1], [])
+    assert re.fullmatch(r"An earlier run rebooted c1 \(\S+Z\), c2 \(\S+Z\)\. Rebooted c3\.", trace.results[-1].summary)
+    assert (boots(cluster), cluster.violations) == ([1, 1, 1], [])
+
+
+def abandoned_after_the_first(cluster, options=PATCH):
+    cluster.machines["c2"].on_reboot = "stay"
+    assert run(cluster, options=options).outcome is Outcome.FAILED
+    cluster.machines["c2"].on_reboot = "boot"
+
+
+def test_starts_over_after_a_longer_pause(cluster):
+    abandoned_after_the_first(cluster)
+    cluster.wait(30 * 86400)
+    trace = run(cluster)
+    assert (trace.results[-1].summary, boots(cluster), cluster.machines["c1"].patches) == ("Rebooted c1, c2, c3.", [2, 1, 1], 2)
+    assert "starts over" in trace.text
+
+
+@pytest.mark.parametrize(("required", "expected"), [(True, [2, 1, 1]), (False, [1, 1, 1])])
+def test_asks_finished_nodes_again(cluster, required, expected):
+    options = Reboot(if_required=True, timeout_s=0)
+    abandoned_after_the_first(cluster, options)
+    cluster.machines["c1"].requires_reboot = required
+    assert (run(cluster, options=options).errors, boots(cluster)) == ([], expected)
+
+
+@pytest.mark.parametrize(("age_s", "expected"), [(60, [0, 1, 1]), (30 * 86400, [1, 1, 1])])
+def test_progress_of_release_1_0_0(cluster, age_s, expected):
+    selection = {"nodes": [], "sls": ["site.patches"], "if_required": False}
+    command, path = "salt-run k8s_rollout.reboot sls=site.patches confirm=True", cluster.state / "reboot.json"
+    path.write_text(
+        json.dumps({"command": command, "selection": selection, "nodes": NODES, "boot_ids": {"c1": "x"}, "done": ["c1"]})
+    )
+    cluster.wait(age_s)
+    assert (run(cluster).errors, boots(cluster), path.exists(), progress(cluster)) == ([], expected, False, None)
 
 
 def test_node_that_did_not_reboot_is_started(cluster):
@@ -85,7 +121,7 @@ def test_other_command_starts_over(cluster):
     cluster.machines["c2"].responds = True
     trace = run(cluster, options=Reboot(nodes=("c1",)))
     assert (trace.errors, boots(cluster), progress(cluster)) == ([], [2, 1, 0], None)
-    assert len([warning for result in trace.results for warning in result.warnings if "c2, c3" in warning]) == 1
+    assert len([warning for result in trace.results for warning in result.warnings if "c2, c3 left" in warning]) == 1
 
 
 @pytest.mark.parametrize(("arguments", "summary"), [({"confirm": False}, ""), ({"test": True}, "Would reboot c1, c2, c3.")])

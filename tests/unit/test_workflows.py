@@ -27,16 +27,7 @@ ALIASES = {
     "holders,overlap,client-ca,service-account-key,etcd,turn,neighbours": "confirmed",
     **{address(node): node for node in NODES},
 }
-FAKED = [  # the simulated etcd has no data, and the nodes store no backups
-    backup.CheckConfirmation,
-    backup.ListBackups,
-    backup.ProveBackup,
-    backup.RefreshBackupKeys,
-    backup.RestoreSnapshot,
-    backup.TrySnapshot,
-    backup.UnpackCertificates,
-    backup.WriteBackup,
-]
+FAKED = [backup.ListBackups, backup.ProveBackup, backup.RefreshBackupKeys, backup.WriteBackup]  # no file is written
 DETAILS = {  # the fields that the table shows of a step
     "AdvanceRotation": ["stage"],
     "BackUpFirst": ["required"],
@@ -117,6 +108,8 @@ def test_steps(name, tmp_path, monkeypatch, authorities):
     workflow, case = name.partition(":")[0], CASES[name]
     cluster = prepare(tmp_path / "pki", workflow, case, authorities["etcd"])
     arguments = case.get("arguments", {})
+    if arguments.get("token") is True:
+        arguments = {**arguments, "token": cluster.run(workflow, source=arguments["source"]).text.rpartition("=")[2]}
     trace = cluster.run(workflow, **{**arguments, "reboot": Reboot(**arguments.get("reboot", {}))})
     assert [describe(step, cluster.config) for step in trace.steps] == flat(case["steps"]), trace.errors
     assert trace.outcome is Outcome[case.get("outcome", "ok").upper()], trace.errors

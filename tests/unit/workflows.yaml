@@ -15,7 +15,7 @@ parts:
   - &health health on c1 c2 c3 (repaired)
   - &rollout [*certificates, *rehearsal, *etcd, *apiservers, *clients, *health, WriteKubeconfig]
   - &idle-rollout [*certificates, *rehearsal, *apiservers, *health, WriteKubeconfig]
-  - &trust [AdvanceRotation trust, *rollout]
+  - &trust [Begin, AdvanceRotation trust, *rollout]
   - &sign [AdvanceRotation sign, *rollout]
   - &drop [AdvanceRotation drop, *rollout, AdvanceRotation end]
   - &begin [Survey, health on c1 c2 c3, BackUpFirst required]
@@ -112,7 +112,7 @@ deploy:
     founded: [c1, c2]
     before: *endpoint
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 c3 (replace=c3), BackUpFirst required, KeepCertificates]
+      - [*certificates, Report, rehearsal on c1 c2 c3 (replace=c3), BackUpFirst required, KeepCertificates, Begin]
       - etcd on c3 (replace=c3)
       - [apiserver on c3 (replace=c3), apiserver on c1 (replace=c3), apiserver on c2 (replace=c3), clients on c3 (replace=c3)]
       - [endpoint on c3 (replace=c3 introduced), health on c1 c2 c3 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
@@ -121,14 +121,14 @@ deploy:
     nodes: [c1, c2, c3, c4]
     stopped: {c4: [etcd]}
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 c3 c4 (replace=c3), BackUpFirst, KeepCertificates]
+      - [*certificates, Report, rehearsal on c1 c2 c3 c4 (replace=c3), BackUpFirst, KeepCertificates, Begin]
       - [etcd on c4 (replace=c3), etcd on c3 (replace=c3), apiserver on c3 (replace=c3), apiserver on c1 (replace=c3)]
       - [apiserver on c2 (replace=c3), apiserver on c4 (replace=c3), clients on c3 (replace=c3)]
       - [health on c1 c2 c3 c4 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
   lost controller:
     lost: [c1]
     steps:
-      - [*certificates, Report, Report, rehearsal on c1 c2 c3 (replace=c1), BackUpFirst, KeepCertificates]
+      - [*certificates, Report, Report, rehearsal on c1 c2 c3 (replace=c1), BackUpFirst, KeepCertificates, Begin]
       - members on c2 (replace=c1)
       - [etcd on c1 (replace=c1), apiserver on c1 (replace=c1), apiserver on c2 (replace=c1), apiserver on c3 (replace=c1)]
       - [clients on c1 (replace=c1), health on c1 c2 c3 (replace=c1 repaired), RecordCluster, WriteKubeconfig]
@@ -136,7 +136,7 @@ deploy:
     before: *endpoint
     nodes: [c1, c2]
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates]
+      - [*certificates, Report, rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates, Begin]
       - handover on c3 (vacated=c3)
       - [apiserver on c1 (vacated=c3), apiserver on c2 (vacated=c3), clean on c3 (vacated=c3)]
       - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, WriteKubeconfig]
@@ -145,7 +145,7 @@ deploy:
     silent: [c3]
     stopped: {c3: [etcd, kube-apiserver]}
     steps:
-      - [*certificates, Report, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates]
+      - [*certificates, Report, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates, Begin]
       - [members on c1, apiserver on c1, apiserver on c2]
       - [members on c1 (remove_members), health on c1 c2 (repaired), RecordCluster, WriteKubeconfig]
   workers depend on the leaving controller:
@@ -199,7 +199,7 @@ rotate_ca:
     pillar: *scheduled
     arguments: {authority: etcd}
     steps:
-      - [*begin, AdvanceRotation trust]
+      - [*begin, Begin, AdvanceRotation trust]
       - &refreshing-rollout
         - [*certificates, *rehearsal, RefreshBackupKeys keys_only, *etcd, *apiservers, *clients, *health]
         - [WriteKubeconfig, RefreshBackupKeys]
@@ -220,14 +220,14 @@ rotate_ca:
   resumed:
     earlier: [{authority: etcd, until: sign}]
     arguments: {authority: etcd}
-    steps: [Survey, AdvanceRotation sign, *idle-rollout, *drop]
+    steps: [Report, Survey, Begin, AdvanceRotation sign, *idle-rollout, *drop]
   beyond that stage:
     earlier: [{authority: etcd, until: sign}]
     arguments: {authority: etcd, until: trust}
-    steps: [Survey, Report]
+    steps: [Report, Survey, Report]
   dry run:
     arguments: {authority: all, test: true, ignore_pods: true}
-    steps: [*begin, AdvanceRotation trust, AdvanceRotation sign, AdvanceRotation drop]
+    steps: [*begin, Begin, AdvanceRotation trust, AdvanceRotation sign, AdvanceRotation drop]
   unknown CA:
     arguments: {authority: [etcd, nonsense]}
     outcome: failed
@@ -244,7 +244,7 @@ rotate_ca:
     workers: [w1, w2]
     earlier: [{authority: signer}]
     arguments: {authority: signer}
-    steps: [Survey, AdvanceRotation sign, *idle-rollout, worker on w1, *drop]
+    steps: [Report, Survey, Begin, AdvanceRotation sign, *idle-rollout, worker on w1, *drop]
   workers do not know etcd:
     workers: [w1, w2]
     arguments: {authority: etcd}
@@ -254,7 +254,7 @@ rotate_ca:
     before: *endpoint
     arguments: {authority: [signer, service-account], overlap: false, confirm: true}
     steps:
-      - [Survey, BackUpFirst, ReplaceKeys signer service-account]
+      - [Survey, BackUpFirst, Begin, ReplaceKeys signer service-account]
       - &replacement
         - [IssueCertificates, AwaitCertificates, rehearsal on c1 c2 c3 (ignore=confirmed together)]
         - [switch on c1 c2 c3 (ignore=confirmed together), StartAll, everything on c1 c2 c3 (ignore=confirmed together)]
@@ -265,11 +265,11 @@ rotate_ca:
   without overlap, unconfirmed:
     arguments: {authority: signer, overlap: false}
     outcome: unconfirmed
-    steps: [Report]
+    steps: [Survey, Report]
   without overlap, dry run:
     arguments: {authority: signer, overlap: false, confirm: true, test: true}
     outcome: unconfirmed
-    steps: [Report]
+    steps: [Survey, Report]
   without overlap, other controllers:
     founded: [c1, c2]
     arguments: {authority: all, overlap: false, confirm: true}
@@ -285,7 +285,7 @@ evict:
     nodes: [c1, c2]
     arguments: {evict: c3, confirm: true}
     steps:
-      - [RejectMinion c3, Survey, BackUpFirst, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
+      - [Begin, RejectMinion c3, Survey, BackUpFirst, WithdrawWorker c3, members on c1 (ignore=turn remove_members)]
       - [ReplaceKeys kubernetes signer etcd front-proxy service-account, IssueCertificates, AwaitCertificates]
       - [rehearsal on c1 c2 (ignore=confirmed together), switch on c1 c2 (ignore=confirmed together), StartAll]
       - [everything on c1 c2 (ignore=confirmed together), *certificates, Report]
@@ -296,20 +296,20 @@ evict:
     workers: [w1, w2]
     arguments: {evict: w1, confirm: true}
     steps:
-      - [RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
+      - [Begin, RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
       - [ReplaceKeys kubernetes signer, *replacement, ReportCutOffWorkers w2, ListAccess]
   again:
     workers: [w1]
     earlier: [{evict: w1, confirm: true}]
     arguments: {evict: w1, confirm: true}
     steps:
-      - [RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
+      - [Begin, RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
       - [*idle-rollout, ListAccess]
   unconfirmed:
     nodes: [c1, c2]
     arguments: {evict: c3}
     outcome: unconfirmed
-    steps: [Report]
+    steps: [Survey, Report]
   still declared:
     arguments: {evict: c3, confirm: true}
     outcome: failed
@@ -321,7 +321,7 @@ rotate_issuer:
     responses: {k8s_controller.issuers: ["https://former"]}
     steps:
       - &issuer-trusted
-        - [*certificates, BackUpFirst required, "rehearsal on c1 c2 c3 (issuers=https://former,https://new)"]
+        - [*certificates, BackUpFirst required, Begin, "rehearsal on c1 c2 c3 (issuers=https://former,https://new)"]
         - apiserver alone on c1 (issuers=https://former,https://new)
         - apiserver alone on c2 (issuers=https://former,https://new)
         - apiserver alone on c3 (issuers=https://former,https://new)
@@ -342,7 +342,7 @@ rotate_encryption:
     pillar: {encryption: [{resources: [secrets], providers: [{secretbox: {keys: [new]}}, {identity: {}}]}]}
     responses: &live {k8s_encryption.live: {serves: true, providers: {secrets: [[secretbox, old], [identity, ""]]}}}
     steps:
-      - [Survey, BackUpFirst required, IssueCertificates, AwaitCertificates]
+      - [Survey, BackUpFirst required, Begin, IssueCertificates, AwaitCertificates]
       - ["rehearsal on c1 c2 c3 (keys=old,new)", "apiserver alone on c1 (keys=old,new)"]
       - ["apiserver alone on c2 (keys=old,new)", "apiserver alone on c3 (keys=old,new)"]
       - ["rehearsal on c1 c2 c3 (keys=new,old)", "apiserver alone on c1 (keys=new,old)"]
@@ -446,11 +446,14 @@ drill:
 
 restore:
   unconfirmed:
-    arguments: {source: {file: /backup.tar}}
-    steps: [UnpackCertificates, *certificates, binaries on c1 c2 c3, TrySnapshot]
+    arguments: {source: {from: c1}}
+    steps: [OpenBackup, Survey, binaries on c1 c2 c3 (keep_releases), TrySnapshot]
   confirmed:
-    arguments: {source: {file: /backup.tar}, token: name}
-    steps: [CheckConfirmation, *certificates, RestoreSnapshot, *idle-rollout]
+    arguments: {source: {from: c1}, token: true}  # that of a preview
+    steps:
+      - [CheckConfirmation, Survey, BeginRestore, Begin, AdoptKeys, IssueCertificates, AwaitCertificates, PrepareData]
+      - [StopControlPlane, ExchangeData, StartControlPlane, FinishRestore]
+      - [*certificates, *rehearsal, *apiservers, *health, RecordCluster, WriteKubeconfig]
   no source:
     outcome: failed
     steps: [Report]

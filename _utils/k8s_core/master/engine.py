@@ -13,11 +13,12 @@ import salt.utils.msgpack
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, origin, suppress
-from k8s_core.master import survey
+from k8s_core.master import operations, survey
+from k8s_core.master.backup import restoring
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.lock import run_lock
 from k8s_core.master.report.reporter import Reporter
-from k8s_core.master.step import Plan, Run, Step, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.transport import Transport
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import READ_ONLY, Request
@@ -25,12 +26,14 @@ from k8s_core.model.result import Outcome, Result
 
 Steps = Callable[[Config, Request], Iterable[Step]]
 VALID_PILLAR = "The pillar of kubernetes_controller is valid"
+NO_OPERATION, RESUMED = "No unfinished operation is in the way", "An unfinished operation is resumed"
 
 
 class Observer(Protocol):
     def started(self, step: Step) -> None: ...
     def ended(self, step: Step, result: Result) -> None: ...
     def skipped(self, steps: Iterable[Step]) -> None: ...
+    def advise(self, warnings: Iterable[str]) -> None: ...
 
 
 def run(workflow: Steps, request: Request, declaration: Declaration, reporter: Reporter) -> None:
@@ -64,14 +67,41 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
             reporter.refused(refusal(VALID_PILLAR, str(exc)))
             return
         transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
-        transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested())
         stack.callback(transport.close)
         context = Run(request, config, declaration, transport, stop_requested, reporter.note)
+        transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested(), bool(context.outage))
         stack.enter_context(context.cleanup)
-        outcome = execute([Plan("The workflow is planned", lambda _: workflow(config, request))], context, reporter)
+        outcome = perform(workflow, context, reporter)
         with suppress(CommandExecutionError, OSError):  # the run has ended, and its result is to be shown
             survey.complete_health(context)
         reporter.finish(outcome, context)
+
+
+def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
+    """Execute a workflow unless an unfinished operation refuses it, and keep the record of operations."""
+    is_refused = False
+
+    def admit(_: Run) -> Iterator[Step]:
+        nonlocal is_refused
+        unfinished = [] if run.request.workflow in READ_ONLY else operations.unfinished(run)
+        if error := operations.refusal(run, unfinished):
+            is_refused = True
+            yield refusal(NO_OPERATION, error)
+            return
+        if not run.test:
+            with suppress(OSError):  # what an expired preview has staged
+                restoring.clear(run.config["backups"]["sets"])
+        if text := operations.introduction(run, unfinished):
+            yield Report(RESUMED, Result("See the warning.", warnings=[text]))
+        yield from workflow(run.config, run.request)
+
+    outcome = execute([Plan("The workflow is planned", admit)], run, observer)
+    try:
+        warnings = [] if is_refused else operations.conclude(run, outcome in (Outcome.OK, Outcome.PAUSED))
+    except (CommandExecutionError, OSError) as exc:
+        warnings = [f"Cannot update the record of unfinished operations: {exc}"] * bool(run.operation)
+    observer.advise(warnings)
+    return outcome
 
 
 def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
@@ -80,9 +110,14 @@ def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
     try:
         outcome = _execute_queue(queue, run, observer)
     except BaseException:  # of the observer, which cannot report the undo either
+        if run.outage:
+            run.outage.attempt(run)
         while run.undo:
             run.undo.pop().attempt(run)
         raise
+    if run.outage and outcome is not Outcome.OK:
+        _execute_step(run.outage, run, observer)
+    run.outage = None
     while run.undo and outcome is not Outcome.OK:
         _execute_step(run.undo.pop(), run, observer)
     observer.skipped(queue)
@@ -113,6 +148,8 @@ def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
         result = step.attempt(run)
     except Exception as exc:  # noqa: BLE001 (the run has to end in order, with its record)
         result = Result(_internal_error(exc), Outcome.FAILED)
+    if result.passed and (result.changes or result.affected_nodes):
+        operations.note_step(run, step.title)
     observer.ended(step, result)
     return result
 

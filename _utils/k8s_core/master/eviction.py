@@ -2,7 +2,7 @@
 
 import glob
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 
 from k8s_core.master.pki import rotation, workers
 from k8s_core.model import messages
@@ -28,7 +28,7 @@ LOGINS = (
 )
 
 
-def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool) -> str:
+def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool, evicted: Collection[str] = ()) -> str:
     """
     Return why a machine cannot be evicted now, or "".
 
@@ -36,6 +36,8 @@ def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool
         Whether the master ever handed anything to it.
     controllers, mark
         See ``other_controllers``.
+    evicted
+        Other machines whose eviction is unfinished.
     """
     if minion in controllers:
         return (
@@ -48,7 +50,7 @@ def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool
             f"This master never had a controller {minion!r} (the last rollout had {', '.join(nodes) or 'none'}), and has no "
             "files of such a worker. Correct the name. If you deleted the worker's files: docs/workers.md, 'Remove a worker'."
         )
-    return other_controllers({**mark, "nodes": {node: at for node, at in nodes.items() if node != minion}}, controllers)
+    return other_controllers(mark, controllers, [minion, *evicted])
 
 
 def had(pki: Pki, minion: str) -> tuple[bool, list[str]]:
@@ -104,7 +106,14 @@ def by_hand(cfg: Config, minion: str) -> list[str]:
     return [*found, LOGINS]
 
 
-def other_controllers(mark: Mark, controllers: Mapping[str, str]) -> str:
+def changed_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> list[str]:
+    """Return the controllers that have come, gone or moved since the last rollout, but for those that are ``leaving``."""
+    had = mark.get("nodes") or {}
+    changed = [node for node in dict.fromkeys([*controllers, *had]) if had.get(node) != controllers.get(node)]
+    return [node for node in changed if node not in leaving] if had else []
+
+
+def other_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> str:
     """
     Return why nothing can be exchanged while the declared controllers are others than those of the last rollout, or "".
 
@@ -113,9 +122,7 @@ def other_controllers(mark: Mark, controllers: Mapping[str, str]) -> str:
     controllers
         {minion: address} of all that the pillar declares.
     """
-    had = mark.get("nodes") or {}
-    differing = [node for node in dict.fromkeys([*controllers, *had]) if had.get(node) != controllers.get(node)]
-    if not had or not differing:
+    if not (differing := changed_controllers(mark, controllers, leaving)):
         return ""
     return (
         f"kubernetes_controller:controllers is not as in the last rollout ({', '.join(differing)}). Keys do not change "

@@ -13,6 +13,7 @@ from k8s_core.master.declaration import Declaration
 from k8s_core.master.transport import Transport
 from k8s_core.model.backup import Contents
 from k8s_core.model.config.rows import Config
+from k8s_core.model.operation import Operation
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import ClusterStatus, Health
@@ -36,7 +37,7 @@ class Run:
     config: Config
     declaration: Declaration
     transport: Transport
-    stop_requested: Callable[[], bool] = lambda: False
+    interrupted: Callable[[], bool] = lambda: False  # the operator has asked this run to stop
     say: Callable[[str], None] = lambda text: None  # prints the progress of a long step
     warnings: list[str] = field(default_factory=list)  # for the result of the present step, however it ends
     cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # closed when the run ends
@@ -44,8 +45,15 @@ class Run:
     cluster: ClusterStatus = field(default_factory=ClusterStatus)  # as of the last survey
     health: dict[str, Health] = field(default_factory=dict)  # of the nodes that nothing has changed since they reported it
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
+    outage: "Step | None" = None  # while this run has stopped all API servers: what starts them if it fails
+    operation: Operation | None = None  # that this run has begun or resumed
+    backed_up: bool = False  # it has taken a backup before its changes, or has tried to
     planned_paths: set[str] = field(default_factory=set)  # a test run: the files that the master would have made by now,
     planned_files: dict[str, Any] = field(default_factory=dict)  # and what controllers are told of them
+
+    def stop_requested(self) -> bool:
+        """A request to stop waits until the API servers are started again."""
+        return self.interrupted() and not self.outage
 
     @property
     def test(self) -> bool:

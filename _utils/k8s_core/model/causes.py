@@ -25,6 +25,7 @@ class Cause(str, enum.Enum):
     NO_RESPONSE = "NoResponse"
     NOT_SYNCED = "NotSynced"
     INVALID_PILLAR = "InvalidPillar"
+    UNFINISHED = "OperationUnfinished"
     NO_QUORUM = "NoQuorum"
     MEMBER_DAMAGED = "MemberDamaged"
     MEMBER_REMOVED = "MemberRemoved"
@@ -97,6 +98,7 @@ TABLE = {
         breaks=(ETCD, API),
     ),
     Cause.INVALID_PILLAR: Advice("The pillar is invalid.", RUN + "plan", "A rollout fails"),
+    Cause.UNFINISHED: Advice("", RUN + "status", "An operation is unfinished"),  # each has its own command
     Cause.NO_QUORUM: Advice(
         "etcd has no quorum. Start its members; if most have lost their data, restore.",
         RUN + "deploy",

@@ -1,6 +1,7 @@
 """What the operator asks of the master, and what the master asks of a node."""
 
 import enum
+import shlex
 from collections.abc import Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -55,10 +56,11 @@ class Workflow(str, enum.Enum):
     SUPPORT = "support"
     KUBECONFIG = "kubeconfig"
     EXTRACT = "extract"
+    ABANDON = "abandon"
 
 
 READ_ONLY = (Workflow.BACKUPS, Workflow.STATUS, Workflow.SUPPORT)  # these wait for no other run, and leave no record
-RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT)
+RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON)
 
 
 @dataclass(frozen=True)
@@ -126,6 +128,20 @@ class Request:
     selection: Selection = Selection()
     path: str = ""  # of the file that the command writes
     timeout_s: int = STATUS_S  # for the controllers to report their status
+    operation: str = ""  # the kind that is to be abandoned
+
+    @property
+    def is_preview(self) -> bool:
+        """Whether this only shows what the command would do."""
+        asks = self.workflow in (Workflow.EVICT, Workflow.REPAIR, Workflow.REBOOT, Workflow.ABANDON) or not self.overlap
+        return self.test or (asks and not self.confirm) or (self.workflow is Workflow.RESTORE and not self.token)
+
+
+def command(request: Request, name: str, *words: str, **keywords: object) -> str:
+    """Return a command of ``k8s_rollout`` for the cluster and the environments of a request. Empty keywords are left out."""
+    values = {**keywords, "cluster": request.cluster, "saltenv": request.saltenv, "pillarenv": request.pillarenv}
+    pairs = [f"{key}={shlex.quote(str(value))}" for key, value in values.items() if value not in (None, "")]
+    return " ".join(["salt-run", f"k8s_rollout.{name}", *map(shlex.quote, words), *pairs])
 
 
 @dataclass(frozen=True)
@@ -138,6 +154,7 @@ class Options:
     remove_members: bool = False  # undeclared etcd members are removed even if they respond
     repaired: bool = False  # earlier steps start what does not serve, so a test run cannot judge the health
     together: bool = False  # all controllers stop before any starts
+    keep_releases: bool = False  # binaries are only added
 
     def ignoring(self, check: str) -> "Options":
         """Return these options with one more entry in ``rollout:ignore``."""
@@ -152,6 +169,7 @@ class Options:
             "kubernetes_controller_release": self.remove_members,
             "kubernetes_controller_mended_before": self.repaired,
             "kubernetes_controller_together": self.together,
+            "kubernetes_controller_keep_releases": self.keep_releases,
         }
         return {key: value for key, value in values.items() if value}
 

@@ -11,6 +11,7 @@ from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Finding, Problem
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.pki.pairs import InUse
+from k8s_core.model.restore import Note
 from k8s_core.model.tasks import Task
 
 PROGRESS = "kubernetes_controller/progress"  # the tag of events
@@ -61,6 +62,8 @@ class NodeStatus(TypedDict, total=False):
     due: list[str]  # the components for which a run would find something to do
     converged: bool  # a test run of all else found nothing to do; missing if there was none
     health: Health
+    restore: Note  # of the last restore
+    pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS
 
 
 class EtcdStatus(TypedDict):
@@ -82,6 +85,7 @@ class Diagnosis(TypedDict, total=False):
     notes: dict[str, str]  # the texts of the notes among them
     tasks: dict[str, Task]
     drift: dict[str, str]  # by component, what differs from the pillar
+    restore: Note  # of the last restore
 
 
 class Overview(TypedDict):

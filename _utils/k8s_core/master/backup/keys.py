@@ -2,17 +2,20 @@
 
 import glob
 import os
-import shutil
+from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.pki import material
-from k8s_core.model.backup import Contents
+from k8s_core.master.pki import archive, material
+from k8s_core.model import messages
+from k8s_core.model.backup import Contents, File
 from k8s_core.model.config.certificates import encryption_keys
 from k8s_core.model.config.rows import Pki
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.encryption import configuration
-from k8s_core.model.pki.pairs import InUse
+from k8s_core.model.pki import pem
+from k8s_core.model.pki.pairs import InUse, managed, paths_of
+from k8s_core.model.result import Result
 from k8s_core.system import archives, files
 from k8s_core.system.pki import fingerprints
 
@@ -28,34 +31,65 @@ def require(contents: Contents) -> None:
         raise FormulaError(contents.distrust)
 
 
-def adopt(contents: Contents | None, pki: Pki) -> int:
-    """
-    Give a master that has nothing of a cluster the certificates of a backup. Returns how many files; 0 if it has its own.
-
-    Raises FormulaError if the backup has none either: new keys could not read what is restored.
-    """
+def require_either(contents: Contents | None, pki: Pki) -> None:
+    """Raise FormulaError unless the master or the backup has the cluster's keys: new ones could not read what is restored."""
     if material.begun(pki):
-        return 0
-    root = pki["directory"]
+        return
     if not contents or not contents.pki:
         source = contents.label if contents else "what is to be restored"
         raise FormulaError(
-            f"{root} has no certificates and keys of a cluster, and {source} has "
+            f"{pki['directory']} has no certificates and keys of a cluster, and {source} has "
             "none either. New ones could not read its Secrets. Restore a complete backup, or put the directory back first. To "
             "bootstrap a new cluster instead: salt-run k8s_rollout.deploy"
         )
     require(contents)
-    unpacked = os.path.join(root, ".unpacked")
-    shutil.rmtree(unpacked, ignore_errors=True)
-    try:
-        archives.write_directory(unpacked, contents.pki)
-        for name in sorted(os.listdir(unpacked), reverse=True):  # what tells that a cluster has begun comes last
-            if os.path.isdir(os.path.join(root, name)):
-                shutil.rmtree(os.path.join(root, name))
-            os.rename(os.path.join(unpacked, name), os.path.join(root, name))
-    finally:
-        shutil.rmtree(unpacked, ignore_errors=True)
-    return len(contents.pki)
+
+
+def adopt(members: Mapping[str, File], pki: Pki, label: str) -> Result:
+    """Give a new master the files of a backup. Other files stay, and one that is replaced is archived. It can be repeated."""
+    root, stamp = pki["directory"], archive.now()
+    os.makedirs(root, mode=0o700, exist_ok=True)
+    with archive.locked(root):
+        replaced = _replaced(members, root)
+        kept = [archive.keep(root, os.path.join(root, path), stamp=stamp) for path in replaced]
+        archives.write_directory(root, {path: file for path, file in members.items() if path != ".lock"})
+    warnings = [f"The backup replaced files of this master, which are archived: {', '.join(kept)}."] * bool(kept)
+    message = f"The master had no certificates, and has those of {label}."
+    return Result(message, changes={root: f"{len(members)} files"}, warnings=warnings)
+
+
+def notes(contents: Contents | None, pki: Pki) -> list[str]:
+    """Return what the preview says about the keys of a backup."""
+    if not contents or not contents.pki:
+        return []
+    root = pki["directory"]
+    if not material.begun(pki):
+        replaced = _replaced(contents.pki, root)
+        return [
+            "This master has no keys yet, and would take those of the backup. A machine that was evicted after it was made would "
+            "be trusted again: then use a newer backup.",
+            *[f"These files would be archived and replaced: {messages.some(replaced, 5)}."] * bool(replaced),
+        ]
+    paths = {name: paths_of("", name)["public"].lstrip("/") for name in managed(pki)}
+    theirs = {name: contents.texts[path] for name, path in paths.items() if path in contents.pki}
+    own = {name: files.text(os.path.join(root, paths[name])) for name in theirs}
+    others = [name for name in theirs if pem.public_keys(theirs[name])[:1] != pem.public_keys(own[name])[:1]]
+    return [f"This master keeps its own CAs and keys. The backup has others, which are not used: {', '.join(others)}."] * bool(
+        others
+    )
+
+
+def refuse_older(contents: Contents, pki: Pki, live: fingerprints.Reports) -> None:
+    """Raise FormulaError if a new master would take keys that the controllers have replaced since."""
+    if errors := fingerprints.errors(pki, contents.texts, live):
+        heading = f"{contents.label} does not have the keys that the controllers use, and this master has none. In its pki/:"
+        advice = f"Restore a newer backup, or first get the present keys: {fingerprints.RUNBOOK}. {messages.override('overlap')}"
+        raise FormulaError("\n".join([heading, *errors, advice]))
+
+
+def _replaced(members: Mapping[str, File], root: str) -> list[str]:
+    present = archives.read_directory(root) if os.path.isdir(root) else {}
+    return [path for path, file in members.items() if path in present and present[path].data != file.data]
 
 
 def verify(contents: Contents, pki: Pki, live: fingerprints.Reports | None = None) -> None:
@@ -83,7 +117,8 @@ def refuse_newer(contents: Contents, pki: Pki) -> None:
     """Raise FormulaError if the master would generate an encryption key under a name that a backup has or uses."""
     names = {path.removeprefix("shared/") for path in contents.pki} | {*encryption_keys(contents.facts.get("encryption", []))}
     for name in pki["encryption_keys"] if pki["encryption"]["managed"] else ():
-        if name in names and not os.path.exists(f"{pki['directory']}/shared/{name}"):
+        is_adopted = f"shared/{name}" in contents.pki and not material.begun(pki)
+        if name in names and not is_adopted and not os.path.exists(f"{pki['directory']}/shared/{name}"):
             raise FormulaError(
                 f"{pki['directory']}/shared/{name} is missing, but the cluster of {contents.label} had this key, so none was "
                 f"generated. Put it back first: {fingerprints.RUNBOOK}."

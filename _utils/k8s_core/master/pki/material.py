@@ -5,6 +5,7 @@ Salt's own x509 states do the same, but need about 30 ms for each file, and a cl
 """
 
 import base64
+import contextlib
 import datetime
 import functools
 import glob
@@ -120,6 +121,22 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
                 yield Step(path, "not as declared", functools.partial(files.write, path, text))
 
     return {step.path: Change(step.why, step.done) for step in steps(pki)} if dry_run else _take(pki, steps)
+
+
+@contextlib.contextmanager
+def lend_encryption_keys(pki: Pki, minion: str) -> Iterator[None]:
+    """Hand one controller the declared encryption keys that it lacks, for as long as this lasts. No key is generated."""
+    names = {pki["files"].get(name, name) for name in pki["encryption_keys"]}
+    share = f"{pki['directory']}/hosts/{minion}/{pki['pillar']}"
+    with contextlib.ExitStack() as stack:
+        for row in pki["deliveries"]:
+            directory, name = os.path.split(row["target"])
+            if directory == share and name in names and not os.path.exists(row["target"]):
+                if not (text := _bundle(_source(row), row)):
+                    raise FormulaError(f"{row['sources'][0]} is declared, and does not exist yet. Put it there, or roll it out.")
+                files.write(row["target"], text)
+                stack.callback(os.unlink, row["target"])
+        yield
 
 
 def _take(pki: Pki, steps: Callable[[Pki], Iterator[Step]]) -> dict[str, Change]:

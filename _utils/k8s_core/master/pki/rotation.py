@@ -12,7 +12,7 @@ from typing import Any, Literal, TypedDict, get_args
 
 import yaml
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.pki import archive
 from k8s_core.model import encoding
 from k8s_core.model.config.rows import Pki
@@ -101,6 +101,25 @@ def status(directory: str) -> dict[str, str]:
         except FormulaError as exc:
             descriptions[name] = str(exc)
     return descriptions
+
+
+def marks(directory: str) -> dict[str, dict[str, Any]]:
+    """Return the mark of each rotation that is under way. One that cannot be read is left to the steps, which explain that."""
+    readable = {}
+    for name in _under_way(directory):
+        with suppress(FormulaError):
+            readable[name] = _mark(directory, name)
+    return {name: mark for name, mark in readable.items() if mark}
+
+
+def cancel(pki: Pki, name: str) -> None:
+    """End a rotation that is at ``trust``, and archive its next pair. If this is cut off, the files are as during that step."""
+    paths = paths_of(pki["directory"], name)
+    with archive.locked(pki["directory"]):
+        for path in filter(os.path.exists, (paths["cross"], paths["next_public"], paths["next_key"])):
+            archive.keep(pki["directory"], path)
+            os.unlink(path)
+        os.unlink(paths["mark"])
 
 
 def said(name: str, step: Step) -> str:

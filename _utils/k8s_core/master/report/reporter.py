@@ -23,6 +23,7 @@ from k8s_core.system.pki import expiry
 Printer = Callable[[str], None]
 QUIET_S = 15  # without a line, until one tells what is being waited for
 MAX_LINE_CHARS = 2000
+STOPPING = "the current step finishes, and no other step starts"
 # What a node does in a step whose event has no text, and what the text of an event is about.
 ACTIVITIES = {
     "turn": "acquiring the restart lock",
@@ -107,7 +108,7 @@ class Reporter:
             self._line(f"{step.title}: starts" + (f" on {', '.join(nodes)}" if len(nodes) > 1 else ""), shown=step.changes_nodes)
 
     def ended(self, step: Step, result: Result) -> None:
-        if not step.listed:
+        if not step.listed and result.passed:
             return
         now, part = time.time(), ", ".join(map(part_of, step.sls or ["control plane"])) if isinstance(step, Apply) else step.part
         self._recorder.step(step.title, part, result, self._began, now)
@@ -121,6 +122,11 @@ class Reporter:
     def skipped(self, steps: Iterable[Step]) -> None:
         self.record["not_started"] = [*dict.fromkeys(step.title for step in steps if step.listed)]
 
+    def advise(self, warnings: Iterable[str]) -> None:
+        self.record["warnings"] += [
+            text for text in warnings if all(text not in failure["said"] for failure in self.record["failures"])
+        ]
+
     def progress(self, node: str, event: Mapping[str, Any]) -> None:
         self._recorder.add_nodes([node])
         if self._recorder.progress(node, event, time.time()):
@@ -131,10 +137,10 @@ class Reporter:
     def note(self, text: str) -> None:
         self._line(text)
 
-    def waiting(self, nodes: Sequence[str], activity: str, stopping: bool) -> None:
+    def waiting(self, nodes: Sequence[str], activity: str, stopping: bool, outage: bool = False) -> None:
         if stopping and not self._stopping:
             self._stopping = True
-            self._warn("stopping: the current step finishes, and no other step starts")
+            self._warn(f"stopping: {'the API servers are started first' if outage else STOPPING}")
         elif time.monotonic() - self._spoke > QUIET_S:
             what = f"{activity} on" if activity else "running on"
             self.record["awaits"] = f"{self._step} (since {terminal.time_of_day(self._began)}); {what} {', '.join(nodes)}"

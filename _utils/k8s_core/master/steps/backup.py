@@ -1,24 +1,22 @@
-"""Steps of backups, drills and restores."""
+"""Steps of backups and drills."""
 
 import os
 import tempfile
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 
 from k8s_core.errors import FormulaError, origin
 from k8s_core.master import plan
-from k8s_core.master.backup import catalog, drill, keys, making, part, restoring, signing, transfer
+from k8s_core.master.backup import catalog, drill, making, part, signing, transfer
 from k8s_core.master.pki import material
 from k8s_core.master.report import backups as listing
 from k8s_core.master.step import Run, Step
 from k8s_core.model import backup, messages
-from k8s_core.model.backup import Contents
 from k8s_core.model.encryption import configuration
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import age
 
-UNTOUCHED = "Nothing was stopped, and no data were changed."
 SKIP = "backup"  # in ``rollout:ignore``
 
 
@@ -61,6 +59,7 @@ class BackUpFirst(Step):
     part = "backup"
 
     def attempt(self, run: Run) -> Result:
+        run.backed_up = True
         if SKIP in run.config["rollout"]["ignore"]:
             return Result("No backup is taken, as requested.")
         result = _survive(super().attempt, run)
@@ -180,94 +179,3 @@ class ProveBackup(Step):
 
     def explain(self, error: Exception, run: Run) -> str:
         return f"The backup is NOT proven: {error}"
-
-
-@dataclass(frozen=True)
-class UnpackCertificates(Step):
-    """Opens the file before any controller is asked. A new master gets the certificates in it."""
-
-    file: str  # "" if something else is restored, for which the master has to have certificates
-    part = "restore"
-
-    def execute(self, run: Run) -> Result:
-        pki = run.config["pki"]
-        if run.test:
-            return Result("The master has certificates.")
-        try:
-            if contents := _opened(run, self.file):
-                keys.verify(contents, pki)
-            count = keys.adopt(contents, pki)
-            if contents:
-                keys.refuse_newer(contents, pki)
-        except ValueError as exc:
-            raise FormulaError(str(exc)) from exc
-        if not count:
-            return Result("The master has certificates.")
-        return Result(
-            f"The master had no certificates, and has those of {self.file}.", changes={pki["directory"]: f"{count} files"}
-        )
-
-    def explain(self, error: Exception, run: Run) -> str:
-        return f"{error}\n{UNTOUCHED}"
-
-
-@dataclass(frozen=True)
-class CheckConfirmation(Step):
-    """The snapshot is staged since the question, so the file and its identity are not needed again."""
-
-    source: Mapping[str, str]
-    token: str
-    part = "restore"
-
-    def execute(self, run: Run) -> Result:
-        asked = restoring.plan(run.config["backups"]["sets"])
-        if error := restoring.refusal(asked, self.token, dict(self.source), time.time()):
-            raise FormulaError(error)
-        keys.adopt(None, run.config["pki"])
-        return Result("It is.")
-
-
-@dataclass(frozen=True)
-class TrySnapshot(Step):
-    """All controllers get the snapshot, and one tries it beside what serves."""
-
-    source: Mapping[str, str]
-    part = "restore"
-
-    def execute(self, run: Run) -> Result:
-        if run.test:
-            return Result("The snapshot would be tried on one controller.", Outcome.PLANNED)
-        restoring.refuse_unfinished(run.config)
-        question = restoring.propose(run, dict(self.source), _opened(run, self.source.get("file", "")))["said"]
-        return Result(question, summary=question, pending="has not begun: no data were changed yet")
-
-    def explain(self, error: Exception, run: Run) -> str:
-        return f"{error}\n{UNTOUCHED}"
-
-
-@dataclass(frozen=True)
-class RestoreSnapshot(Step):
-    """The present data are moved aside. Executed again, it goes on where it was interrupted."""
-
-    source: Mapping[str, str]
-    token: str  # the name that ``TrySnapshot`` gave
-    part = "restore"
-    changes_nodes = True
-
-    def execute(self, run: Run) -> Result:
-        if run.test:
-            return Result("All members would get the data of the snapshot.", Outcome.PLANNED)
-        before = restoring.plan(run.config["backups"]["sets"])
-        after = restoring.carry_out(run, dict(self.source), self.token)
-        return Result(after["said"], changes={} if after == before else {"etcd": after["taken"]}, summary=after["said"])
-
-    def explain(self, error: Exception, run: Run) -> str:
-        return f"{error}\nCompleted steps are kept: run the same command to continue."
-
-
-def _opened(run: Run, file: str) -> Contents | None:
-    """A run reads its file once."""
-    if file and not run.backup:
-        run.backup = catalog.open_backup(run, file)
-        run.cleanup.callback(setattr, run, "backup", None)
-    return run.backup

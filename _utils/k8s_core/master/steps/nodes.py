@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Any, ClassVar
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import cluster, plan, survey
+from k8s_core.master import cluster, operations, plan, survey
 from k8s_core.master.pki import rotation, workers
 from k8s_core.master.step import Run, Step
 from k8s_core.model import result
@@ -29,6 +29,7 @@ class Survey(Step):
     title: str = "Every controller answers and has a valid pillar"
     compare: Options | None = None  # a controller whose components are up to date tests all else with these
     required: bool = True  # False: controllers may be missing
+    pending: bool = False  # controllers name what a rollout would change
     part = "controllers"
 
     def execute(self, run: Run) -> Result:
@@ -37,11 +38,15 @@ class Survey(Step):
         config, directory = run.config, run.config["pki"]["directory"]
         state = cluster.read(directory)
         compare = {**self.compare.pillar(), synced.COMPARED: True} if self.compare else None
-        run.cluster = survey.gather(run, config["controllers"], state, bare=not state, compare=compare, wait=self.required)
+        question: dict[str, Any] = {"pending": True} if self.pending else {}
+        run.cluster = survey.gather(
+            run, config["controllers"], state, bare=not state, compare=compare, wait=self.required, **question
+        )
+        operations.refuse_open_restore(run)
         if not self.required:
             return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
         if not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):  # it decides what other members must do
-            run.cluster = survey.gather(run, config["controllers"], state, lost=lost)
+            run.cluster = survey.gather(run, config["controllers"], state, lost=lost, **question)
         verdict = agreement(run)
         if verdict.passed:
             run.cluster.former = survey.former_controllers(run, state)
@@ -117,6 +122,15 @@ class CheckHealth(Apply):
 
 
 @dataclass(frozen=True)
+class StopAll(Apply):
+    """Until ``AwaitAll`` has ended, a request to stop waits. If a node fails, the others start without it."""
+
+    def execute(self, run: Run) -> Result:
+        run.outage = StartAll()
+        return super().execute(run)
+
+
+@dataclass(frozen=True)
 class StartAll(Step):
     title: str = "All controllers start together"
     part = "control plane"
@@ -127,8 +141,20 @@ class StartAll(Step):
         responses = run.transport.call(nodes, "k8s_component.start")
         errors = {node: [str(responses.get(node, "no answer"))] for node in nodes if not isinstance(responses.get(node), list)}
         if errors:
+            run.outage = None  # the others are started
             raise FormulaError("\n".join(survey.grouped(errors)))
         return Result(f"Started on {', '.join(nodes)}.")
+
+
+@dataclass(frozen=True)
+class AwaitAll(Apply):
+    """``StartAll`` waits for no component, so the outage ends only with this step."""
+
+    def execute(self, run: Run) -> Result:
+        try:
+            return super().execute(run)
+        finally:
+            run.outage = None
 
 
 @dataclass(frozen=True)

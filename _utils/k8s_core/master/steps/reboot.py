@@ -1,20 +1,19 @@
-"""The steps of a rolling reboot, and the file from which it resumes."""
+"""The steps of a rolling reboot, and the notes from which it resumes."""
 
-import json
-import os
 import time
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict, dataclass, field, replace
 from typing import Any, cast
 
-from k8s_core.errors import FormulaError, suppress
-from k8s_core.master import survey
+from k8s_core.errors import FormulaError
+from k8s_core.master import operations, survey
 from k8s_core.master.step import Run, Step, Stopped
 from k8s_core.master.steps.nodes import Apply, options
+from k8s_core.model import operation
+from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import BootStatus
-from k8s_core.system import files
+from k8s_core.system import clock
 
-FILE = "reboot.json"
 POLL_S, CONTACT_S = 1, 4
 
 
@@ -25,22 +24,31 @@ class Progress:
     nodes: list[str] = field(default_factory=list)  # in their order
     boot_ids: dict[str, str] = field(default_factory=dict)  # before the reboot, of the nodes that were told to reboot
     done: list[str] = field(default_factory=list)
+    times: dict[str, float] = field(default_factory=dict)  # when a node was told to reboot, or was done
 
     @classmethod
-    def load(cls, run: Run) -> "Progress":
-        stored = files.load(_path(run))
+    def of(cls, unfinished: Operation | None) -> "Progress":
+        stored = unfinished.data if unfinished else {}
         return cls(**{name: stored[name] for name, empty in asdict(cls()).items() if isinstance(stored.get(name), type(empty))})
 
     def save(self, run: Run) -> None:
-        files.write(_path(run), json.dumps(asdict(self), indent=1) + "\n")
+        earlier = run.operation or operations.find(run, Kind.REBOOT) or Operation(Kind.REBOOT, "reboot", "", began=time.time())
+        run.operation = replace(earlier, command=self.command.removesuffix(" confirm=True"), data=asdict(self))
+        operations.save(run, run.operation)
 
     @property
     def remaining(self) -> list[str]:
         return [node for node in self.nodes if node not in self.done]
 
+    @property
+    def interrupted(self) -> list[str]:
+        return [node for node in self.remaining if node in self.boot_ids]
 
-def _path(run: Run) -> str:
-    return os.path.join(run.declaration.record_dir(run.request.cluster), FILE)
+    def is_stale(self, now: float) -> bool:
+        return not operation.is_fresh(max(self.times.values(), default=0), now)
+
+    def when(self, node: str) -> str:
+        return f"{node} ({clock.timestamp(self.times[node])})" if node in self.times else node
 
 
 @dataclass(frozen=True)
@@ -114,6 +122,7 @@ class Reboot(NodeStep):
             self.progress.boot_ids[node] = ""  # for the summary; a test run saves nothing
             return Result(f"{node} would be drained and rebooted.", Outcome.PLANNED, changes={node: "reboot"})
         boot_id = self.progress.boot_ids[node] = run.call(node, "k8s_reboot.status", dict)["boot_id"]
+        self.progress.times[node] = time.time()
         self.progress.save(run)
         # A response may be lost in the shutdown, so only the boot id tells what has happened.
         responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="draining")
@@ -141,6 +150,23 @@ class Recover(NodeStep):
 
 
 @dataclass(frozen=True)
+class Restart(Step):
+    """For the node at which a reboot is abandoned."""
+
+    node: str
+    part = "reboot"
+
+    def execute(self, run: Run) -> Result:
+        status = run.transport.call([self.node], "k8s_reboot.status").get(self.node)
+        if not isinstance(status, dict):
+            return Result("Not known.", warnings=[f"{self.node} does not answer, so it stays as it is. Look at its console."])
+        if status["pending"]:
+            raise FormulaError(f"{self.node} is still being drained, or shuts down. Run this again when it is back.")
+        run.call(self.node, "k8s_reboot.start", bool)
+        return Result(f"The components of {self.node} are started.")
+
+
+@dataclass(frozen=True)
 class Settle(NodeStep):
     """Admission and load balancers need a moment after the gate."""
 
@@ -155,6 +181,7 @@ class Settle(NodeStep):
 class MarkDone(NodeStep):
     def execute(self, run: Run) -> Result:
         self.progress.done.append(self.node)
+        self.progress.times.setdefault(self.node, time.time())
         if not run.test:
             self.progress.save(run)
         return Result("Noted.")
@@ -163,14 +190,17 @@ class MarkDone(NodeStep):
 @dataclass(frozen=True)
 class Finish(Step):
     progress: Progress
+    earlier: dict[str, str]  # the boot ids of the nodes that an earlier run has rebooted
     part = "reboot"
 
     def execute(self, run: Run) -> Result:
-        if not run.test:
-            with suppress(FileNotFoundError):
-                os.unlink(_path(run))
-        rebooted = [node for node in self.progress.nodes if node in self.progress.boot_ids]
-        skipped = [node for node in self.progress.nodes if node not in rebooted]
-        lists = {"Would reboot" if run.test else "Rebooted": rebooted, "No reboot is required on": skipped}
-        summary = " ".join(f"{label} {', '.join(nodes)}." for label, nodes in lists.items() if nodes)
+        progress, groups = self.progress, dict[str, list[str]]()
+        for node in progress.nodes:
+            if node not in progress.boot_ids:
+                groups.setdefault("No reboot is required on", []).append(node)
+            elif self.earlier.get(node) == progress.boot_ids[node]:
+                groups.setdefault("An earlier run rebooted", []).append(progress.when(node))
+            else:
+                groups.setdefault("Would reboot" if run.test else "Rebooted", []).append(node)
+        summary = " ".join(f"{label} {', '.join(nodes)}." for label, nodes in groups.items())
         return Result(summary, summary=summary)

@@ -55,6 +55,18 @@ class RewindRotation(PkiStep):
 
 
 @dataclass(frozen=True)
+class CancelRotation(PkiStep):
+    """Only at ``trust``, where the next pair has signed nothing."""
+
+    names: Sequence[str]
+
+    def execute(self, run: Run) -> Result:
+        for name in self.names:
+            rotation.cancel(run.config["pki"], name)
+        return Result(f"{', '.join(self.names)}: not rotated.", changes=dict.fromkeys(self.names, "cancelled"))
+
+
+@dataclass(frozen=True)
 class ReplaceKeys(PkiStep):
     """Without overlap: no former CA or key is trusted. ``AdvanceRotation`` to ``end`` notes that all controllers have them."""
 

@@ -2,26 +2,27 @@
 
 import concurrent.futures
 import math
-import os
 import time
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any, cast
 
-from k8s_core.errors import FormulaError, origin
-from k8s_core.master import minion_keys, task_log
-from k8s_core.master.backup import catalog, offsite, restoring
+from k8s_core.errors import FormulaError, origin, suppress
+from k8s_core.master import minion_keys, operations, task_log
+from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import reporter, status, store, summary
 from k8s_core.master.step import Run, Step
-from k8s_core.model import backup, causes, tasks
+from k8s_core.model import backup, causes, operation, restore, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
 from k8s_core.model.config.rows import Config
+from k8s_core.model.operation import Kind, Operation
+from k8s_core.model.record import Record
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import Diagnosis
 from k8s_core.model.tasks import Task
-from k8s_core.system import files, pillar
+from k8s_core.system import pillar
 from k8s_core.system.run import last_line
 
 NO_RENEWAL = (
@@ -95,9 +96,19 @@ class ShowStatus(Step):
             reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
         except (OSError, ValueError) as exc:
             findings.append(causes.unknown("the certificates", str(exc) if isinstance(exc, OSError) else origin(exc)))
+        notes = {node: report["restore"] for node, report in reports.items() if "restore" in report}
+        record, unfinished = store.last_rollout(run.declaration.record_dir(run.request.cluster)), list[Operation]()
+        try:
+            unfinished = operations.unfinished(run, notes)
+        except OSError as exc:
+            findings.append(causes.unknown("unfinished operations", str(exc)))
         problems += causes.problems([("master", finding) for finding in findings], run.request.cluster)
+        if "error" in record or not summary.is_running(record):  # or its operation is in good hands
+            problems = with_operations(problems, unfinished, [node for node in notes if restore.is_open(notes[node])], now)
         last = catalog.newest(run, copies, complete=False)
-        overview = status.overview(list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run)])
+        overview = status.overview(
+            list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
+        )
         overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
@@ -111,16 +122,35 @@ def _tasks(log: task_log.TaskLog, reports: Mapping[str, Diagnosis]) -> dict[str,
     return states | {name: state for name, state in own.items() if state["schedule"] or state["succeeded"]}
 
 
-def _unfinished(run: Run) -> Iterator[str]:
-    directory = run.declaration.record_dir(run.request.cluster)
-    try:
+def with_operations(problems: list[Problem], unfinished: list[Operation], held: list[str], now: float) -> list[Problem]:
+    """
+    Add the interrupted operations to the problems, in the order in which the next commands can run. Pure.
+
+    ``held`` are the controllers that a restore has stopped. What a rollout would fix there is its consequence.
+    """
+    first, last = list[Problem](), list[Problem]()
+    for entry in (entry for entry in unfinished if not entry.paused):
+        problem = Finding(Cause.UNFINISHED, operations.describe(entry)).problem("master") | {"next": entry.next(now)}
+        (first if operation.blocks_rollouts(entry.kind) else last).append(problem)
+    blocking = [entry for entry in unfinished if operation.blocks_rollouts(entry.kind)]
+    unreachable = [problem for problem in problems if problem["cause"] in (Cause.NO_RESPONSE, Cause.INVALID_PILLAR)]
+    others = []
+    for problem in (problem for problem in problems if problem not in unreachable):
+        if not any(operation.refuses(entry.kind, problem["next"]) for entry in blocking):
+            others.append(problem)
+        elif not {*problem["nodes"]} <= {*held}:
+            others.append(problem | {"next": first[0]["next"]})
+    return [*unreachable, *first, *others, *last]
+
+
+def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterator[str]:
+    with suppress(OSError):  # which is among the problems
         yield from (f"{name}: {step}" for name, step in rotation.status(run.config["pki"]["directory"]).items())
-        restoring.refuse_unfinished(run.config)
-    except (FormulaError, OSError) as exc:
-        yield str(exc).partition("\n")[0]
-    if command := files.load(os.path.join(directory, "reboot.json")).get("command"):
-        yield f"A reboot has not ended. Resume it: {command}"
-    record = store.last_rollout(directory)
+    for entry in unfinished:
+        if entry.paused:
+            yield f"To continue the {entry.title}: {entry.command}"
+        elif entry.kind not in (Kind.ROTATION, Kind.KEY_REPLACEMENT):
+            yield operations.describe(entry)
     if record.get("result") in ("running", "stopped", "paused") and not record["test"]:
         yield summary.verdict(record)
 

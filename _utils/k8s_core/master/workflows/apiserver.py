@@ -3,17 +3,18 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from k8s_core.master import survey
+from k8s_core.master import operations, survey
 from k8s_core.master.pki import material, shared
 from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.steps.nodes import Apply, Survey, options
-from k8s_core.master.workflows import deploy
+from k8s_core.master.workflows import deploy, pending
 from k8s_core.model.config import placeholders, schema
 from k8s_core.model.config.rows import Config
 from k8s_core.model.encryption import configuration
-from k8s_core.model.request import Options, Request
+from k8s_core.model.operation import Kind
+from k8s_core.model.request import Options, Request, command
 from k8s_core.model.result import Outcome, Result
 
 ISSUER = "service-account-issuer"
@@ -21,13 +22,16 @@ ISSUER = "service-account-issuer"
 
 def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
     """All API servers accept the new issuer of service-account tokens, and then it signs."""
-    yield from deploy.pki(config, request)
+    yield Survey(pending=True)
+    yield pending.check(config, is_rotation=True, own=[f"flag {ISSUER}"])
+    yield from (IssueCertificates(), AwaitCertificates())
     yield Plan("The new issuer signs", lambda run: _issuer_steps(config, request, accepted_first(run)))
 
 
 def _issuer_steps(config: Config, request: Request, issuers: list[str]) -> Iterator[Step]:
     if issuers:
         yield BackUpFirst()
+        yield operations.begin(Kind.ISSUER, "rotation of the issuer", command(request, "rotate_issuer"))
         yield from _api_servers("trust", config, options(config, mode="automatic"), apiserver={"settings": {ISSUER: issuers}})
     if issuers and request.test:
         message = "Not known yet: the rollout by which the new issuer signs. It begins when all API servers accept that one."
@@ -58,11 +62,12 @@ def accepted_first(run: Run) -> list[str]:
 
 def rotate_encryption(config: Config, request: Request) -> Iterator[Step]:
     """The new keys are added everywhere, then they write, stored objects are written again, and then the former keys go."""
-    yield Survey()
-    yield Plan("The stored objects are re-encrypted", lambda run: _encryption_steps(config, _live_encryption(run)))
+    yield Survey(pending=True)
+    yield pending.check(config, is_rotation=True, own=["file encryption.yaml"])
+    yield Plan("The stored objects are re-encrypted", lambda run: _encryption_steps(config, request, _live_encryption(run)))
 
 
-def _encryption_steps(config: Config, live: Mapping[str, Any]) -> Iterator[Step]:
+def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any]) -> Iterator[Step]:
     errors = {
         node: ["its API server does not serve" if isinstance(response, dict) else str(response or "the minion did not answer")]
         for node, response in live.items()
@@ -78,6 +83,7 @@ def _encryption_steps(config: Config, live: Mapping[str, Any]) -> Iterator[Step]
         return
     if plan["steps"]:
         yield BackUpFirst()
+        yield operations.begin(Kind.ENCRYPTION, "rotation of encryption keys", command(request, "rotate_encryption"))
     yield from (IssueCertificates(), AwaitCertificates(), *deploy.refresh_backup_keys(config))
     if plan["notes"]:
         yield Report("A former key is used again", Result("See the warning.", warnings=plan["notes"]))

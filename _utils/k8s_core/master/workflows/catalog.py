@@ -4,6 +4,7 @@ from typing import NamedTuple
 
 from k8s_core.master.engine import Steps
 from k8s_core.master.workflows import (
+    abandon,
     access,
     apiserver,
     deploy,
@@ -12,6 +13,7 @@ from k8s_core.master.workflows import (
     maintenance,
     reboot,
     repair,
+    restore,
     rotate,
     support,
     upgrade,
@@ -38,11 +40,12 @@ WORKFLOWS = {
     Workflow.BACKUPS: Entry(maintenance.backups, "listing"),
     Workflow.DRILL: Entry(maintenance.drill, "drill"),
     Workflow.EXTRACT: Entry(extract.extract, "extraction"),
-    Workflow.RESTORE: Entry(maintenance.restore, "restore"),
+    Workflow.RESTORE: Entry(restore.restore, "restore"),
     Workflow.DEFRAGMENT: Entry(maintenance.defragment, "defragmentation"),
     Workflow.WORKER: Entry(maintenance.worker, "preparation"),
     Workflow.STATUS: Entry(repair.status, "status"),
     Workflow.REPAIR: Entry(repair.repair, "repair"),
+    Workflow.ABANDON: Entry(abandon.abandon, "abandonment"),
     Workflow.REBOOT: Entry(reboot.reboot, "reboot"),
     Workflow.MIGRATE: Entry(upgrade.migrate, "migration"),
     Workflow.SUPPORT: Entry(support.support, "support archive"),

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from k8s_core.master import cluster as cluster_state
+from k8s_core.master import eviction, operations
 from k8s_core.master import plan as planning
 from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
@@ -15,7 +16,8 @@ from k8s_core.master.steps.workers import RenewWorkers
 from k8s_core.master.workflows import upgrade
 from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
-from k8s_core.model.request import RESTART_LOCK, Options, Request
+from k8s_core.model.operation import Kind
+from k8s_core.model.request import RESTART_LOCK, Options, Request, command
 from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus
 
@@ -37,7 +39,7 @@ def renew(config: Config, request: Request) -> Iterator[Step]:
 
 def rollout(config: Config) -> Iterator[Step]:
     """A deploy within another workflow, which has changed something and needs all of it on the controllers."""
-    return _deploy(config, Survey(), scheduled=False, force=False, back_up=False)
+    return _deploy(config, Survey(), scheduled=False, force=False, nested=True)
 
 
 def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Step]:
@@ -45,10 +47,15 @@ def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Ste
         yield RefreshBackupKeys(keys_only=keys_only)
 
 
-def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, back_up: bool = True) -> Iterator[Step]:
+def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested: bool = False) -> Iterator[Step]:
     def roll_out(run: Run) -> Iterator[Step]:
-        yield from node_steps(config, run.cluster, scheduled, back_up, run.test)
-        if back_up and not run.test and upgrade.changes_minor(config, run.cluster, scheduled):  # others have their own answer
+        cluster = run.cluster
+        # The other workflow has its own backup, if it replaces a member itself, and its own record.
+        changed = eviction.changed_controllers(cluster.state, config["controllers"])
+        back_up = not nested or bool(changed) and not run.backed_up
+        begin = None if nested else operations.begin(Kind.MEMBERS, "change of members", command(run.request, "deploy"))
+        yield from node_steps(config, cluster, scheduled, back_up, run.test, begin)
+        if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):  # others have their own answer
             yield upgrade.reminder(run.request)
 
     yield survey
@@ -76,9 +83,18 @@ def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterato
 
 
 def node_steps(
-    config: Config, cluster: ClusterStatus, scheduled: bool = False, back_up: bool = True, test: bool = False
+    config: Config,
+    cluster: ClusterStatus,
+    scheduled: bool = False,
+    back_up: bool = True,
+    test: bool = False,
+    begin: Step | None = None,
 ) -> Iterator[Step]:
-    """The steps once the controllers have their certificates. Pure."""
+    """
+    The steps once the controllers have their certificates. Pure.
+
+    ``back_up`` and ``begin`` are about a change of members. Another release always gets a backup.
+    """
     plan = planning.rollout(config, cluster, scheduled)
     for note in plan.membership.notes:
         yield Report("Controllers", Result(note), prominent=True)
@@ -86,7 +102,7 @@ def node_steps(
         yield KeepCertificates()
         yield _up_to_date(cluster)
     elif not cluster.unsynced:
-        yield from _changes(config, cluster, plan, back_up, test)
+        yield from _changes(config, cluster, plan, back_up, test, begin)
     outdated = plan.membership.changes or not cluster_state.is_complete(config, cluster.state)
     postponed = cluster.former and plan.mode != "automatic"  # the operator's rollout has to know which machines leave
     if outdated and not postponed and not cluster.unsynced:
@@ -98,22 +114,22 @@ def node_steps(
     yield from refresh_backup_keys(config, keys_only=plan.mode != "automatic")
 
 
-def _changes(config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool, test: bool) -> Iterator[Step]:
+def _changes(
+    config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool, test: bool, begin: Step | None
+) -> Iterator[Step]:
     """All nodes at once where nothing serves yet, one node after another where something does."""
     nodes, membership = list(config["controllers"]), plan.membership
     common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
     for_etcd = common.ignoring(RESTART_LOCK) if plan.etcd_full else common
     if plan.installed:
         yield Apply(PREFLIGHT if test else REHEARSAL, nodes, ["rehearsal"], common)
-    if (
-        back_up
-        and plan.serving
-        and plan.mode == "automatic"
-        and (membership.changes or planning.changes_release(config, cluster))
-    ):
+    changes_members = plan.mode == "automatic" and membership.changes
+    if plan.serving and (changes_members and back_up or plan.mode == "automatic" and planning.changes_release(config, cluster)):
         lost = membership.remove_first or {*membership.replace} & {*(cluster.state.get("members") or nodes)}
         yield BackUpFirst(required=planning.is_healthy(cluster) and not lost)
     yield KeepCertificates()
+    if begin and changes_members:
+        yield begin
     if plan.installed:  # before any controller uses a new key
         yield from refresh_backup_keys(config, keys_only=True)
     for node in membership.leaving if config["endpoint"]["managed"] else ():

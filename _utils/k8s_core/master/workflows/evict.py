@@ -9,18 +9,19 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import cast
 
-from k8s_core.master import cluster, eviction
+from k8s_core.master import cluster, eviction, operations
 from k8s_core.master import plan as planning
 from k8s_core.master.pki import rotation
 from k8s_core.master.step import Plan, Run, Step, question, refusal
 from k8s_core.master.steps import workers
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.steps.nodes import Apply, CheckHealth, StartAll, Survey, options
+from k8s_core.master.steps.nodes import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
 from k8s_core.master.steps.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
-from k8s_core.master.workflows import deploy
+from k8s_core.master.workflows import deploy, pending
 from k8s_core.model.config.rows import Config
-from k8s_core.model.request import RESTART_LOCK, Request, with_overrides
+from k8s_core.model.operation import Kind
+from k8s_core.model.request import RESTART_LOCK, Request, command, with_overrides
 from k8s_core.model.status import ClusterStatus
 
 # Other controllers do not know the new keys, and clients of the former ones are cut off: that is what was confirmed.
@@ -37,6 +38,7 @@ class Replacement:
     question: str = ""
     refusal: str = ""
     stolen: Sequence[str] = ()  # of ``names``, those that the evicted machine has
+    leaving: Sequence[str] = ()  # the machines that are being evicted
 
 
 def evict(config: Config, request: Request) -> Iterator[Step]:
@@ -46,11 +48,14 @@ def evict(config: Config, request: Request) -> Iterator[Step]:
 
 def eviction_steps(config: Config, request: Request, keys: Replacement) -> Iterator[Step]:
     minion = request.evict
-    if obstacle := _obstacle(f"The eviction of {minion} is confirmed", request, keys):
-        yield obstacle
+    if obstacle := _obstacles(config, f"The eviction of {minion} is confirmed", request, keys):
+        yield from obstacle
         return
-    yield RejectMinion(f"The Salt key of {minion} is rejected", minion)
-    yield Survey()
+    resume = command(request, "evict", minion, since=request.since)
+    yield operations.begin(Kind.EVICTION, f"eviction of {minion}", resume, minion)
+    yield RejectMinion(f"The Salt key of {minion} is rejected", minion)  # whatever else is wrong
+    yield Survey(pending=True)
+    yield pending.check(config, is_rotation=True, leaving=keys.leaving)
     yield BackUpFirst(required=False)
     yield workers.WithdrawWorker(f"The master has no files for a worker {minion}", minion)
     yield Plan(f"{minion} is not a member of etcd", lambda run: _remove_member(config, run.cluster, minion))
@@ -61,8 +66,13 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
 def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
     def expand(run: Run) -> list[Step]:
         keys = inspect_rotation(run, request.authority, request.until)
-        obstacle = _obstacle("The rotation without overlap is confirmed", request, keys)
-        return [obstacle] if obstacle else [Survey(), BackUpFirst(required=False), *replacement_steps(config, keys)]
+        return _obstacles(config, "The rotation without overlap is confirmed", request, keys) or [
+            Survey(pending=True),
+            pending.check(config, is_rotation=True),
+            BackUpFirst(required=False),
+            operations.begin(Kind.KEY_REPLACEMENT, "replacement of keys", ""),  # its marks name the keys and the command
+            *replacement_steps(config, keys),
+        ]
 
     yield Plan("The keys are replaced", expand)
 
@@ -76,9 +86,9 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     yield IssueCertificates()
     yield AwaitCertificates()
     yield Apply("Every controller passed its rehearsal with the new keys", nodes, ["rehearsal"], together)
-    yield Apply("Every controller is stopped and has the new keys", nodes, ["switch"], together)
+    yield StopAll("Every controller is stopped and has the new keys", nodes, ["switch"], together)
     yield StartAll()
-    yield Apply("Every controller serves with the new keys", nodes, [], together)
+    yield AwaitAll("Every controller serves with the new keys", nodes, [], together)
     yield from deploy.rollout(cast(Config, with_overrides(config, {"rollout": {"ignore": unblocked}})))
     yield AdvanceRotation("The keys are replaced everywhere", keys.names, "end")
     yield from deploy.refresh_backup_keys(config)
@@ -110,7 +120,10 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     known, stolen = eviction.had(pki, minion)
     names = stolen or rotation.exchanged(pki["directory"])
     plan = rotation.plan(pki, names, overlap=False) if names else None
-    error = eviction.refusal(minion, controllers, cluster.read(pki["directory"]), known) or (plan["fault"] if plan else "")
+    leaving = [minion, *(operation.subject for operation in operations.unfinished(run) if operation.kind is Kind.EVICTION)]
+    error = eviction.refusal(minion, controllers, cluster.read(pki["directory"]), known, leaving) or (
+        plan["fault"] if plan else ""
+    )
     if not error and run.transport.opts.get("open_mode"):
         error = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
     if error:
@@ -118,13 +131,17 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     names = list(plan["names"]) if plan else []
     minions, others = ([name for name in group if name != minion] for group in workers.affected(run, names))
     text = eviction.question(minion, names, list(controllers), eviction.by_hand(run.config, minion), others)
-    return Replacement(names, minions, others, text, stolen=stolen)
+    return Replacement(names, minions, others, text, stolen=stolen, leaving=leaving)
 
 
-def _obstacle(title: str, request: Request, keys: Replacement) -> Step | None:
+def _obstacles(config: Config, title: str, request: Request, keys: Replacement) -> list[Step]:
+    """Return the steps of a refusal or a preview; none if the keys are to be replaced."""
     if keys.refusal:
-        return refusal(title, keys.refusal)
-    return question(title, keys.question) if request.test or not request.confirm else None
+        return [refusal(title, keys.refusal)]
+    if not request.is_preview:
+        return []
+    survey = Survey("The controllers are asked for pending changes", required=False, pending=True)
+    return [survey, pending.check(config, is_rotation=True, leaving=keys.leaving), question(title, keys.question)]
 
 
 def _remove_member(config: Config, status: ClusterStatus, minion: str) -> Iterator[Step]:

@@ -1,19 +1,11 @@
-"""Backups, drills, restores, defragmentation, and the files of a worker."""
+"""Backups, drills, defragmentation, and the files of a worker."""
 
 from collections.abc import Iterator
 from dataclasses import replace
 
 from k8s_core.master import plan as planning
 from k8s_core.master.step import Plan, Step, refusal
-from k8s_core.master.steps.backup import (
-    CheckConfirmation,
-    ListBackups,
-    ProveBackup,
-    RestoreSnapshot,
-    TrySnapshot,
-    UnpackCertificates,
-    WriteBackup,
-)
+from k8s_core.master.steps.backup import ListBackups, ProveBackup, WriteBackup
 from k8s_core.master.steps.nodes import Apply, CheckHealth, Survey, options
 from k8s_core.master.steps.workers import PrepareWorker
 from k8s_core.master.workflows import deploy
@@ -35,22 +27,6 @@ def backups(config: Config, request: Request) -> Iterator[Step]:
 def drill(config: Config, request: Request) -> Iterator[Step]:
     yield Survey("A controller answers", required=False)
     yield ProveBackup(source=request.source.get("file", ""))
-
-
-def restore(config: Config, request: Request) -> Iterator[Step]:
-    """Without a token, one controller tries the snapshot and the operator is asked. With it, all members get its data."""
-    if len(request.source) != 1:
-        yield refusal("The restore has a source", "Name one source: FILE, from=CONTROLLER or former=RESTORE.")
-    elif request.token:
-        yield CheckConfirmation("The restore is confirmed", request.source, request.token)
-        yield from deploy.pki(config, request)
-        yield RestoreSnapshot("All members of etcd have the data of the snapshot", request.source, request.token)
-        yield from deploy.rollout(config)
-    else:
-        yield UnpackCertificates("The master has the certificates of the cluster", request.source.get("file", ""))
-        yield from deploy.pki(config, request)
-        yield Apply("Every controller has the binaries", list(config["controllers"]), ["binaries"], options(config))
-        yield TrySnapshot("The snapshot passed its rehearsal", request.source)
 
 
 def defragment(config: Config, request: Request) -> Iterator[Step]:

@@ -1,17 +1,19 @@
 """A rolling reboot of the controllers."""
 
 import functools
-import shlex
+import time
 from collections.abc import Iterator
 from dataclasses import replace
 from typing import Any
 
+from k8s_core.master import operations
 from k8s_core.master.step import Plan, Report, Run, Step, question, refusal
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
 from k8s_core.model import messages
 from k8s_core.model import request as requests
 from k8s_core.model.config.rows import Config
+from k8s_core.model.operation import Kind
 from k8s_core.model.request import Request
 from k8s_core.model.result import Result
 
@@ -27,9 +29,9 @@ def reboot(config: Config, request: Request) -> Iterator[Step]:
 
 
 def _begin(run: Run) -> Iterator[Step]:
-    earlier, controllers = Progress.load(run), list(run.config["controllers"])
+    earlier, controllers = Progress.of(operations.find(run, Kind.REBOOT)), list(run.config["controllers"])
     earlier.nodes = [node for node in earlier.nodes if node in controllers]
-    interrupted = [node for node in earlier.remaining if node in earlier.boot_ids]
+    interrupted = earlier.interrupted
     for node in interrupted if run.request.confirm else ():
         yield Recover(f"{node} is back from the unfinished reboot", node, earlier)
     if interrupted and (run.test or not run.request.confirm):  # it may be down, and this run does not bring it back
@@ -48,26 +50,36 @@ def _check(run: Run, nodes: list[str]) -> Iterator[Step]:
 
 def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     request, selection = run.request, _selection(run.request)
-    if earlier.selection == selection:
-        progress = replace(earlier, command=_command(request))
+    is_stale = earlier.is_stale(time.time())
+    if (
+        earlier.selection == selection
+        and not is_stale
+        and {*earlier.nodes} == {*(request.reboot.nodes or run.config["controllers"])}
+    ):
+        # Only the system knows whether a reboot is required, and it may have changed its mind.
+        again = [*earlier.done, *earlier.boot_ids] if request.reboot.if_required else []
+        progress = replace(earlier, command=_command(request), done=[node for node in earlier.done if node not in again])
     else:
         leaders = [node for node, status in run.cluster.nodes.items() if status.get("member", {}).get("leads")]
         nodes = sorted(dict.fromkeys(request.reboot.nodes or run.config["controllers"]), key=lambda node: node in leaders)
-        progress = Progress(_command(request), selection, nodes)
-        if earlier.remaining:
-            warning = f"This command replaces the unfinished `{earlier.command}`, which has {', '.join(earlier.remaining)} left."
-            yield Report("Another reboot is unfinished", Result(warning, warnings=[warning]))
+        progress, again = Progress(_command(request), selection, nodes), []
+        if earlier.nodes:
+            reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
+            done, left = ", ".join(map(earlier.when, earlier.done)) or "no controller", ", ".join(earlier.remaining) or "none"
+            warning = f"The unfinished `{earlier.command}` was done with {done}, with {left} left. {reason}, so it starts over."
+            yield Report("An earlier reboot does not count", Result(warning, warnings=[warning]))
     if not request.confirm:
-        yield question("The reboot is confirmed", _question(run, progress))
+        yield question("The reboot is confirmed", _question(run, progress, again))
         return
+    rebooted = dict(progress.boot_ids)
     for node in progress.remaining:
-        if node not in progress.boot_ids:  # otherwise the earlier run has rebooted it
+        if node in again or node not in progress.boot_ids:  # otherwise the earlier run has rebooted it
             if request.reboot.sls:
                 yield ApplyOwn(f"{node} has {', '.join(request.reboot.sls)}", [node], request.reboot.sls)
                 yield from () if run.test else _check(run, [node])
             yield Plan(f"{node} is rebooted", functools.partial(_reboot, node, progress))
         yield MarkDone(f"{node} is done", node, progress)
-    yield Finish("The reboot has ended", progress)
+    yield Finish("The reboot has ended", progress, rebooted)
 
 
 def _reboot(node: str, progress: Progress, run: Run) -> Iterator[Step]:
@@ -81,10 +93,12 @@ def _reboot(node: str, progress: Progress, run: Run) -> Iterator[Step]:
         yield Settle(f"{node} takes requests", node, progress)
 
 
-def _question(run: Run, progress: Progress) -> str:
+def _question(run: Run, progress: Progress, again: list[str]) -> str:
     wanted, count = run.request.reboot, len(run.config["controllers"])
-    nodes = [node for node in progress.remaining if node not in progress.boot_ids]
-    lines = [f"This continues an unfinished reboot, which is done with {', '.join(progress.done)}."] * bool(progress.done)
+    nodes = [node for node in progress.remaining if node in again or node not in progress.boot_ids]
+    lines = [f"This continues an unfinished reboot, which is done with {', '.join(map(progress.when, progress.done))}."] * bool(
+        progress.done
+    )
     lines += [
         f"{node} is waited for first, and rebooted only if it has not been yet."
         for node in progress.remaining
@@ -109,9 +123,7 @@ def _command(request: Request) -> str:
     arguments = {
         "nodes": ",".join(wanted.nodes),
         "sls": ",".join(wanted.sls),
-        "if_required": wanted.if_required,
-        "timeout_s": wanted.timeout_s if wanted.timeout_s != requests.Reboot.timeout_s else None,
-        **{name: getattr(request, name) for name in ("cluster", "saltenv", "pillarenv")},
-        "confirm": True,
+        "if_required": wanted.if_required or None,
+        "timeout_s": wanted.timeout_s if wanted.timeout_s not in (0, requests.Reboot.timeout_s) else None,
     }
-    return shlex.join(["salt-run", "k8s_rollout.reboot", *(f"{name}={value}" for name, value in arguments.items() if value)])
+    return f"{requests.command(request, 'reboot', **arguments)} confirm=True"

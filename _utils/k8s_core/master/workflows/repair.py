@@ -2,15 +2,17 @@
 
 from collections.abc import Iterator, Sequence
 
+from k8s_core.master import operations
 from k8s_core.master.step import Plan, Report, Step, question, refusal
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.master.steps.status import Diagnose, MoveDataAside, Repair, ShowStatus
-from k8s_core.master.workflows import deploy
+from k8s_core.master.workflows import deploy, pending
 from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Problem
 from k8s_core.model.config.rows import Config
-from k8s_core.model.request import Request
+from k8s_core.model.operation import Kind, Operation
+from k8s_core.model.request import Request, command
 from k8s_core.model.result import Result
 
 SAFE = "The repair is safe"
@@ -21,12 +23,14 @@ def status(config: Config, request: Request) -> Iterator[Step]:
 
 
 def repair(config: Config, request: Request) -> Iterator[Step]:
-    yield from (Survey(), Diagnose())
-    yield Plan("The cluster is repaired", lambda run: repairs(config, request, run.cluster.problems))
+    yield from (Survey(pending=True), Diagnose())
+    yield Plan(
+        "The cluster is repaired", lambda run: repairs(config, request, run.cluster.problems, operations.find(run, Kind.REPAIR))
+    )
 
 
-def repairs(config: Config, request: Request, problems: Sequence[Problem]) -> Iterator[Step]:
-    """Pure."""
+def repairs(config: Config, request: Request, problems: Sequence[Problem], earlier: Operation | None = None) -> Iterator[Step]:
+    """Pure. Of an ``earlier`` repair, only the rollout may be left."""
 
     def nodes_with(*wanted: Cause) -> list[str]:
         return [*dict.fromkeys(node for problem in problems if problem["cause"] in wanted for node in problem["nodes"])]
@@ -45,18 +49,21 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem]) -> It
         yield refusal(SAFE, f"{listing}\n{advice} Nothing was changed.")
     elif servers and servers[0] in unfit:
         yield refusal(SAFE, f"{listing}\nNo API server is sure to start again: fix one controller first. Nothing was changed.")
-    elif not problems:
+    elif not problems and not earlier:
         yield Report(SAFE, Result("Nothing to repair.", summary="Nothing to repair."))
-    elif not members and not servers:
+    elif not members and not servers and not earlier:
         yield refusal(SAFE, f"{listing}\nThis command repairs none of these. Nothing was changed.")
     elif not request.confirm and not request.test:
         actions = [f"- {move.preview(config)}" for move in moves]
         actions += [f"- restart the API server of {node}, which restores the RBAC defaults" for node in servers]
         findings = [f"{', '.join(problem['nodes'])}: {problem['message']}" for problem in problems]
+        yield pending.check(config)
         yield question(SAFE, "\n".join([*findings, "The repair would:", *actions, "- roll out the pillar, as `deploy` does."]))
     else:
+        yield pending.check(config)
         if members:
             yield BackUpFirst(required=False)
+        yield operations.begin(Kind.REPAIR, "repair", command(request, "repair"))
         yield from moves
         yield from (Repair("The RBAC defaults are restored", node, "restart_apiserver") for node in servers)
         if not request.test:

@@ -4,14 +4,16 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import cast
 
+from k8s_core.master import operations
 from k8s_core.master.pki import rotation
 from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.steps import workers
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
-from k8s_core.master.workflows import deploy, evict
+from k8s_core.master.workflows import deploy, evict, pending
 from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.operation import Kind
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.pairs import SERVICE_ACCOUNT
 from k8s_core.model.request import Request
@@ -41,7 +43,8 @@ def rotate_ca(config: Config, request: Request) -> Iterator[Step]:
     elif message := rotation.plan(config["pki"], request.authority, request.until)["fault"]:
         yield refusal("The rotation is possible", message)
     else:
-        yield Survey()
+        yield Survey(pending=True)
+        yield pending.check(config, is_rotation=True)
         yield Plan("The rotation is rolled out", lambda run: steps(config, request, inspect(run, request)))
 
 
@@ -59,6 +62,8 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
         yield BackUpFirst()
     waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
     stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]
+    if stages:  # the marks give it its title and its command
+        yield operations.begin(Kind.ROTATION, "rotation", "", names=list(todo.names), until=request.until)
     for stage in stages:
         if stage == "drop" and todo.minion_workers and not request.test:
             yield evict.update_workers(todo.minion_workers)

@@ -10,12 +10,13 @@ import os
 import shutil
 import stat
 import time
-from typing import Any
+from typing import Any, cast
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model.config.rows import Row
+from k8s_core.model import restore
+from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.etcd import etcdctl, snapshot
 from k8s_core.node.generation import owners
 from k8s_core.system import files, run
@@ -25,6 +26,12 @@ BEFORE, READY, EMPTY = "before", "restored", "empty"
 MADE = "made"  # etcdutl wants to make the directories itself, and has one of its own for that
 LEFT = "lost+found"
 DISARM_S = 30  # members that have just started may be slow
+
+
+def last_note(components: Components) -> restore.Note:
+    """Return the progress of the last restore on this node, for the master."""
+    progress = files.load(os.path.join(components["etcd"]["home"], NOTE)) if "etcd" in components else {}
+    return cast(restore.Note, {key: value for key, value in progress.items() if key != "backup"})
 
 
 def noted(row: Row, name: str) -> dict[str, Any]:
@@ -81,10 +88,9 @@ def prepare(row: Row, path: str, name: str, bump: int, token: str) -> None:
         for place in places.values() if account == run.NOBODY else ():
             _take_over(files.aside(place, f"{READY}-{name}"))
     except (CommandExecutionError, OSError):  # no room, for instance
-        for place in places.values():
-            shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
+        discard(row, name)
         raise
-    note(row, name, step="ready")
+    note(row, name, step="ready", open=False, members=len(row["neighbours"]) + 1)
 
 
 def exchange(row: Row, name: str) -> bool:
@@ -106,6 +112,33 @@ def exchange(row: Row, name: str) -> bool:
         shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
     note(row, name, step="in", alarms=True)
     return True
+
+
+def roll_back(row: Row, name: str) -> None:
+    """Undo as much of ``exchange`` as was done, while etcd does not run. What was in the data's place is kept, too."""
+    step, places = note(row, name, rollback=True, open=True).get("step"), _places(row).values()
+    if step in (restore.ASIDE, restore.IN):
+        for place in places:
+            _move(place, files.aside(place, f"{READY}-{name}-abandoned"), place)
+        note(row, name, step=restore.OUT, alarms=False)
+    for place in places:
+        before = files.aside(place, f"{BEFORE}-{name}")
+        if os.path.isdir(before):
+            _move(before, place, place)
+            os.rmdir(before)
+    note(row, name, step=restore.BACK)
+
+
+def is_touched(row: Row, name: str) -> bool:
+    """Tell whether ``exchange`` has begun. It moves the data before it notes that."""
+    moved = any(os.path.isdir(files.aside(place, f"{BEFORE}-{name}")) for place in _places(row).values())
+    return moved or noted(row, name).get("step") in (restore.ASIDE, restore.IN, restore.OUT)
+
+
+def discard(row: Row, name: str) -> None:
+    """Remove the data that ``prepare`` made."""
+    for place in _places(row).values():
+        shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
 
 
 def may_have_alarms(row: Row) -> bool:

@@ -15,7 +15,7 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import tasks
+from k8s_core.model import restore, tasks
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, NodeConfig, Row, Settings
 from k8s_core.model.config.schema import API, ORDER
@@ -119,11 +119,12 @@ def known(components: Components, order: Order) -> dict[str, Any]:
     rollout then starts what is declared.
     """
     row = _etcd(components)
-    live = [name for name in ORDER if name in components and disk.links(components[name]["home"])["live"]]
+    live = _live(components)
     listens, declared = (_peer_urls(flags) for flags in (disk.flags(row["home"]), row["settings"]))
     whole = len(live) == len(components) and bool(listens & declared)
     joins = whole and API in components and stored.joins(components[API])
-    facts = {"revision": _revision(row), "keys": keys.in_use(components)}
+    facts: dict[str, Any] = {"revision": _revision(row), "keys": keys.in_use(components)}
+    facts["touched"] = data.is_touched(row, order["name"])
     return {**data.noted(row, order["name"]), "live": live, "whole": whole, "joins": joins, **facts}
 
 
@@ -175,6 +176,7 @@ def stop(components: Components, order: Order) -> dict[str, Any]:
     row = _etcd(components)
     if data.noted(row, order["name"]).get("step") in ("ready", "aside"):
         _tell("stop", "all components stop")
+        data.note(row, order["name"], open=True)
         api = components.get(API)
         if serving := bool(api and endpoint.serves(api)):
             data.note(row, order["name"], stopped=time.time())
@@ -186,6 +188,9 @@ def replace(components: Components, order: Order) -> dict[str, Any]:
     """Move the present data aside, and the restored ones into their place."""
     row = _etcd(components)
     if data.noted(row, order["name"]).get("step") != "in":
+        if data.noted(row, order["name"]).get("step") not in (restore.READY, restore.ASIDE):
+            raise FormulaError(f"there are no data of the restore {order['name']} on this node")
+        data.note(row, order["name"], open=True)
         _stop(components, kill=True)  # somebody may have started them again
         data.exchange(row, order["name"])
         _tell("replace", f"has the data of the snapshot; the previous data are in {data.kept(row, order['name'])}", result=RESULT)
@@ -200,12 +205,13 @@ def start(components: Components, order: Order) -> dict[str, Any]:
     Replace the data, if that is not done, and start what is live here, in its order. Returns when the API server served
     (``ready``).
     """
-    if data.noted(_etcd(components), order["name"]).get("step") in ("ready", "aside") and not order.get("back"):
+    if order.get("back"):
+        return _start_as_before(components, order)
+    if data.noted(_etcd(components), order["name"]).get("step") in ("ready", "aside"):
         replace(components, order)
     row, ready = _etcd(components), None
-    for name in [name for name in ORDER if name in components and disk.links(components[name]["home"])["live"]]:
-        processes.systemctl("reset-failed", f"{name}.service", check=False)
-        processes.systemctl("start", "--no-block", f"{name}.service")
+    for name in _live(components):
+        _start(name)
         if name in ORDER[:2]:
             answer = gate.wait(quota.with_its_alarms(row) if name == "etcd" else components[name], consecutive=1)
             if not answer.ok:
@@ -216,15 +222,53 @@ def start(components: Components, order: Order) -> dict[str, Any]:
             identity.remember(components[name])
         if name == "kube-apiserver":
             ready, stopped = time.time(), data.noted(row, order["name"]).get("stopped")
-            away_s = ready - stopped if stopped else None
-            _tell("done", "the API server serves again", result=order.get("back") or RESULT, away_s=away_s)
+            _tell("done", "the API server serves again", result=RESULT, away_s=ready - stopped if stopped else None)
     with suppress(CommandExecutionError):  # a full etcd takes no writes; then the next run publishes
         published.publish()  # what the snapshot has of this is as old as it
         for key, value in data.noted(row, order["name"]).get("backup", {}).items():
             etcdctl.put(row, key, value)
-    if not order.get("back"):
-        transfer.clear(_path(components, order))
+    transfer.clear(_path(components, order))
     return data.note(row, order["name"], ready=ready)
+
+
+def _start_as_before(components: Components, order: Order) -> dict[str, Any]:
+    """All units start before any is waited for, so that they serve as soon as etcd has a quorum, whenever that is."""
+    row, live = _etcd(components), _live(components)
+    if data.is_touched(row, order["name"]):
+        raise FormulaError("its previous data are moved aside, so it stays stopped")
+    _start(*live)
+    progress = data.note(row, order["name"], open=False)
+    for name in [name for name in live if name in ORDER[:2]]:
+        answer = gate.wait(quota.with_its_alarms(row) if name == "etcd" else components[name], consecutive=1)
+        if not answer.ok:
+            raise FormulaError(f"{name} was started, and does not serve: {answer.message}")
+    _tell("done", "the API server serves again, with the previous data", result="as before")
+    return progress
+
+
+def rollback(components: Components, order: Order) -> dict[str, Any]:
+    """Put the previous data back, if they were moved aside. Nothing is started."""
+    row = _etcd(components)
+    if data.is_touched(row, order["name"]):
+        _stop(components, kill=True)
+        data.roll_back(row, order["name"])
+        for component in components.values():
+            identity.renumber(component)
+    elif data.noted(row, order["name"]).get("step"):
+        data.note(row, order["name"], rollback=True, step=restore.BACK)
+    return data.noted(row, order["name"])
+
+
+def finish(components: Components, order: Order) -> dict[str, Any]:
+    """End the restore on this node, which states may touch again, and remove what it needs no more."""
+    row = _etcd(components)
+    step = data.noted(row, order["name"]).get("step")
+    if step not in (None, restore.IN, restore.BACK):
+        raise FormulaError(f"the restore {order['name']} is neither complete nor rolled back on this node")
+    if step:
+        data.note(row, order["name"], open=False)
+    data.discard(row, order["name"])
+    return clear(components, order)
 
 
 def clear(components: Components, order: Order) -> dict[str, Any]:
@@ -297,7 +341,8 @@ def publish(cfg: NodeConfig, order: Order) -> dict[str, Any]:
 
 
 STEPS: dict[str, Callable[[Components, Order], dict[str, Any]]] = {
-    function.__name__: function for function in (save, check, known, rehearse, drill, prepare, stop, replace, start, clear)
+    function.__name__: function
+    for function in (save, check, known, rehearse, drill, prepare, stop, replace, start, rollback, finish, clear)
 }
 STEPS |= {"extract": extract, "discard": discard}
 WITH_CONFIG: dict[str, Callable[[NodeConfig, Order], dict[str, Any]]] = {
@@ -313,6 +358,16 @@ def _etcd(components: Components) -> Row:
     if "etcd" not in components:
         raise FormulaError("kubernetes_controller:etcd:managed is false: its data are restored where it runs.")
     return components["etcd"]
+
+
+def _live(components: Components) -> list[str]:
+    return [name for name in ORDER if name in components and disk.links(components[name]["home"])["live"]]
+
+
+def _start(*names: str) -> None:
+    for name in names:
+        processes.systemctl("reset-failed", f"{name}.service", check=False)
+        processes.systemctl("start", "--no-block", f"{name}.service")
 
 
 def _directory(components: Components) -> str:

@@ -14,12 +14,12 @@ from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API_CLIENTS
 from k8s_core.model.status import Diagnosis, EtcdStatus
-from k8s_core.node.backup import scheduled
+from k8s_core.node.backup import data, scheduled
 from k8s_core.node.component import health
 from k8s_core.node.component.endpoint import Answer
 from k8s_core.node.diagnosis import checks
 from k8s_core.node.etcd import etcdctl, quota
-from k8s_core.node.generation import difference, disk
+from k8s_core.node.generation import disk
 from k8s_core.node.rollout import decision
 from k8s_core.system import backups, pillar, processes, rendering
 from k8s_core.system.pki import expiry
@@ -37,9 +37,10 @@ def diagnose(timeout_s: float | None) -> Diagnosis:
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         future = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s, (remaining_s or math.inf) / 2)
         report: Diagnosis = {
-            "drift": {name: reason for name, row in components.items() if (reason := _drift(row))},
+            "drift": {name: reason for name, row in components.items() if (reason := decision.drift(row))},
             "releases": {name: release for name, row in components.items() if (release := disk.release(row["home"]))},
             "certificates": expiry.expiry(components),
+            "restore": data.last_note(components),
         }
         findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
         with suppress(CommandExecutionError, OSError):  # the checks report it
@@ -76,11 +77,3 @@ def _member(row: Row) -> EtcdStatus | None:
             role = "leader" if leads else "learner" if status.get("isLearner") else "follower"
             return {"role": role, "has_leader": bool(status.get("leader")), "size": usage.size, "quota": usage.quota}
     return None
-
-
-def _drift(row: Row) -> str:
-    try:
-        changes = difference.differences(row)
-    except (CommandExecutionError, OSError) as exc:
-        return f"not known: {exc}"
-    return (decision.for_changes(row, changes).why or "generation") if changes else ""

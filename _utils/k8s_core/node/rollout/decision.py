@@ -112,6 +112,15 @@ def reasons(components: Components) -> str:
     return ", ".join(f"{name} ({for_changes(components[name], changes).why})" for name, changes in differences.items() if changes)
 
 
+def drift(row: Row) -> str:
+    """Return what the pillar would change of a component, such as ``flag v, unit``; "" for nothing."""
+    try:
+        changes = difference.differences(row)
+    except (CommandExecutionError, OSError) as exc:
+        return f"not known: {exc}"
+    return (for_changes(row, changes).why or "generation") if changes else ""
+
+
 def _is_converged(row: Row) -> bool:
     with suppress(CommandExecutionError, OSError):
         as_declared = not adoption.foreign(row) and not owners.drift_of(row) and compare(row) == (None, {})

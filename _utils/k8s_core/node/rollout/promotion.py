@@ -15,7 +15,7 @@ from typing import Any, Literal, NamedTuple, TypedDict
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
-from k8s_core.model import causes, messages
+from k8s_core.model import causes, messages, restore
 from k8s_core.model.config.rows import Row
 from k8s_core.node.backup import data
 from k8s_core.node.component import admission, adoption, endpoint, gate, identity, process, restart_lock
@@ -70,9 +70,8 @@ class Lock(NamedTuple):
 
 def run(row: Row, test: bool) -> Outcome:
     """Bring one component to its declared generation."""
-    foreign = adoption.foreign(row)
-    if foreign:
-        return {"result": False, "comment": foreign}
+    if error := restore.refusal(data.last_note({row["name"]: row})) or adoption.foreign(row):
+        return {"result": False, "comment": error}
     owned, fault = _fix_owners(row, test)
     if fault:
         return {"result": False, "comment": f"{row['name']}: {fault}"}

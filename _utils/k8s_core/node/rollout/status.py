@@ -15,7 +15,7 @@ from k8s_core.model.config.rows import Components, NodeConfig
 from k8s_core.model.config.schema import API
 from k8s_core.model.etcd import transition
 from k8s_core.model.status import Health, NodeStatus, certificate_identity, file_fingerprint
-from k8s_core.node.backup import part
+from k8s_core.node.backup import data, part
 from k8s_core.node.component import endpoint, identity
 from k8s_core.node.component.health import risks
 from k8s_core.node.etcd import datadir, members
@@ -31,7 +31,9 @@ STATE_RUN_S = 600
 KUBELET_S, KUBELETS_AT_ONCE = 2, 64
 
 
-def survey(known: transition.Known | None, lost: Collection[str], compare: Mapping[str, Any] | None, test: bool) -> NodeStatus:
+def survey(
+    known: transition.Known | None, lost: Collection[str], compare: Mapping[str, Any] | None, test: bool, pending: bool = False
+) -> NodeStatus:
     """``k8s_controller.survey`` documents the arguments."""
     code = synced.installed(__opts__["extension_modules"])
     digest = synced.digest(json.dumps(code, sort_keys=True).encode())
@@ -55,10 +57,26 @@ def survey(known: transition.Known | None, lost: Collection[str], compare: Mappi
         status["notes"] = [*status["notes"], *_risks(config)]
     status["member"] = members.standing(known, lost) if known is not None else {}
     if compare is not None and not status["due"] and not status["errors"]:
-        # A test run cannot disturb another state run, so it need not wait for one.
-        options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(compare), **pillar.named_environment()}
-        status["converged"] = result.converged(__salt__["state.sls"](BESIDE_COMPONENTS, **options))
+        status["converged"] = result.converged(_dry_run(BESIDE_COMPONENTS, compare))
+    if pending and status["live"] and not status["errors"]:
+        status["pending"] = _pending(config, status["due"])
     return status
+
+
+def _dry_run(sls: Collection[str], overrides: Mapping[str, Any]) -> Any:
+    # A test run cannot disturb another state run, so it need not wait for one.
+    options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(overrides), **pillar.named_environment()}
+    return __salt__["state.sls"](list(sls), **options)
+
+
+def _pending(config: NodeConfig, due: Collection[str]) -> dict[str, str]:
+    """Return what differs from the pillar. A component that is only down does not."""
+    changes = {name: decision.drift(row) for name, row in config["components"].items() if name in due}
+    sections = {"links": "links", "endpoint": "the shared address", "backups": "scheduled backups", "objects": "objects"}
+    for state in result.states(_dry_run([f"kubernetes_controller.{name}" for name in sections], {})).values():
+        if state.get("changes") and (section := sections.get(str(state.get("__sls__")).rpartition(".")[2])):
+            changes[section] = "settings"
+    return {name: reason for name, reason in changes.items() if reason}
 
 
 def _risks(config: NodeConfig) -> list[str]:
@@ -88,6 +106,7 @@ def _components(config: NodeConfig) -> NodeStatus:
         "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",
         "due": decision.due(),
         "health": health(components),
+        "restore": data.last_note(components),
     }
 
 

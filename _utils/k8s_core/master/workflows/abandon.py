@@ -1,0 +1,83 @@
+"""Give up an unfinished operation, and leave the cluster in a state from which every other command may run."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+from k8s_core.master import operations
+from k8s_core.master.step import Plan, Report, Run, Step, question, refusal
+from k8s_core.master.steps.nodes import Survey
+from k8s_core.master.steps.reboot import Progress, Restart
+from k8s_core.master.steps.rotation import CancelRotation
+from k8s_core.master.workflows import deploy, pending, restore
+from k8s_core.model.config.rows import Config
+from k8s_core.model.operation import Kind, Operation
+from k8s_core.model.request import Request, command
+from k8s_core.model.result import Result
+
+TITLE = "The operation can be abandoned"
+# What is left when an operation is given up.
+CONSEQUENCES = {
+    Kind.EVICTION: "The keys that the machine had stay TRUSTED. If its Salt key was rejected, it stays so.",
+    Kind.REPAIR: "A member whose data were moved aside stays broken.",
+    Kind.MEMBERS: "The members of etcd stay as they are now, until a deploy brings them to the declared controllers.",
+    Kind.REBOOT: "A controller that was drained and not rebooted is started. The others are not rebooted.",
+    Kind.ROTATION: "The present CA or key stays. The next one is archived, and a rollout ends the trust in it.",
+    Kind.ENCRYPTION: "The API servers keep every key that they have now, and read all stored objects.",
+    Kind.ISSUER: "The API servers keep the issuers that they have now.",
+}
+
+
+def abandon(config: Config, request: Request) -> Iterator[Step]:
+    yield Survey("The controllers are asked how far they are", required=False)
+    yield Plan("The operation is abandoned", _choose)
+
+
+def _choose(run: Run) -> Iterator[Step]:
+    unfinished, kind = operations.unfinished(run), run.request.operation
+    matching = [operation for operation in unfinished if kind in ("", operation.kind)]
+    if not matching:
+        message = " ".join([f"No {kind or 'operation'} is unfinished.", *map(operations.describe, unfinished)])
+        yield Report(TITLE, Result(message, summary=message))
+    elif not kind and len({operation.kind for operation in matching}) > 1:
+        lines = [f"{operations.describe(other)} {operations.abandon_command(run.request, other.kind)}" for other in matching]
+        yield refusal(TITLE, "\n".join(["Name the one to abandon:", *lines]))
+    else:
+        yield from _steps(run, matching[0], unfinished)
+
+
+def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Iterator[Step]:
+    config, request = run.config, run.request
+    if operation.kind is Kind.RESTORE:
+        yield from restore.abandon(run, operation.subject)
+    elif operation.data.get("must_finish"):
+        reason = "Its new keys are in use already, so going back would cut clients off or trust replaced keys again."
+        yield refusal(TITLE, f"{reason} It can only be finished. {operations.advice(operation, request)}")
+    elif error := operations.blocked(operation, unfinished, request):
+        yield refusal(TITLE, error)
+    else:
+        if operation.kind is Kind.ROTATION:
+            yield from (Survey(pending=True), pending.check(config, is_rotation=True))
+        if request.is_preview:
+            yield question(TITLE, "\n".join(filter(None, [*_story(operation), CONSEQUENCES[operation.kind]])))
+            return
+        if operation.kind is Kind.REBOOT:
+            yield from (Restart(f"{node} is not drained", node) for node in Progress.of(operation).interrupted)
+        if operation.kind is Kind.ROTATION:
+            yield CancelRotation("The next keys are archived", operation.data["names"])
+        yield Forget(f"The {operation.title} is abandoned", operation)
+        if operation.kind is Kind.ROTATION:
+            yield from deploy.rollout(config)
+
+
+def _story(operation: Operation) -> list[str]:
+    return [operations.describe(operation), operations.history(operation)]
+
+
+@dataclass(frozen=True)
+class Forget(Step):
+    operation: Operation
+
+    def execute(self, run: Run) -> Result:
+        operations.end(run, self.operation)
+        message = f"{self.title}. {CONSEQUENCES[self.operation.kind]} Check the result: {command(run.request, 'status')}"
+        return Result(message, changes={self.operation.kind.value: "abandoned"}, summary=message)

@@ -1,0 +1,168 @@
+"""What the simulated etcd stores, and the steps of ``k8s_backup.step`` on a simulated node. A snapshot is a list of writes."""
+
+import gzip
+import hashlib
+import json
+import struct
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import restore
+from k8s_core.model.config.schema import API
+
+PAGE = 4096
+META = struct.pack("<16xIII28xQQ", 0xED0CDAED, 2, PAGE, 2, 1).ljust(PAGE, b"\0")  # of a bbolt database of two pages
+
+
+@dataclass(eq=False)
+class Etcd:
+    """A bootstrap makes one, and so does each restore."""
+
+    members: dict  # ids by node
+    writes: list = field(default_factory=list)
+    restore: str = ""
+
+
+class Fault(Exception):
+    """A step refuses."""
+
+
+def fetch(run, node, offer, target):
+    if "objects" in offer:
+        Path(target).write_bytes(gzip.compress("".join(f"{json.dumps(entry)}\n" for entry in offer["objects"]).encode()))
+        return
+    database = META + json.dumps(offer["writes"]).encode().ljust(PAGE)
+    Path(target).write_bytes(gzip.compress(database + hashlib.sha256(database).digest()))
+
+
+def deliver(run, nodes, order, source):
+    if silent := {*nodes} - run.transport.call(nodes, "test.ping").keys():
+        raise FormulaError(f"{', '.join(sorted(silent))}: the minion did not answer.")
+    for node in nodes if order["what"] == "snapshot" else ():
+        run.transport.machines[node].snapshots[order["name"]] = writes_in(source)
+    return True
+
+
+def writes_in(path):
+    return json.loads(gzip.decompress(Path(path).read_bytes())[PAGE : 2 * PAGE])
+
+
+def step(cluster, node, what, order, dies):
+    try:
+        return getattr(Node(cluster, node, order, dies), what)() or {}
+    except Fault as exc:
+        return {"fault": str(exc)}
+
+
+class Node:
+    """As ``node.backup.node``. One that ``dies`` gets half way."""
+
+    def __init__(self, cluster, node, order, dies):
+        self.cluster, self.node, self.machine, self.order, self.dies = cluster, node, cluster.machines[node], order, dies
+        self.name = order.get("name")
+
+    @property
+    def noted(self):
+        return dict(self.machine.note) if self.machine.note.get("name") == self.name else {"name": self.name}
+
+    def note(self, **facts):
+        self.machine.note = {**self.noted, **facts}
+        return self.noted
+
+    def list(self):
+        return {"sizes": {}, "notes": {}}
+
+    def save(self):
+        index = self.machine.aside.get(self.order["former"]) if "former" in self.order else self.machine.data
+        if index is None or self.machine.damaged or self.order.get("quorum") and not self.cluster.has_quorum():
+            raise Fault("there are no data")
+        writes, quorum = [*self.cluster.etcds[index].writes], self.cluster.has_quorum()
+        facts = {"revision": len(writes), "totalKey": len(writes) + 1, "quorum": quorum, "cluster": "uid", "size": 1}
+        return {**facts, "writes": writes, "encryption": self.cluster.config["encryption"]}
+
+    def check(self):
+        return {"revision": len(self.machine.snapshots[self.name]), "totalKey": 1}
+
+    drill = check
+
+    def extract(self):
+        objects = [{"kind": "ConfigMap", "metadata": {"name": str(write)}} for write in self.machine.snapshots[self.name]]
+        return {"offer": {"objects": objects}, "count": len(objects), "omitted": {}, "notes": [], "unreadable": ""}
+
+    def known(self):
+        live, is_touched = self.machine.live, self.name in self.machine.aside
+        whole = live.keys() == self.cluster.declared(self.node).keys()
+        facts = {"revision": 0, "keys": self.cluster.keys(self.node), "touched": is_touched}
+        return {**self.noted, **facts, "live": [*live], "whole": whole, "joins": False}
+
+    def rehearse(self):
+        return {"seconds": 1}
+
+    def prepare(self):
+        etcds = self.cluster.etcds
+        if not self.noted.get("step"):
+            if self.name not in [etcd.restore for etcd in etcds]:
+                members = {node: f"{next(self.cluster.ids):x}" for node in self.cluster.nodes}
+                etcds.append(Etcd(members, [*self.machine.snapshots[self.name]], self.name))
+            self.machine.prepared[self.name] = [etcd.restore for etcd in etcds].index(self.name)
+            self.note(step=restore.READY, open=False, members=len(self.cluster.nodes))
+        return self.noted
+
+    def stop(self):
+        if self.noted.get("step") in (restore.READY, restore.ASIDE):
+            self.note(open=True)
+            self.machine.running.clear()
+        return self.noted
+
+    def replace(self):
+        machine, step = self.machine, self.noted.get("step")
+        if step not in (restore.READY, restore.ASIDE, restore.IN):
+            raise Fault("there are no data of the restore on this node")
+        if step == restore.READY:
+            machine.running.clear()
+            machine.aside[self.name], machine.data, machine.damaged = machine.data, None, False
+            self.note(step=restore.ASIDE, open=True)
+        if step != restore.IN and not self.dies:
+            machine.running.clear()
+            machine.data = machine.prepared.pop(self.name)
+            self.note(step=restore.IN, alarms=True)
+        return self.noted
+
+    def start(self):
+        if self.order.get("back"):
+            if self.name in self.machine.aside:
+                raise Fault("its previous data are moved aside")
+            self.note(open=False)
+        elif self.noted.get("step") in (restore.READY, restore.ASIDE):
+            self.replace()
+        self.cluster.boot(self.node)
+        for machine in self.cluster.machines.values() if self.cluster.has_quorum() and not self.order.get("back") else ():
+            if machine.note.get("name") == self.name and machine.note["step"] == restore.IN and API in machine.running:
+                machine.note["alarms"] = False
+        return self.noted
+
+    def rollback(self):
+        if self.name in self.machine.aside:
+            self.machine.running.clear()
+            self.machine.data = self.machine.aside.pop(self.name)
+            self.note(open=True)
+        return self.note(step=restore.BACK, rollback=True) if self.noted.get("step") else self.noted
+
+    def finish(self):
+        if self.noted.get("step") not in (None, restore.IN, restore.BACK):
+            raise Fault("the restore is neither complete nor rolled back on this node")
+        if self.noted.get("step"):
+            self.note(open=False)
+        self.machine.prepared.pop(self.name, None)
+        self.clear()
+
+    def clear(self):
+        self.machine.snapshots.pop(self.name, None)
+
+    discard = clear
+
+    def proven(self):
+        pass
+
+    publish = proven
