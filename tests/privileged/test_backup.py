@@ -347,7 +347,7 @@ def test_rollback_puts_the_previous_data_back(node, member, step):
 
 def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
     components = rows()
-    node.core["node.backup.data.note"](components["etcd"], NAME, step="ready", open=True)
+    node.core["node.backup.data.note"](components["etcd"], NAME, step="ready", held=True)
     results = [
         node.state("k8s_preflight.passed", "preflight", components=components, test=testmode),
         node.state("k8s_component.running", "etcd", component=components["etcd"], test=testmode),

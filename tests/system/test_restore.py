@@ -83,7 +83,7 @@ def test_interrupted_restore_is_finished(cluster, backup):
     words = confirmed(cluster, backup.path)
     assert (files(master.root / PKI) == before, cluster.renewed(running)) == (True, set())
 
-    interrupt(cluster, words, silent, open=True)
+    interrupt(cluster, words, silent, held=True)
     silence(silent)
     try:
         assert f"Next: salt-run {shlex.join(words)}" in output(cluster)
@@ -105,7 +105,7 @@ def test_interrupted_restore_is_finished(cluster, backup):
 
 def test_request_to_stop_waits_for_the_api(cluster, backup):
     words = confirmed(cluster, backup.path)
-    interrupt(cluster, words, cluster.nodes[0], open=True)
+    interrupt(cluster, words, cluster.nodes[0], held=True)
     cluster.lab.master.exec(["systemctl", "kill", "--kill-whom=main", "--signal=INT", UNIT])
     assert "STOPPED" in output(cluster)
     assert [cluster.get(node, "/readyz")[0] for node in cluster.nodes] == [200, 200, 200]
@@ -119,7 +119,7 @@ def test_expired_restore_is_rolled_back(cluster, backup):
     cluster.kubectl("create", "configmap", "to-be-kept")
     words = confirmed(cluster, backup.path)
     stored, order = objects(node), json.dumps({"name": words[-1].partition("=")[2]})
-    interrupt(cluster, words, node, open=True)
+    interrupt(cluster, words, node, held=True)
     master.exec(["systemctl", "kill", "--signal=KILL", UNIT])
     assert cluster.salt("k8s_backup.step", "replace", order, target=node.name)[node.name]["step"] == "in"
     path = master.root / SETS[1:] / "restore.json"

@@ -149,7 +149,7 @@ class Operator(RuleBasedStateMachine):
         cluster = self.cluster
         assert all(machine.running >= {*ORDER} for machine in self._declared()), "a component is stopped"
         assert all(cluster.etcds[machine.data] is cluster.etcd for machine in self._declared()), "the members have other data"
-        assert not any(restore.is_open(machine.note) for machine in self._declared()), "a restore is open"
+        assert not any(restore.is_held(machine.note) for machine in self._declared()), "a restore is open"
 
     def _check_writes(self):
         """A write is lost only by a restore, and only if it is not much younger than its preview."""

@@ -106,12 +106,12 @@ class Node:
                 members = {node: f"{next(self.cluster.ids):x}" for node in self.cluster.nodes}
                 etcds.append(Etcd(members, [*self.machine.snapshots[self.name]], self.name))
             self.machine.prepared[self.name] = [etcd.restore for etcd in etcds].index(self.name)
-            self.note(step=restore.READY, open=False, members=len(self.cluster.nodes))
+            self.note(step=restore.READY, held=False, members=len(self.cluster.nodes))
         return self.noted
 
     def stop(self):
         if self.noted.get("step") in (restore.READY, restore.ASIDE):
-            self.note(open=True)
+            self.note(held=True)
             self.machine.running.clear()
         return self.noted
 
@@ -122,7 +122,7 @@ class Node:
         if step == restore.READY:
             machine.running.clear()
             machine.aside[self.name], machine.data, machine.damaged = machine.data, None, False
-            self.note(step=restore.ASIDE, open=True)
+            self.note(step=restore.ASIDE, held=True)
         if step != restore.IN and not self.dies:
             machine.running.clear()
             machine.data = machine.prepared.pop(self.name)
@@ -133,7 +133,7 @@ class Node:
         if self.order.get("back"):
             if self.name in self.machine.aside:
                 raise Fault("its previous data are moved aside")
-            self.note(open=False)
+            self.note(held=False)
         elif self.noted.get("step") in (restore.READY, restore.ASIDE):
             self.replace()
         self.cluster.boot(self.node)
@@ -146,14 +146,14 @@ class Node:
         if self.name in self.machine.aside:
             self.machine.running.clear()
             self.machine.data = self.machine.aside.pop(self.name)
-            self.note(open=True)
+            self.note(held=True)
         return self.note(step=restore.BACK, rollback=True) if self.noted.get("step") else self.noted
 
     def finish(self):
         if self.noted.get("step") not in (None, restore.IN, restore.BACK):
             raise Fault("the restore is neither complete nor rolled back on this node")
         if self.noted.get("step"):
-            self.note(open=False)
+            self.note(held=False)
         self.machine.prepared.pop(self.name, None)
         self.clear()
 

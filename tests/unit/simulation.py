@@ -502,7 +502,7 @@ class Cluster:
     def _apply(self, nodes, sls, pillar):
         if sls == "binaries":
             return
-        if any(restore.is_open(self.machines[node].note) for node in nodes):
+        if any(restore.is_held(self.machines[node].note) for node in nodes):
             raise Refused("a restore is unfinished")
         overrides = pillar.get(OVERRIDES, {})
         rollout = with_overrides(self.config, overrides)["rollout"]

@@ -16,7 +16,7 @@ from simulation import BUNDLES, Cluster, Interruption, Machine, public_keys
 
 from k8s_core.master.pki import rotation
 from k8s_core.master.steps.certificates import TakeBackCertificates
-from k8s_core.master.steps.nodes import Apply
+from k8s_core.master.steps.nodes import Apply, AwaitAll, StartAll
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.result import Outcome
 
@@ -119,14 +119,15 @@ def assert_converged(cluster):
 
 
 def assert_no_later_step(trace):
-    """Only what cleans up may follow an interruption."""
-    kind, after = trace.interruption
+    """Only what cleans up, or ends an outage, may follow an interruption."""
+    kind, after, _ = trace.interruption
     failed = next((index for index, result in enumerate(trace.results) if not result.passed), None)
     if kind == "fail" and failed is None:
         assert trace.outcome is Outcome.OK
         return
     later, remedies = (trace.steps[failed + 1 :], trace.steps[failed].on_failure) if kind == "fail" else (trace.steps[after:], ())
-    assert [step for step in later if step not in remedies and not isinstance(step, TakeBackCertificates)] == []
+    cleanup = (TakeBackCertificates, StartAll, AwaitAll)
+    assert [step for step in later if step not in remedies and not isinstance(step, cleanup)] == []
 
 
 @seeded(15)

@@ -68,7 +68,7 @@ def blocked(operation: Operation, operations: Sequence[Operation], request: Requ
     return f"Another operation has to end first. {advice(first, request)}" if is_blocked else ""
 
 
-def refuse_open_restore(run: Run) -> None:
+def refuse_unknown_restore(run: Run) -> None:
     """Raise FormulaError if the survey has found a restore that this master does not know of."""
     if error := refusal(run, list(_orphans(run, _notes(run)))):
         raise FormulaError(error)
@@ -208,11 +208,11 @@ def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.
 
 
 def _orphans(run: Run, notes: Mapping[str, restore.Note]) -> Iterator[Operation]:
-    """Yield the restores that are open on controllers, and of which the master has no plan. They can only be abandoned."""
-    names = {note["name"] for note in notes.values() if restore.is_open(note)}
+    """Yield the restores that hold controllers, and of which the master has no plan. They can only be abandoned."""
+    names = {note["name"] for note in notes.values() if restore.is_held(note)}
     plan = restoring.plan(run.config["backups"]["sets"]) if names else {}
     for name in sorted(names - {plan["name"]} if plan.get("state") == restoring.BEGUN else names):
-        nodes = ", ".join(node for node, note in notes.items() if note.get("name") == name and restore.is_open(note))
+        nodes = ", ".join(node for node, note in notes.items() if note.get("name") == name and restore.is_held(note))
         resume = abandon_command(run.request, Kind.RESTORE)
         yield Operation(Kind.RESTORE, f"restore {name} on {nodes}", resume, name, data={"resumable": False})
 

@@ -17,7 +17,7 @@ class Note(TypedDict, total=False):
     name: str
     step: str
     members: int  # of the restored cluster
-    open: bool  # from the stop of its components until the restore ends. Release 1.0.0 lacks it.
+    held: bool  # from the stop of its components until the restore ends. Release 1.0.0 lacks it.
     rollback: bool  # one has begun
     alarms: bool  # False once the new data have had a quorum
     stopped: float  # when its API server stopped serving
@@ -25,9 +25,9 @@ class Note(TypedDict, total=False):
     backup: dict[str, str]  # etcd's keys on the last backups, which are to survive
 
 
-def is_open(note: Mapping[str, Any]) -> bool:
+def is_held(note: Mapping[str, Any]) -> bool:
     """Tell whether only the restore may start this controller's components."""
-    return bool(note.get("open", note.get("step") == ASIDE))
+    return bool(note.get("held", note.get("step") == ASIDE))
 
 
 def has_exchanged(note: Mapping[str, Any]) -> bool:
@@ -49,7 +49,7 @@ def is_committed(notes: Collection[Mapping[str, Any]], declared: int) -> bool:
 
 def refusal(note: Mapping[str, Any]) -> str:
     """Return why a state run must not touch this controller; "" if it may."""
-    if not is_open(note):
+    if not is_held(note):
         return ""
     return (
         f"The restore {note.get('name')} is unfinished on this controller, so its etcd may have other data than the others. "

@@ -42,7 +42,7 @@ class Survey(Step):
         run.cluster = survey.gather(
             run, config["controllers"], state, bare=not state, compare=compare, wait=self.required, **question
         )
-        operations.refuse_open_restore(run)
+        operations.refuse_unknown_restore(run)
         if not self.required:
             return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
         if not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):  # it decides what other members must do

@@ -228,4 +228,4 @@ class AbandonRestore(RestoreStep):
 
 def _was_stopped(state: Mapping[str, Any]) -> bool:
     """Release 1.0.0 did not note that."""
-    return bool(state.get("open", True) or state.get("touched"))
+    return bool(state.get("held", True) or state.get("touched"))

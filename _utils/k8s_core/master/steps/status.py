@@ -104,7 +104,7 @@ class ShowStatus(Step):
             findings.append(causes.unknown("unfinished operations", str(exc)))
         problems += causes.problems([("master", finding) for finding in findings], run.request.cluster)
         if "error" in record or not summary.is_running(record):  # or its operation is in good hands
-            problems = with_operations(problems, unfinished, [node for node in notes if restore.is_open(notes[node])], now)
+            problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
         last = catalog.newest(run, copies, complete=False)
         overview = status.overview(
             list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]

@@ -90,7 +90,7 @@ def prepare(row: Row, path: str, name: str, bump: int, token: str) -> None:
     except (CommandExecutionError, OSError):  # no room, for instance
         discard(row, name)
         raise
-    note(row, name, step="ready", open=False, members=len(row["neighbours"]) + 1)
+    note(row, name, step="ready", held=False, members=len(row["neighbours"]) + 1)
 
 
 def exchange(row: Row, name: str) -> bool:
@@ -116,7 +116,7 @@ def exchange(row: Row, name: str) -> bool:
 
 def roll_back(row: Row, name: str) -> None:
     """Undo as much of ``exchange`` as was done, while etcd does not run. What was in the data's place is kept, too."""
-    step, places = note(row, name, rollback=True, open=True).get("step"), _places(row).values()
+    step, places = note(row, name, rollback=True, held=True).get("step"), _places(row).values()
     if step in (restore.ASIDE, restore.IN):
         for place in places:
             _move(place, files.aside(place, f"{READY}-{name}-abandoned"), place)

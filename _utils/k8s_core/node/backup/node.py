@@ -176,7 +176,7 @@ def stop(components: Components, order: Order) -> dict[str, Any]:
     row = _etcd(components)
     if data.noted(row, order["name"]).get("step") in ("ready", "aside"):
         _tell("stop", "all components stop")
-        data.note(row, order["name"], open=True)
+        data.note(row, order["name"], held=True)
         api = components.get(API)
         if serving := bool(api and endpoint.serves(api)):
             data.note(row, order["name"], stopped=time.time())
@@ -190,7 +190,7 @@ def replace(components: Components, order: Order) -> dict[str, Any]:
     if data.noted(row, order["name"]).get("step") != "in":
         if data.noted(row, order["name"]).get("step") not in (restore.READY, restore.ASIDE):
             raise FormulaError(f"there are no data of the restore {order['name']} on this node")
-        data.note(row, order["name"], open=True)
+        data.note(row, order["name"], held=True)
         _stop(components, kill=True)  # somebody may have started them again
         data.exchange(row, order["name"])
         _tell("replace", f"has the data of the snapshot; the previous data are in {data.kept(row, order['name'])}", result=RESULT)
@@ -237,7 +237,7 @@ def _start_as_before(components: Components, order: Order) -> dict[str, Any]:
     if data.is_touched(row, order["name"]):
         raise FormulaError("its previous data are moved aside, so it stays stopped")
     _start(*live)
-    progress = data.note(row, order["name"], open=False)
+    progress = data.note(row, order["name"], held=False)
     for name in [name for name in live if name in ORDER[:2]]:
         answer = gate.wait(quota.with_its_alarms(row) if name == "etcd" else components[name], consecutive=1)
         if not answer.ok:
@@ -266,7 +266,7 @@ def finish(components: Components, order: Order) -> dict[str, Any]:
     if step not in (None, restore.IN, restore.BACK):
         raise FormulaError(f"the restore {order['name']} is neither complete nor rolled back on this node")
     if step:
-        data.note(row, order["name"], open=False)
+        data.note(row, order["name"], held=False)
     data.discard(row, order["name"])
     return clear(components, order)
 
