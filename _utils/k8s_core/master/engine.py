@@ -6,7 +6,7 @@ import itertools
 import os
 import signal
 import threading
-from collections.abc import Callable, Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, Protocol
 
 import salt.utils.msgpack
@@ -33,7 +33,7 @@ class Observer(Protocol):
     def started(self, step: Step) -> None: ...
     def ended(self, step: Step, result: Result) -> None: ...
     def skipped(self, steps: Iterable[Step]) -> None: ...
-    def advise(self, warnings: Iterable[str]) -> None: ...
+    def advise(self, warnings: Sequence[str]) -> None: ...
 
 
 def run(workflow: Steps, request: Request, declaration: Declaration, reporter: Reporter) -> None:

@@ -96,6 +96,7 @@ class Record(TypedDict, total=False):
     progress: list[Progress]
     warnings: list[str]
     pending: str  # what a run has not done that did all its steps, in words that follow its name
+    unfinished: bool  # it has left an operation unfinished, and a warning has the next command
     api_down: list[str]  # after a failure or a stop at which no API server is ready: the controllers that reported so
     certificates: dict[str, Any]  # at the end, by minion and component
     awaits: str  # while it runs: the present step

@@ -122,7 +122,9 @@ class Reporter:
     def skipped(self, steps: Iterable[Step]) -> None:
         self.record["not_started"] = [*dict.fromkeys(step.title for step in steps if step.listed)]
 
-    def advise(self, warnings: Iterable[str]) -> None:
+    def advise(self, warnings: Sequence[str]) -> None:
+        if warnings:
+            self.record["unfinished"] = True
         self.record["warnings"] += [
             text for text in warnings if all(text not in failure["said"] for failure in self.record["failures"])
         ]

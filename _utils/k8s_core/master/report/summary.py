@@ -47,6 +47,8 @@ def outage(record: Record) -> list[str]:
     then = (
         "Run the same command again" if record["result"] == "stopped" else "Fix the cause above, and run the same command again"
     )
+    if record.get("unfinished"):
+        then = "Run the next command above"
     is_reader = record.get("what") in ("backup", "drill", "extraction")  # it starts nothing
     advice = "Next: salt-run k8s_rollout.status" if is_reader else f"{then} to bring it back."
     return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}. {advice}"]
