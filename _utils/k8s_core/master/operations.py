@@ -108,7 +108,7 @@ def conclude(run: Run, succeeded: bool) -> list[str]:
         return []
     if succeeded and not request.is_preview:
         ended = [run.operation] if run.operation else []
-        # A scheduled rollout leaves the members, and with rollout:mode: manual everything, to the operator.
+        # With rollout:mode: manual, a scheduled rollout only renews certificates.
         if not request.scheduled or run.config["rollout"]["mode"] == "automatic":
             ended += [operation for operation in _load(run) if _is_ended_by(operation, request)]
         for operation in ended:

@@ -1,6 +1,5 @@
 """Another minor release of Kubernetes: the check before its rollout, and the migration of stored objects after it."""
 
-import shlex
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import cast
@@ -16,7 +15,7 @@ from k8s_core.model.config.releases import minor
 from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Override
-from k8s_core.model.request import Request
+from k8s_core.model.request import Request, command
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import ClusterStatus
 
@@ -48,9 +47,7 @@ def changes_minor(config: Config, cluster: ClusterStatus, scheduled: bool) -> bo
 
 
 def reminder(request: Request) -> Step:
-    values = {"cluster": request.cluster, "saltenv": request.saltenv, "pillarenv": request.pillarenv}
-    arguments = "".join(f" {name}={shlex.quote(value)}" for name, value in values.items() if value)
-    message = f"Once you are sure to stay on this release, migrate the stored objects: `salt-run k8s_rollout.migrate{arguments}`."
+    message = f"Once you are sure to stay on this release, migrate the stored objects: `{command(request, 'migrate')}`."
     return Report("The minor release has changed", Result(message, summary=message))
 
 
