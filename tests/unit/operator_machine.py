@@ -17,6 +17,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 from simulation import BUNDLES, Cluster, Interruption, Machine, address, public_keys
 
+from k8s_core.master.backup import restoring
 from k8s_core.model import restore
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.operation import EXPIRY_S
@@ -27,6 +28,7 @@ NODES, MONTH_S = ["c1", "c2", "c3"], 30 * 86400
 SLACK_S = 600  # of the simulated clock, which also runs while a command does
 PATCH = Reboot(sls=("site.patches",), timeout_s=0)
 ROTATIONS = ("rotate_ca", "rotate_service_account", "rotate_issuer", "rotate_encryption")
+CHANGES = ("deploy", "renew", "reboot", "repair", "evict", "backup", *ROTATIONS)
 ROLLOUT_STEPS = ["Apply", "IssueCertificates", "CheckHealth", "WriteKubeconfig"]
 RESTORE_STEPS = ["StopControlPlane", "ExchangeData", "StartControlPlane", "PrepareData", "FinishRestore", "AdoptKeys", "Apply"]
 REPLACEMENT_STEPS = ["StopAll", "StartAll", "ReplaceKeys", "IssueCertificates", "AdvanceRotation", "BackUpFirst"]
@@ -86,6 +88,7 @@ class Operator(RuleBasedStateMachine):
         was_whole = all(machine.responds and machine.running >= {*ORDER} for machine in self._declared())
         machines, backups = copy.deepcopy(cluster.machines), cluster.backups
         pending = {node: cluster.pending(node) for node in cluster.nodes}
+        was_restoring = restoring.plan(cluster.config["backups"]["sets"]).get("state") == restoring.BEGUN
         trace = cluster.run(workflow, interruption, **arguments)
         text = trace.text.partition("schedule.md).")[2] if workflow == "status" else trace.text
         responses = {state["state"]["comment"] for _, nodes in trace.errors for state in nodes.values() if state}
@@ -97,6 +100,7 @@ class Operator(RuleBasedStateMachine):
             assert cluster.serves or trace.outcome is None, "the API was left down"
         self._check_changes(request, trace, machines, pending, was_whole and cluster.backups == backups)
         if trace.outcome is Outcome.OK and not request.is_preview:
+            assert not was_restoring or workflow not in CHANGES, "a command ran in the middle of a restore"
             self._check_claim(request, trace, machines)
         if workflow == "restore" and (token := re.search(r"To restore: .* confirm=(\w+)", trace.text)):
             self.previews[token[1]] = cluster.now()

@@ -60,7 +60,8 @@ def test_silent_node_in_the_stop_leaves_the_others_serving(cluster):
     assert [problem["cause"] for problem in problems(cluster)] == ["OperationUnfinished"]
     cluster.wait(MONTH_S)
     assert [problem["next"] for problem in problems(cluster)] == ["salt-run k8s_rollout.abandon restore"]
-    assert cluster.run("restore", source=OWN, token=token).outcome is Outcome.FAILED
+    trace = cluster.run("restore", source=OWN, token=token)
+    assert (trace.outcome, "continues it" in trace.text) == (Outcome.FAILED, False)
     assert (cluster.run("abandon", confirm=True).errors, problems(cluster), cluster.etcd.restore) == ([], [], "")
 
 

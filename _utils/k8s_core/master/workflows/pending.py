@@ -13,6 +13,7 @@ from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus
 
 TITLE = "Pending changes of the pillar are known"
+MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
 
 
 def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), leaving: Collection[str] = ()) -> Step:
@@ -34,7 +35,7 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
         if is_rotation and changes:
             yield refusal(TITLE, _refusal(run, changes))
         else:
-            yield from _notice(config, run.cluster, changes, own)
+            yield from _notice(config, run.cluster, changes, [*own, *(MEMBER_FLAGS if leaving else ())])
 
     return Plan(TITLE, expand)
 
