@@ -131,6 +131,7 @@ class Lab:
                 self._have_workers(workers)
             self._start([*self.minions, self.master])
             master.link_formula(self.master)
+            master.compile_formula(self.master)
             master.wait_for_minions(self.master, self.minions, timeout)
         of_them = f", {len(self.workers)} workers" if self.workers else ""
         say(f"lab {self.name}: {len(self.nodes)} nodes{of_them} and the salt-master are up")

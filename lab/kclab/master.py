@@ -191,6 +191,12 @@ def link_formula(node):
             link.symlink_to(f"{CHECKOUT}/{part}")
 
 
+def compile_formula(node):
+    """Write the core's bytecode, as a master with a writable clone does. Without it, each command compiles the whole core."""
+    script = f"mount -o remount,bind,rw {CHECKOUT} && {PYTHON} -m compileall -q {CHECKOUT}/_utils"
+    node.exec(["unshare", "--mount", "sh", "-c", script], check=False)
+
+
 def make_pki(node):
     """Make the empty directory from which minions get their certificates."""
     (node.root / PKI.lstrip("/")).mkdir(mode=0o700, parents=True, exist_ok=True)
