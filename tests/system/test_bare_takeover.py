@@ -254,6 +254,16 @@ def test_backup_passes_its_trial(old, deploy):
     assert "confirm=" in output
 
 
+def test_objects_are_extracted_from_its_backup(old, deploy):
+    if not old.backup:
+        pytest.skip("the release has no backup command")
+    path = old.cluster.lab.master.root / "root/extracted.yaml"
+    path.unlink(missing_ok=True)
+    words = [old.backup, "name=precious", f"output=/root/{path.name}", *[f"identity={IDENTITY}"] * old.is_encrypted]
+    salt_run(old.cluster, "k8s_rollout.extract", *words)
+    assert [document["data"] for document in yaml.safe_load_all(path.read_text())] == [{"word": "c2VzYW1l"}]
+
+
 def test_backups_are_listed_and_go_on(old, deploy):
     if not old.is_encrypted:
         pytest.skip("the release has no complete backups on a schedule")

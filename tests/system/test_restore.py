@@ -152,3 +152,32 @@ def test_preview_names_pending_changes(cluster, backup, pillar):
     pillar({"scheduler": {"settings": {"v": 3}}, "backups": {"schedule": "2099-01-01"}})
     preview = attempt(cluster, "k8s_rollout.restore", backup.path).stdout
     assert ("kube-scheduler (flag v)" in preview, "scheduled backups" in preview) == (True, True)
+
+
+def test_backup_from_before_a_key_rotation_is_restored(cluster):
+    def declare(*keys):
+        cluster.pillar(
+            {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": [*keys]}}, {"identity": {}}]}]}
+        )
+
+    pki = cluster.lab.master.root / PKI
+    cluster.kubectl("create", "secret", "generic", "before-the-rotation", "--from-literal=key=value")
+    runner(cluster, "k8s_rollout.backup")
+    path = last_set(cluster)
+    try:
+        declare("later-key")
+        runner(cluster, "k8s_rollout.rotate_encryption")
+        cluster.kubectl("delete", "secret", "before-the-rotation")
+        refusal = attempt(cluster, "k8s_rollout.restore", path)
+        assert (refusal.returncode, "encryption-key1" in refusal.stdout) == (1, True)
+
+        declare("later-key", "encryption-key1")
+        before = files(pki)
+        words = confirmed(cluster, path)
+        assert files(pki) == before
+        assert attempt(cluster, *words).returncode == 0
+        assert cluster.kubectl("get", "secret", "before-the-rotation", "-o", "jsonpath={.data.key}").stdout == "dmFsdWU="
+    finally:
+        declare("encryption-key1")
+        runner(cluster, "k8s_rollout.rotate_encryption")
+        cluster.pillar(None)
