@@ -19,6 +19,7 @@ CORRUPT = "StorageError: corrupt object, Code: 7, Key: {key}, ResourceVersion: 0
 UNDECODABLE, UNDECRYPTABLE = CORRUPT + "object not decodable revision=3: ", CORRUPT + "data is not transformable revision=0: "
 GARBAGE, WRONG_KEY = UNDECODABLE + "illegal base64 data at input byte 4", UNDECRYPTABLE + "no matching key was found"
 WEBHOOK = UNDECODABLE + 'conversion webhook for example.org/v1, Kind=Limit failed: Post "https://hook/": unexpected EOF'
+DROPPED = "request to convert CR from an invalid group/version: example.org/v0"
 PLUGIN = UNDECRYPTABLE + "failed to decrypt DEK, error: rpc error: code = Unavailable"
 DISCOVERY = {
     "/apis": {"groups": [{"name": "example.org", "versions": [{"groupVersion": "example.org/v1"}]}]},
@@ -116,6 +117,8 @@ CASES = {  # what differs from a sound Secret, the cause, and what the quarantin
     "KMS plugin down": ({"value": KMS, "error": PLUGIN}, Cause.READ_FAILS, None),
     "KMS plugin refuses": ({"value": KMS, "error": PLUGIN, "is_plugin_up": True}, Cause.READ_FAILS, "force"),
     "newer release": ({"error": UNDECODABLE + 'no kind "A" is registered for version "v9"'}, Cause.READ_FAILS, "force"),
+    "version left the CRD": ({"key": CUSTOM, "value": b"{}", "error": UNDECODABLE + DROPPED}, Cause.READ_FAILS, "force"),
+    "version left the CRD before 1.37": ({"key": CUSTOM, "value": b"{}", "error": DROPPED}, Cause.READ_FAILS, "force"),
     "timeout": ({"error": "etcdserver: request timed out"}, Cause.CHECK_FAILED, None),
     "broken connection": ({"error": "rpc error: code = Unavailable desc = unexpected EOF"}, Cause.READ_FAILS, None),
 }

@@ -37,9 +37,11 @@ BAD_BYTES = re.compile(
     r"|proto: |illegal (tag|wire|base64)|unexpected (EOF|end of JSON)|invalid character|cannot unmarshal|Kind' is missing"
     r"|couldn't get version/kind|not appear to be a protobuf"
 )
-# These override it: another process has failed, or another release has written the object.
-OTHER_CAUSE = re.compile(r"conversion webhook|rpc error|decrypt DEK|deadline exceeded|context canceled|no kind .* is registered")
-FETCHED = re.compile(r"not transformable|not decodable|decrypt DEK|no kind .* is registered")  # so etcd is not the cause
+# Another release has written the object, or its CRD no longer lists the version in which it is stored.
+UNKNOWN_VERSION = r"no kind .* is registered|invalid group/version"
+# These override BAD_BYTES: another process has failed, or the version is unknown.
+OTHER_CAUSE = re.compile(rf"conversion webhook|rpc error|decrypt DEK|deadline exceeded|context canceled|{UNKNOWN_VERSION}")
+FETCHED = re.compile(rf"not transformable|not decodable|decrypt DEK|{UNKNOWN_VERSION}")  # so etcd is not the cause
 STORAGE_KEY = re.compile(r'[Kk]ey:? "?(/[^\s",]+)')
 PLAIN_OBJECT = (b"k8s\0", b"{")  # how protobuf and JSON begin
 RECENT_S, SCAN_S, PAGE = 120, 3, 500
