@@ -7,6 +7,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.node.backup import data
 from k8s_core.node.compat import functions
 from k8s_core.node.component import process as component_process
 from k8s_core.node.rollout import together
@@ -33,7 +34,7 @@ def start() -> list[str]:
     """
     Start all components on this controller from their live generations, without waiting for them. Returns their names.
 
-    Raises FormulaError if the pillar is invalid or systemd refuses to start a component.
+    Raises FormulaError if the pillar is invalid, a restore holds this controller, or systemd refuses to start a component.
 
     CLI Example:
 
@@ -78,12 +79,16 @@ def restart(name: str) -> bool:
     """
     Restart the unit ``name`` at once. Unlike a rollout, this takes no lock and checks neither quorum nor health.
 
+    Raises FormulaError if a restore holds this controller.
+
     CLI Example:
 
     .. code-block:: bash
 
         salt 'controller-1' k8s_component.restart kube-scheduler
     """
+    if name in (components := pillar.components()):
+        data.refuse_if_held(components)
     processes.restart(name)
     return True
 

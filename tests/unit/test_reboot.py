@@ -156,7 +156,7 @@ class Node:
 @pytest.fixture
 def node(monkeypatch, tmp_path):
     node, names = Node(), ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
-    rows = {name: {"name": name, "neighbours": {"c2": "10.8.0.2"}} for name in names}
+    rows = {name: {"name": name, "home": str(tmp_path), "neighbours": {"c2": "10.8.0.2"}} for name in names}
     config = {"components": rows, "endpoint": {"managed": True, "address": "10.8.0.100"}}
     (tmp_path / "boot_id").write_text("first\n")
     for module, name, value in [

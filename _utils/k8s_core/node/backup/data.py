@@ -34,6 +34,12 @@ def last_note(components: Components) -> restore.Note:
     return cast(restore.Note, {key: value for key, value in progress.items() if key != "backup"})
 
 
+def refuse_if_held(components: Components) -> None:
+    """Raise FormulaError while only a restore may start this node's components, or move its data."""
+    if error := restore.refusal(last_note(components)):
+        raise FormulaError(error)
+
+
 def noted(row: Row, name: str) -> dict[str, Any]:
     """
     Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and what else was recorded.

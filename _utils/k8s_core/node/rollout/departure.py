@@ -10,6 +10,7 @@ from k8s_core.model import bootstrap, messages
 from k8s_core.model.config.rows import Row
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
+from k8s_core.node.backup import data
 from k8s_core.node.component import process, restart_lock
 from k8s_core.node.etcd import datadir, members, survey
 from k8s_core.node.generation import disk
@@ -51,6 +52,7 @@ def settle(row: Row, release: bool) -> list[Change]:
 
     Raises FormulaError if there is no quorum, if one would put the quorum at risk, or if etcd does not take it.
     """
+    data.refuse_if_held({"etcd": row})  # a member whose data are aside looks lost
     done = []
     while changes := due(row, release):
         _make(row, changes[0])

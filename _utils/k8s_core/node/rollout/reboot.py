@@ -16,7 +16,7 @@ from k8s_core.model.causes import OF_EXTENSIONS
 from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import API
 from k8s_core.model.status import BootStatus
-from k8s_core.node.backup import scheduled
+from k8s_core.node.backup import data, scheduled
 from k8s_core.node.component import health, restart_lock, shared
 from k8s_core.node.etcd import etcdctl
 from k8s_core.system import files, https, pillar, processes, run
@@ -83,6 +83,7 @@ def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
     with open(DRAINING, "w", encoding="ascii", opener=files.private) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         config = pillar.valid(pillar={**pillar.present_pillar(), **overrides})
+        data.refuse_if_held(config["components"])  # systemd starts etcd at boot
         rows = [config["components"][name] for name in ("etcd", API) if name in config["components"]]
         with restart_lock.held(rows[0]) if rows and rows[0]["neighbours"] else contextlib.nullcontext() as holder:
             for row in rows:
@@ -99,6 +100,7 @@ def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
 
 def start(config: NodeConfig) -> None:
     """Start what a drain stops, and wait for none of it."""
+    data.refuse_if_held(config["components"])
     processes.systemctl("reset-failed", *_units(config), check=False)
     processes.systemctl("start", "--no-block", *_units(config))
 

@@ -17,6 +17,7 @@ from k8s_core.system import clock, processes
 
 def move_data_aside(row: Row) -> list[str]:
     """Stop a broken member of etcd, and return where its data are now. The next rollout can replace it."""
+    data.refuse_if_held({"etcd": row})  # restored data differ from the others', and look broken
     if errors := host.unfit({"etcd": row}):  # a data directory that is not mounted looks empty
         raise FormulaError(" ".join(errors))
     finding = member.is_broken(row) if endpoint.serves(row) else component.cause(row)

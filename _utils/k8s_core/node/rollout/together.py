@@ -1,6 +1,7 @@
 """A change that all controllers make together: each stands still with its next generation until all do, and then all start."""
 
 from k8s_core.model.config.rows import Components, Row
+from k8s_core.node.backup import data
 from k8s_core.node.component import process
 from k8s_core.node.generation import disk, owners, store
 from k8s_core.system import processes
@@ -23,6 +24,7 @@ def stop_and_promote(row: Row) -> str:
 
 def start(components: Components) -> list[str]:
     """Start all components of this node, in systemd's own order, and wait for none. Returns their names."""
+    data.refuse_if_held(components)
     units = [f"{name}.service" for name in components]
     processes.systemctl("reset-failed", *units, check=False)
     processes.systemctl("start", "--no-block", *units)

@@ -1,0 +1,69 @@
+"""While a restore holds a controller, nothing else there starts its components or moves its data."""
+
+import contextlib
+import json
+
+import pytest
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.node.backup import data
+from k8s_core.node.rollout import departure, reboot, repair, together
+from k8s_core.system import processes
+
+HELD = [{"step": "ready", "held": True}, {"step": "in", "held": True}, {"step": "aside"}]  # the last as release 1.0.0 wrote it
+STARTS = {
+    "k8s_component.start": lambda config: together.start(config["components"]),
+    "k8s_reboot.start": reboot.start,
+}
+ACTIONS = {
+    **STARTS,
+    "k8s_reboot.begin": lambda _: reboot.reboot("boot", {}),
+    "members.sls": lambda config: departure.settle(config["components"]["etcd"], release=False),
+    "k8s_repair.move_data_aside": lambda config: repair.move_data_aside(config["components"]["etcd"]),
+}
+
+
+@pytest.fixture
+def commands(monkeypatch):
+    calls = []
+    monkeypatch.setattr(processes, "systemctl", lambda *arguments, check=True: calls.append(arguments[0]))
+    return calls
+
+
+@pytest.fixture
+def config(monkeypatch, tmp_path):
+    document = {"components": {"etcd": {"name": "etcd", "home": str(tmp_path), "neighbours": {}}}, "endpoint": {"managed": False}}
+    monkeypatch.setattr(reboot, "DRAINING", str(tmp_path / "lock"))
+    monkeypatch.setattr(reboot, "status", lambda: {"boot_id": "boot", "pending": False})
+    monkeypatch.setattr(reboot, "_schedule", lambda _: None)
+    monkeypatch.setattr(reboot.pillar, "present_pillar", dict)
+    monkeypatch.setattr(reboot.pillar, "valid", lambda pillar: document)
+    return document
+
+
+@pytest.mark.parametrize("note", HELD)
+@pytest.mark.parametrize("action", ACTIONS)
+def test_held_controller_is_not_touched(action, note, config, commands, tmp_path):
+    (tmp_path / data.NOTE).write_text(json.dumps({"name": "monday", **note}))
+    with pytest.raises(FormulaError, match="restore monday is unfinished"):
+        ACTIONS[action](config)
+    assert commands == []
+
+
+@pytest.mark.parametrize("note", [{}, {"step": "ready", "held": False}, {"step": "in", "held": False}, {"step": "in"}])
+@pytest.mark.parametrize("action", STARTS)
+def test_controller_starts_outside_a_hold(action, note, config, commands, tmp_path):
+    (tmp_path / data.NOTE).write_text(json.dumps(note))
+    ACTIONS[action](config)
+    assert commands == ["reset-failed", "start"]
+
+
+@pytest.mark.parametrize(("has_pillar", "is_held"), [(True, True), (True, False), (False, False)])
+def test_restart_is_refused_only_in_a_hold(node, config, tmp_path, has_pillar, is_held):
+    (tmp_path / data.NOTE).write_text(json.dumps({"name": "monday", "step": "in", "held": is_held}))
+    node.fake("system.pillar.load", return_value=config if has_pillar else {"errors": ["invalid"]})
+    restart = node.fake("system.processes.restart")
+    with pytest.raises(CommandExecutionError, match="monday is unfinished") if is_held else contextlib.nullcontext():
+        node.modules["k8s_component.restart"]("etcd")
+    assert restart.called is not is_held
