@@ -1,11 +1,11 @@
 """What a rollout would do, as a diff with reasons and an order, from the record of a test run. Plain functions."""
 
 import json
-import shlex
 from collections.abc import Iterable
 
 from k8s_core.master.report import changes, summary
 from k8s_core.model import masking
+from k8s_core.model import request as requests
 from k8s_core.model.record import UNKNOWN, Record, TableRow
 from k8s_core.model.request import Request
 
@@ -28,8 +28,7 @@ def status(record: Record) -> int:
 def command(request: Request) -> str:
     """Return the command that rolls out what the plan of this request shows."""
     pillar = masking.without_private_key(json.dumps(request.pillar)) if request.pillar else None  # rclone's key_pem
-    values = {"cluster": request.cluster, "pillar": pillar, "saltenv": request.saltenv, "pillarenv": request.pillarenv}
-    return " ".join([DEPLOY, *(f"{name}={shlex.quote(value)}" for name, value in values.items() if value)])
+    return requests.command(request, "deploy", pillar=pillar)
 
 
 def text(record: Record, took: dict[str, float], way: str = DEPLOY) -> str:
