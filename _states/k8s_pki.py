@@ -111,7 +111,7 @@ def rotated(name: str, pki: Pki, authorities: list[str], step: Stage) -> dict[st
             - authorities: [kubernetes]
             - step: trust
     """
-    return STANDALONE.state(name, rotation.AdvanceRotation(name, authorities, step), {"pki": pki})
+    return STANDALONE.rotation(name, rotation.AdvanceRotation(name, authorities, step), {"pki": pki})
 
 
 def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> dict[str, Any]:
@@ -182,7 +182,7 @@ def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
             - pki: {{ cfg.pki | json }}
             - authorities: [kubernetes]
     """
-    return STANDALONE.state(name, rotation.ReplaceKeys(name, authorities), {"pki": pki})
+    return STANDALONE.rotation(name, rotation.ReplaceKeys(name, authorities), {"pki": pki})
 
 
 def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, Any]:

@@ -13,6 +13,7 @@ import operator_machine
 from operator_machine import MONTH_S, NODES, next_commands, tree
 from simulation import Interruption, Machine
 
+from k8s_core.master import operations, standalone
 from k8s_core.model import operation
 from k8s_core.model.operation import Kind, Relation
 from k8s_core.model.request import Workflow
@@ -48,6 +49,25 @@ def test_any_sequence_keeps_the_promises(original):
 def test_each_operation_can_be_resumed_and_looked_at(kind):
     assert Relation.RESUMES in [operation.relation(kind, workflow) for workflow in Workflow]
     assert Relation.REFUSED not in [operation.relation(kind, workflow) for workflow in operation.HARMLESS]
+
+
+@pytest.mark.parametrize("name", ["rotate_encryption", "rotate_issuer"])
+def test_refused_rotation_is_not_advised(cluster, name):
+    run = cluster.run("rotate_ca", authority=["etcd"], until="trust").runs[0]
+    kind, resume = Kind(name.removeprefix("rotate_")), f"salt-run k8s_rollout.{name}"
+    operations.begin(kind, name, resume).execute(run)
+    assert next_commands(cluster.run("rotate_ca", authority=["etcd"]).text) == [resume]
+
+
+def test_single_state_rotates_no_key_during_a_restore(cluster):
+    token = preview(cluster)
+    run = cluster.run("status", test=True).runs[0]
+    run.config, run.declaration.resolve = {"pki": cluster.config["pki"]}, lambda _: cluster.config
+    assert standalone.rotation_refusal(run) == ""
+    cluster.run("restore", Interruption("kill", "ExchangeData"), source=OWN, token=token)
+    assert next_commands(standalone.rotation_refusal(run)) == [f"salt-run k8s_rollout.restore from=c1 confirm={token}"]
+    run.config = {"pki": {"directory": str(cluster.state / "of another cluster")}}
+    assert standalone.rotation_refusal(run) == ""
 
 
 def test_silent_node_in_the_stop_leaves_the_others_serving(cluster):

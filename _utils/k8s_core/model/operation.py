@@ -19,9 +19,9 @@ class Kind(str, enum.Enum):
     REPAIR = "repair"
     MEMBERS = "members"
     REBOOT = "reboot"
-    ROTATION = "rotation"  # of CAs or the service-account key, with overlap
     ENCRYPTION = "encryption"
     ISSUER = "issuer"
+    ROTATION = "rotation"  # of CAs or the service-account key, with overlap. Last: it refuses nothing, and the others refuse it
 
     __str__ = str.__str__
 
