@@ -128,6 +128,7 @@ def test_error_of_the_api_server_is_no_pass(monkeypatch, check, status):
         ("Fail", [], [Cause.CHECK_FAILED]),
         ("Fail", ["Failed calling webhook, failing closed a.b.c: deadline exceeded"], [Cause.WEBHOOK]),
         ("Fail", ["Failed calling webhook, failing open d.e.f: deadline exceeded"], []),
+        ("Fail", ["Failed calling webhook, failing open d.e.f: connection refused"], [Cause.CHECK_FAILED]),
         ("Ignore", [], []),
     ],
 )

@@ -162,7 +162,8 @@ def _stalled_webhook(webhooks: Webhooks, error: str) -> Finding | None:
         match = re.search(r"Failed calling webhook, failing closed (\S+):", line)
         if match and "deadline exceeded" in line and (owner := _owner(webhooks, match[1], line)):
             return Finding(Cause.WEBHOOK, f'Webhook "{match[1]}" does not respond.', owner)
-    if any("failing open" in line for line in lines) or all(webhook.get("failurePolicy") == "Ignore" for _, webhook in webhooks):
+    is_delayed = any("failing open" in line and "deadline exceeded" in line for line in lines)
+    if is_delayed or all(webhook.get("failurePolicy") == "Ignore" for _, webhook in webhooks):
         return None
     raise FormulaError(error)
 
