@@ -175,7 +175,8 @@ def test_backup_from_before_a_key_rotation_is_restored(cluster):
         before = files(pki)
         words = confirmed(cluster, path)
         assert files(pki) == before
-        assert attempt(cluster, *words).returncode == 0
+        done = attempt(cluster, *words)
+        assert (done.returncode, "kube-apiserver (settings that need a new key or file)" in done.stdout) == (0, True)
         assert cluster.kubectl("get", "secret", "before-the-rotation", "-o", "jsonpath={.data.key}").stdout == "dmFsdWU="
     finally:
         declare("encryption-key1")

@@ -9,7 +9,7 @@ from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import suppress
+from k8s_core.errors import NotYetAvailable, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.node.component import adoption, gate, identity, process
@@ -116,6 +116,8 @@ def drift(row: Row) -> str:
     """Return what the pillar would change of a component, such as ``flag v, unit``; "" for nothing."""
     try:
         changes = difference.differences(row)
+    except NotYetAvailable:  # its advice is for a state run: a rollout provides the file itself
+        return "settings that need a new key or file"
     except (CommandExecutionError, OSError) as exc:
         return f"not known: {exc}"
     return (for_changes(row, changes).why or "generation") if changes else ""
