@@ -117,7 +117,7 @@ def drift(row: Row) -> str:
     try:
         changes = difference.differences(row)
     except NotYetAvailable:  # its advice is for a state run: a rollout provides the file itself
-        return "settings that need a new key or file"
+        return "settings that need a new key or file" if os.path.lexists(row["binary"]) else "release"
     except (CommandExecutionError, OSError) as exc:
         return f"not known: {exc}"
     return (for_changes(row, changes).why or "generation") if changes else ""

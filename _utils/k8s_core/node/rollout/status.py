@@ -59,7 +59,7 @@ def survey(
     if compare is not None and not status["due"] and not status["errors"]:
         status["converged"] = result.converged(_dry_run(BESIDE_COMPONENTS, compare))
     if pending and status["live"] and not status["errors"]:
-        status["pending"] = _pending(config, status["due"])
+        status["pending"] = _pending(config, status["due"], bool(status["health"]["serving"]))
     return status
 
 
@@ -69,10 +69,12 @@ def _dry_run(sls: Collection[str], overrides: Mapping[str, Any]) -> Any:
     return __salt__["state.sls"](list(sls), **options)
 
 
-def _pending(config: NodeConfig, due: Collection[str]) -> dict[str, str]:
+def _pending(config: NodeConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
     """Return what differs from the pillar. A component that is only down does not."""
     changes = {name: decision.drift(row) for name, row in config["components"].items() if name in due}
-    sections = {"links": "links", "endpoint": "the shared address", "backups": "scheduled backups", "objects": "objects"}
+    sections = {"endpoint": "the shared address", "backups": "scheduled backups"}
+    if is_serving:  # without a quorum, the API server lets the request for each object wait for a minute
+        sections |= {"links": "links", "objects": "objects"}
     for state in result.states(_dry_run([f"kubernetes_controller.{name}" for name in sections], {})).values():
         if state.get("changes") and (section := sections.get(str(state.get("__sls__")).rpartition(".")[2])):
             changes[section] = "settings"
