@@ -5,8 +5,11 @@ import os
 import re
 import sys
 from pathlib import Path
+from unittest import mock
 
 import pytest
+
+from k8s_core.master.steps import restore_preview
 
 sys.path.append(str(Path(__file__).parent))
 import operator_machine
@@ -83,6 +86,16 @@ def test_silent_node_in_the_stop_leaves_the_others_serving(cluster):
     trace = cluster.run("restore", source=OWN, token=token)
     assert (trace.outcome, "continues it" in trace.text) == (Outcome.FAILED, False)
     assert (cluster.run("abandon", confirm=True).errors, problems(cluster), cluster.etcd.restore) == ([], [], "")
+
+
+def test_only_the_valid_preview_has_a_snapshot_on_the_nodes(cluster, monkeypatch):
+    preview(cluster)
+    cluster.wait(2)
+    token = preview(cluster)
+    cluster.wait(2)
+    monkeypatch.setattr(restore_preview.restoring, "write", mock.Mock(side_effect=OSError("The disk is full")))
+    assert cluster.run("restore", source=OWN).outcome is Outcome.FAILED
+    assert [list(machine.snapshots) for machine in cluster.machines.values()] == [[token]] * 3
 
 
 def test_old_token_completes_a_restore_whose_data_serve(cluster):

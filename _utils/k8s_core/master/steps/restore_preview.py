@@ -7,7 +7,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, restoring, transfer
 from k8s_core.master.pki import material
 from k8s_core.master.step import Run, Step
@@ -88,8 +88,16 @@ class TrySnapshot(PreviewStep):
             restoring.write(directory, plan)
         finally:
             restoring.clear(directory)
+            self._clear_nodes(run, {name, earlier.get("name") if earlier.get("state") == restoring.ASKED else None})
         text = restoring.question(plan, run.request, config["controllers"], keys.notes(contents, config["pki"]))
         return Result(text, summary=text, pending="has not begun: no data were changed yet")
+
+    def _clear_nodes(self, run: Run, names: set[str | None]) -> None:
+        """Remove the snapshots that no token leads to any more. A controller that is silent removes its own when it is old."""
+        nodes = [node for node in run.config["controllers"] if node not in run.transport.silent]
+        for name in names - {None, restoring.plan(run.config["backups"]["sets"]).get("name")} if nodes else ():
+            with suppress(CommandExecutionError):
+                transfer.ask_any(run.transport, nodes, "clear", {"name": name})
 
     def _command(self, run: Run) -> str:
         secrets = {"identity": run.request.identity, "signer": run.request.signer}

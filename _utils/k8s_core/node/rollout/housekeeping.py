@@ -3,6 +3,7 @@
 from k8s_core.errors import suppress
 from k8s_core.model.config.rows import Components, Row
 from k8s_core.model.config.schema import API
+from k8s_core.node.backup import transfer
 from k8s_core.node.component import binaries, endpoint, gate, identity
 from k8s_core.node.generation import build
 from k8s_core.node.preflight import published
@@ -17,6 +18,8 @@ def run(components: Components) -> None:
         build.sweep_drafts()
     with suppress(Exception):
         sandbox.sweep()
+    with suppress(Exception):
+        transfer.sweep(next(iter(components.values()))["snapshots"]["directory"])
     with suppress(Exception):
         for download in pillar.load().get("downloads", []):
             binaries.missing(download, update_record=True)
