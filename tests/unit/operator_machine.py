@@ -30,7 +30,8 @@ PATCH = Reboot(sls=("site.patches",), timeout_s=0)
 ROTATIONS = ("rotate_ca", "rotate_service_account", "rotate_issuer", "rotate_encryption")
 CHANGES = ("deploy", "renew", "reboot", "repair", "evict", "backup", *ROTATIONS)
 ROLLOUT_STEPS = ["Apply", "IssueCertificates", "CheckHealth", "WriteKubeconfig"]
-RESTORE_STEPS = ["StopControlPlane", "ExchangeData", "StartControlPlane", "PrepareData", "FinishRestore", "AdoptKeys", "Apply"]
+OUTAGE_STEPS = ["StopControlPlane", "ExchangeData", "StartControlPlane"]
+RESTORE_STEPS = [*OUTAGE_STEPS, "PrepareData", "FinishRestore", "AdoptKeys", "Apply"]
 REPLACEMENT_STEPS = ["StopAll", "StartAll", "ReplaceKeys", "IssueCertificates", "AdvanceRotation", "BackUpFirst"]
 
 
@@ -196,6 +197,13 @@ class Operator(RuleBasedStateMachine):
         if token := re.search(r"To restore: .* confirm=(\w+)", self.run("restore", source=source).text):
             self.time_passes(pause_s)
             self.run("restore", interruption, source=source, token=token[1])
+
+    @rule(own=st.booleans(), interruption=interruptions(OUTAGE_STEPS, always=True), is_forgotten=st.booleans())
+    def restore_fails_in_its_outage(self, own, interruption, is_forgotten):
+        """The few steps in which the API is down get a rule of their own, or the search would rarely meet them."""
+        self.restore(own, interruption, 0)
+        if is_forgotten and self.previews:
+            self.old_token_from_the_history(MONTH_S, boots=True)
 
     @precondition(lambda self: self.previews)
     @rule(pause_s=st.sampled_from([MONTH_S, 0]), boots=st.booleans())
