@@ -146,9 +146,9 @@ class Operator(RuleBasedStateMachine):
                 assert not node or cluster.machines[node].boots > machines[node].boots, f"{node} was not rebooted"
             for node in cluster.nodes:
                 is_recent = cluster.now() - self.rebooted.get(node, 0) < MONTH_S
-                assert cluster.machines[node].requires_reboot is False if request.reboot.if_required else is_recent, (
-                    f"{node} was skipped"
-                )
+                is_required = cluster.machines[node].requires_reboot  # None of a new controller, which always says so
+                is_done = not is_required if request.reboot.if_required and is_required is not None else is_recent
+                assert is_done, f"{node} was skipped"
 
     def _assert_healthy(self):
         cluster = self.cluster
