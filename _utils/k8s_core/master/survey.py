@@ -37,7 +37,7 @@ def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = F
     ``bare`` says that they probably have none. They get it unasked: Salt takes seconds to find that it lacks a function.
     """
     formula, nodes, errors = run.declaration.formula, list(controllers), list[str]()
-    question["known"] = bootstrap.traces(state)
+    question.setdefault("known", bootstrap.traces(state))
     responses = dict.fromkeys(nodes) if bare and not run.test else ask(run, nodes, **question)
     outdated = [node for node, response in responses.items() if not _is_current(response, formula)]
     if outdated and not run.test:

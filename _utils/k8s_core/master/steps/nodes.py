@@ -30,6 +30,7 @@ class Survey(Step):
     compare: Options | None = None  # a controller whose components are up to date tests all else with these
     required: bool = True  # False: controllers may be missing
     pending: bool = False  # controllers name what a rollout would change
+    members: bool = True  # False: etcd is not asked for them, which takes a chain of timeouts where it has no quorum
     part = "controllers"
 
     def execute(self, run: Run) -> Result:
@@ -39,13 +40,16 @@ class Survey(Step):
         state = cluster.read(directory)
         compare = {**self.compare.pillar(), synced.COMPARED: True} if self.compare else None
         question: dict[str, Any] = {"pending": True} if self.pending else {}
+        if not self.members:
+            question["known"] = None
         run.cluster = survey.gather(
             run, config["controllers"], state, bare=not state, compare=compare, wait=self.required, **question
         )
         operations.refuse_unknown_restore(run)
         if not self.required:
             return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
-        if not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):  # it decides what other members must do
+        # It decides what other members must do.
+        if self.members and not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):
             run.cluster = survey.gather(run, config["controllers"], state, lost=lost, **question)
         verdict = agreement(run)
         if verdict.passed:

@@ -29,13 +29,13 @@ def restore(config: Config, request: Request) -> Iterator[Step]:
     elif request.token:
         token = request.token
         yield steps.CheckConfirmation(CONFIRMED, token, request.source)
-        yield Survey(pending=True)
+        yield Survey(pending=True, members=False)
         yield pending.check(config)
         yield Plan(RESTORED, lambda run: exchange(run, token, _preparation(config, request, token)))
         yield from deploy.rollout(config)
     else:
         yield OpenBackup("The master or the backup has the certificates of the cluster", request.source.get("file", ""))
-        yield Survey(pending=True)
+        yield Survey(pending=True, members=False)
         yield pending.check(config)
         yield _binaries(config, list(config["controllers"]))
         yield TrySnapshot("The snapshot passed its rehearsal", request.source)
