@@ -132,7 +132,7 @@ def test_three_new_machines_and_a_new_master_become_the_cluster_from_the_set_alo
     new_master.wait_for_minions(bare_shared.lab)
 
 
-def test_a_quorum_that_is_lost_for_good_comes_back_from_the_member_that_survived(bare_shared):
+def test_a_quorum_that_is_lost_for_good_comes_back_from_the_member_that_survived(bare_shared, made):
     survivor, *lost = bare_shared.nodes
     stored = objects(survivor)
     survivor.exec(["bash", "-euc", CORRUPT])  # the alarm is part of the data
