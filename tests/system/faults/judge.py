@@ -57,6 +57,8 @@ class Judge:
 
     def __init__(self, cluster, witness):
         self.cluster, self.witness = cluster, witness
+        # Their objects would count as lost.
+        cluster.wait_for("the end of deleted namespaces", lambda: "Terminating" not in cluster.kubectl("get", "ns").stdout)
         self.running, self.links = self._running(), self._links()
         self.keys, self.material = self._keys(), self._material()
         self.binaries = {path: same(path) for path in self._run_from()}
