@@ -88,14 +88,17 @@ class TrySnapshot(PreviewStep):
             restoring.write(directory, plan)
         finally:
             restoring.clear(directory)
-            self._clear_nodes(run, {name, earlier.get("name") if earlier.get("state") == restoring.ASKED else None})
+            self._clear_nodes(run, {name, earlier["name"]} if earlier.get("state") == restoring.ASKED else {name})
         text = restoring.question(plan, run.request, config["controllers"], keys.notes(contents, config["pki"]))
         return Result(text, summary=text, pending="has not begun: no data were changed yet")
 
-    def _clear_nodes(self, run: Run, names: set[str | None]) -> None:
+    def _clear_nodes(self, run: Run, names: set[str]) -> None:
         """Remove the snapshots that no token leads to any more. A controller that is silent removes its own when it is old."""
         nodes = [node for node in run.config["controllers"] if node not in run.transport.silent]
-        for name in names - {None, restoring.plan(run.config["backups"]["sets"]).get("name")} if nodes else ():
+        if not nodes:
+            return
+        current = restoring.plan(run.config["backups"]["sets"]).get("name")
+        for name in names - {current}:
             with suppress(CommandExecutionError):
                 transfer.ask_any(run.transport, nodes, "clear", {"name": name})
 
