@@ -95,6 +95,19 @@ class Cgroup:
                 return pid
         return None
 
+    def set_frozen(self, frozen, timeout=20):
+        """Freeze or thaw all members, and return when they are. That takes the hierarchy of cgroup v2."""
+        files = [path / "cgroup.freeze" for path in self.directories if (path / "cgroup.freeze").exists()]
+        if frozen and not files:
+            raise LabError(f"{self.name} cannot be frozen: it does not run, or this machine has not mounted cgroup v2.")
+        deadline = time.monotonic() + timeout
+        for file in files:
+            file.write_text(str(int(frozen)))
+            while f"frozen {int(frozen)}" not in file.with_name("cgroup.events").read_text():
+                if time.monotonic() > deadline:
+                    raise LabError(f"{self.name} did not {'freeze' if frozen else 'thaw'} within {timeout} s.")
+                time.sleep(0.005)
+
     def kill(self, timeout=20):
         """Kill all members at once, as a power cut does, and remove the cgroup."""
         deadline = time.monotonic() + timeout

@@ -12,12 +12,14 @@ from .shell import LabError, say
 USAGE = """\
 usage: lab [--name NAME] VERB …
 
-  up [--nodes N] [--workers N]
+  up [--nodes N] [--workers N] [--disk ext4|xfs]
                       boot, roll out the control plane, let workers join, and show its health (can be repeated)
-  boot [--nodes N] [--workers N]
+  boot [--nodes N] [--workers N] [--disk ext4|xfs]
                       the bare nodes and the salt-master only
   down                remove the lab without a trace
   reset [NODE …]      controllers bare again, fast, and the master forgets them; or these nodes only
+  cut [NODE …]        cut the power of all machines, or of these; needs --disk. boot starts them again
+  save, load          keep a copy of all machines, and boot from that copy
   status [--json]     what there is and what runs
   pillar FILE         lay a YAML file over the lab's pillar (- takes it away)
   packages NAME …     let nodes and master install these packages of Debian, from the lab's mirror
@@ -89,14 +91,14 @@ def _options(verb, words, **known):
 def _up(lab, words):
     from .rollout import deploy, farewell
 
-    options = _options("up", words, nodes=int, workers=int, name=str)
-    lab.boot_with_mirror(options.get("nodes"), options.get("workers"))
+    options = _options("up", words, nodes=int, workers=int, name=str, disk=str)
+    lab.boot_with_mirror(options.get("nodes"), options.get("workers"), options.get("disk"))
     return deploy(lab) or worker.join(lab) or farewell(lab)
 
 
 def _boot(lab, words):
-    options = _options("boot", words, nodes=int, workers=int)
-    lab.boot_with_mirror(options.get("nodes"), options.get("workers"))
+    options = _options("boot", words, nodes=int, workers=int, disk=str)
+    lab.boot_with_mirror(options.get("nodes"), options.get("workers"), options.get("disk"))
 
 
 def _down(lab, words):
@@ -108,6 +110,21 @@ def _down(lab, words):
 def _reset(lab, words):
     _options("reset", [word for word in words if word.startswith("-")])
     lab.reset(words)
+
+
+def _cut(lab, words):
+    _options("cut", [word for word in words if word.startswith("-")])
+    lab.cut_power(words)
+
+
+def _save(lab, words):
+    _options("save", words)
+    lab.save()
+
+
+def _load(lab, words):
+    _options("load", words)
+    lab.load()
 
 
 def _status(lab, words):
@@ -171,4 +188,5 @@ def _logs(lab, words):
 VERBS = {
     "up": _up, "boot": _boot, "down": _down, "reset": _reset, "status": _status, "pillar": _pillar, "packages": _packages,
     "salt": _salt, "salt-run": _salt_run, "exec": _exec, "kubectl": _kubectl, "logs": _logs,
+    "cut": _cut, "save": _save, "load": _load,
 }  # fmt: skip

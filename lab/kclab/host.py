@@ -31,10 +31,15 @@ def check():
         raise LabError(
             f"The lab runs on Debian 12 or Ubuntu 22.04 and newer, and this is {release.get('PRETTY_NAME', 'unknown')}."
         )
-    install(sorted({package for tool, package in TOOLS.items() if not _there(tool)}))
+    require(TOOLS)
     overlayfs = "overlay" in Path("/proc/filesystems").read_text().split()
     if not overlayfs and run(["modprobe", "overlay"], check=False).returncode:
         raise LabError("The kernel of this machine has no overlayfs, which the nodes' root filesystems need.")
+
+
+def require(tools):
+    """Install the package of each of ``tools``, {program or file: package}, that is missing."""
+    install(sorted({package for tool, package in tools.items() if not _there(tool)}))
 
 
 def _there(tool):

@@ -11,9 +11,10 @@ import threading
 import time
 from pathlib import Path
 
-from . import binaries, image, master, network, packages
+from . import binaries, image, master, network, packages, saved
 from .cgroup import Cgroup
-from .node import Node, power_off, unmount
+from .disk import FILESYSTEMS
+from .node import Node, mounts, power_off, unmount
 from .shell import LabError, run, say, shared_with_commands
 from .worker import Worker
 
@@ -41,6 +42,7 @@ class Lab:
                 f"{name!r} is not a lab name: use up to 31 lower-case letters, digits and hyphens, and no node's name."
             )
         self.name, self.netns, self.directory = name, f"kclab-{name}", STATE / name
+        self.saved = STATE / f"{name}.saved"
         mirror = binaries.default_cache().absolute() / "mirror"
         self.master = Node(self, master.NAME, master.ADDRESS, [(CHECKOUT, master.CHECKOUT), (mirror, "/srv/mirror")])
 
@@ -72,6 +74,11 @@ class Lab:
     def minions(self):
         """Return the controllers and the workers."""
         return [*self.nodes, *self.workers]
+
+    @property
+    def machines(self):
+        """Return the minions and the salt-master."""
+        return [*self.minions, self.master]
 
     def node(self, name):
         """Return the node called ``name``."""
@@ -107,16 +114,20 @@ class Lab:
 
     # Life
 
-    def boot(self, count=None, workers=None, timeout=300):
+    def boot(self, count=None, workers=None, timeout=300, disk=None):
         """
         Boot what does not run yet, and return when all minions answer.
 
         A lab that a kill left half-made is removed first. Twice is fine. Another number of ``workers`` than there are adds some,
-        or takes the last ones away.
+        or takes the last ones away. With ``disk``, a file system, each machine of a new lab gets a disk of its own.
         """
         with self._alone():
             if (count or 1) not in range(1, MAX_NODES + 1) or (workers or 0) not in range(MAX_NODES + 1):
                 raise LabError(f"A lab has 1 to {MAX_NODES} nodes, and up to {MAX_NODES} workers.")
+            if disk and disk not in FILESYSTEMS:
+                raise LabError(f"--disk takes {' or '.join(FILESYSTEMS)}, not {disk!r}.")
+            if disk and self.record and disk != self.record.get("disk"):
+                raise LabError(f"Lab {self.name} has no disks with {disk}. Take it down first, or use another --name.")
             for what, asked in {"nodes": count, "suite": image.ASKED, "salt": image.ASKED_MINION_SALT}.items():
                 has = self.record.get(what, asked)
                 if asked and asked != has:
@@ -126,17 +137,18 @@ class Lab:
                     )
             if not self.record:
                 self._remove()
-                self._create(count or 3)
+                self._create(count or 3, disk)
             if workers is not None:
                 self._have_workers(workers)
             self._start([*self.minions, self.master])
             master.link_formula(self.master)
+            self.master.flush()
             master.compile_formula(self.master)
             master.wait_for_minions(self.master, self.minions, timeout)
         of_them = f", {len(self.workers)} workers" if self.workers else ""
         say(f"lab {self.name}: {len(self.nodes)} nodes{of_them} and the salt-master are up")
 
-    def _create(self, count):
+    def _create(self, count, disk):
         """Make all files of a new lab; the record comes last and says that they are complete."""
         base, master_base = image.ensure(salt=image.MINION_SALT), image.ensure()
         controllers = self._controllers(count)
@@ -144,10 +156,10 @@ class Lab:
         keys = self.directory / "keys"
         master.make_keys(base, keys, [master.NAME, *(node.name for node in controllers)])
         for node in controllers:
-            self._furnish(node, base, controllers)
-        self._furnish(self.master, master_base, controllers)
+            self._furnish(node, base, controllers, disk)
+        self._furnish(self.master, master_base, controllers, disk)
         images = {"image": str(base), "master_image": str(master_base)}
-        self.note(nodes=count, suite=image.SUITE, salt=image.MINION_SALT, checkout=str(CHECKOUT), **images)
+        self.note(nodes=count, suite=image.SUITE, salt=image.MINION_SALT, checkout=str(CHECKOUT), disk=disk, **images)
 
     def _image(self, node):
         """Return the image of ``node``. Minions may have another release of Salt than the master."""
@@ -175,8 +187,9 @@ class Lab:
         master.accept(self.master, keys, new)
         self.note(workers=count)
 
-    def _furnish(self, node, base, controllers):
+    def _furnish(self, node, base, controllers, disk=None):
         """Write what makes a bare node this one."""
+        node.prepare_storage(disk or self.record.get("disk"))
         node.create(base)
         names = [(node.address, node.name) for node in controllers] + [(master.ADDRESS, f"{master.NAME} salt")]
         lines = ["127.0.0.1 localhost", "::1 localhost ip6-localhost", *(" ".join(pair) for pair in names)]
@@ -187,6 +200,7 @@ class Lab:
             master.write_pillar(node, controllers)
         else:
             master.prepare_minion(node, keys)
+        node.flush()
 
     def _start(self, nodes):
         """Start ``nodes`` all at once and wait until each takes orders."""
@@ -208,10 +222,63 @@ class Lab:
             if self.record:
                 self._start([node for node in [*self.minions, self.master] if node.name == name])
 
+    def cut_power(self, names=()):
+        """
+        Cut the power of these machines, or of all, at the same moment. They stay off until ``power_on`` or ``boot``.
+
+        Their disks lose what was not flushed, and their peers are not told that the connections are gone.
+        """
+        if not self.record.get("disk"):
+            raise LabError(f"Lab {self.name} has no disks that could lose data. Make a lab with `up --disk ext4`.")
+        nodes = [node for node in [self.node(name) for name in names] or self.machines if node.pid]
+        with self._alone():
+            for node in nodes:
+                node.freeze()
+            for node in nodes:
+                node.disk.shut_down()
+                node.disconnect()
+            for node in nodes:
+                node.kill()
+                node.unmount()
+            for node in nodes:
+                node.disk.wait_until_released()
+                node.create(self._image(node))
+
+    def power_on(self, names=()):
+        """Boot these machines, or all, without waiting for Salt."""
+        with self._alone():
+            self._start([self.node(name) for name in names] or self.machines)
+
+    def save(self):
+        """Save the files of all machines, which keep running. ``load`` boots from this copy until the lab is removed."""
+        if self.workers:
+            raise LabError(f"Lab {self.name} has workers, which cannot be saved.")
+        with self._alone():
+            saved.save(self.directory, self.machines, self.saved)
+
+    def load(self, timeout=300):
+        """Replace all machines by their saved copies, and return when the minions answer."""
+        if not self.saved.exists():
+            raise LabError(f"Lab {self.name} has no saved copy; `lab --name {self.name} save` makes it.")
+        with self._alone():
+            self._remove()
+            record = json.loads((self.saved / "lab.json").read_text())
+            self.directory.mkdir()
+            run(["cp", "--archive", self.saved / "keys", self.directory])
+            for node in [*self._controllers(record["nodes"]), self.master]:
+                saved.load(self.saved, node, record.get("disk"))
+                node.flush()
+            self.note(**record)
+            self._start(self.machines)
+            master.wait_for_minions(self.master, self.minions, timeout)
+        say(f"lab {self.name}: booted from its saved copy")
+
     def down(self):
         """Remove the lab: no process, mount, network namespace, cgroup or file of it is left."""
         with self._alone() as lock:
             self._remove()
+            for directory in STATE.glob(f"{self.saved.name}*"):
+                shutil.rmtree(directory)
             lock.unlink()
         with contextlib.suppress(OSError):
             LOCKS.rmdir()
@@ -223,8 +290,7 @@ class Lab:
         pattern = re.compile(rf"{re.escape(self.netns)}(-{NODE_NAME})?")
         for name in Cgroup.matching(pattern):
             power_off(name)
-        for line in reversed(Path("/proc/self/mountinfo").read_text().splitlines()):
-            path = Path(line.split()[4])
+        for path in reversed(mounts()):
             if path.is_relative_to(self.directory):
                 unmount(path)
         for name in network.names(pattern):
@@ -262,7 +328,7 @@ class Lab:
         releases = [master.RELEASE]
         return binaries.ensure(kubernetes=releases, etcd=[master.ETCD_RELEASE], workers=releases if workers else ())
 
-    def boot_with_mirror(self, count=None, workers=None):
+    def boot_with_mirror(self, count=None, workers=None, disk=None):
         """Boot while the mirror is being filled."""
         failures = []
 
@@ -274,7 +340,7 @@ class Lab:
 
         filling = threading.Thread(target=fill, daemon=True)
         filling.start()
-        self.boot(count, workers)
+        self.boot(count, workers, disk=disk)
         if filling.is_alive():
             say("the nodes are up; waiting for the mirror to be filled")
         filling.join()

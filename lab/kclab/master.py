@@ -220,6 +220,7 @@ def lay_over(node, text, source="the overlay"):
     # Renamed, so that no minion reads half of it; and plain YAML, so that a brace in it is nobody's Jinja.
     node.write("/srv/pillar/.overlay", EMPTY_OVERLAY if text is None else f"#!yaml\n{text}\n")
     (node.root / "srv/pillar/.overlay").rename(node.root / "srv/pillar/overlay.sls")
+    node.flush()
 
 
 def forget_cluster(node, minions):

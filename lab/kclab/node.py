@@ -1,5 +1,6 @@
 """One node: a bare Debian that boots real systemd, on an overlay of the image, in a network namespace of its own."""
 
+import contextlib
 import os
 import shutil
 import signal
@@ -11,6 +12,7 @@ from pathlib import Path
 
 from . import network
 from .cgroup import Cgroup
+from .disk import Disk
 from .shell import LabError, last_lines, run
 
 ENVIRONMENT = {
@@ -39,6 +41,7 @@ class Node:
         self.netns = self.unit
         self.directory = lab.directory / name
         self.root = self.directory / "root"
+        self.disk = Disk(self.directory)
         self.console = self.directory / "console.log"
         self.cgroup = Cgroup(self.unit)
         # As a machine has it, with a writable /proc/sys/net: its network namespace is its own.
@@ -59,19 +62,38 @@ class Node:
         """The pid, on the host, of the node's PID 1; None where the node does not run."""
         return self.cgroup.init()
 
+    @property
+    def upper(self):
+        """The directory with the files that the node has beyond its image."""
+        return (self.disk.mountpoint if self.disk.exists else self.directory) / "upper"
+
+    def prepare_storage(self, filesystem=None):
+        """Make the place for the node's own files: on a disk with this ``filesystem``, or without one in its directory."""
+        if filesystem and not self.disk.exists:
+            self.disk.format(filesystem)
+        if self.disk.exists:
+            self.disk.mount()
+        for path in (self.upper, self.upper.with_name("work"), self.root):
+            path.mkdir(parents=True, exist_ok=True)
+
     def create(self, image):
-        """Mount the overlay where it is not mounted. Returns whether the node is new, with nothing of its own yet."""
-        new = not (self.directory / "upper").exists()
+        """Mount the overlay where it is not mounted."""
         if os.path.ismount(self.root):
-            return new
-        for name in ("upper", "work", "root"):
-            (self.directory / name).mkdir(parents=True, exist_ok=True)
-        # Volatile: a power cut of the *host* may lose data of the lab, and in return no fsync waits for the disk.
-        # The kernel leaves a mark that refuses the next mount after such a cut.
-        shutil.rmtree(self.directory / "work/work/incompat", ignore_errors=True)
-        layers = f"lowerdir={image},upperdir={self.directory}/upper,workdir={self.directory}/work"
-        run(["mount", "-t", "overlay", self.unit, "-o", f"{layers},volatile", self.root])
-        return new
+            return
+        self.prepare_storage()
+        work = self.upper.with_name("work")
+        options = f"lowerdir={image},upperdir={self.upper},workdir={work}"
+        if not self.disk.exists:
+            # Volatile: a power cut of the *host* may lose data of the lab, and in return no fsync waits for the disk.
+            # The kernel leaves a mark that refuses the next mount after such a cut.
+            shutil.rmtree(work / "work/incompat", ignore_errors=True)
+            options += ",volatile"
+        run(["mount", "-t", "overlay", self.unit, "-o", options, self.root])
+
+    def flush(self):
+        """Write to the node's disk, if it has one, whatever a power cut would lose."""
+        if self.disk.exists:
+            self.disk.flush()
 
     def write(self, path, text, mode=0o644):
         """Write a text file into the node, running or not."""
@@ -127,12 +149,28 @@ class Node:
             time.sleep(0.05)
 
     def kill(self):
-        """Cut the node's power: everything in it dies at once. Its files stay."""
+        """Kill everything in the node at once. Its files stay, flushed or not."""
         power_off(self.unit)
+
+    def freeze(self):
+        """Stop all processes of the node until ``thaw``. Its kernel still takes packets."""
+        self.cgroup.set_frozen(True)
+
+    def thaw(self):
+        """Let a frozen node go on."""
+        self.cgroup.set_frozen(False)
+
+    def unmount(self):
+        """Unmount a dead node's overlay and disk."""
+        for path in (self.root, self.disk.mountpoint):
+            unmount(path)
+            # Nodes that started later have copies of the mount. Removing its directory detaches those, too.
+            with contextlib.suppress(FileNotFoundError):
+                path.rmdir()
 
     def wipe(self):
         """Take a dead node's files away; the next ``create`` finds a bare one."""
-        unmount(self.root)
+        self.unmount()
         shutil.rmtree(self.directory, ignore_errors=True)
 
     # Its cable
@@ -209,10 +247,15 @@ def power_off(unit):
             path.rmdir()
 
 
+def mounts():
+    """Return all mount points, the oldest first."""
+    return [Path(line.split()[4]) for line in Path("/proc/self/mountinfo").read_text().splitlines()]
+
+
 def unmount(path):
     """Unmount ``path``, waiting a moment for the last process that had it."""
     deadline = time.monotonic() + 10
-    while os.path.ismount(path):
+    while path in mounts():  # after a power cut, XFS answers no stat
         done = run(["umount", path], check=False)
         if done.returncode and time.monotonic() > deadline:
             raise LabError(f"{path} cannot be unmounted: {last_lines(done.stderr)}")

@@ -76,12 +76,11 @@ class Worker(Node):
         """Mount the overlay, as of any node, with what workers have in between."""
         for name in STATE:
             (self.directory / name).mkdir(parents=True, exist_ok=True)
-        new = super().create(f"{layer(Path(base))}:{base}")
+        super().create(f"{layer(Path(base))}:{base}")
         for name in (*binaries.WORKER_BINARIES, "kubectl"):
             link = self.root / "usr/bin" / name
             if not link.is_symlink():
                 link.symlink_to(f"{PROGRAMS}/{name}")
-        return new
 
 
 def join(lab):
