@@ -1,8 +1,9 @@
 """
 One lab for all system tests: three real systemd nodes, a real salt-master, real binaries.
 
-Tests that take ``cluster`` share one control plane and leave it as they found it; tests that take ``bare`` get nodes
-with nothing on them, those that take ``bare_shared`` share such nodes with their module, and all these run last.
+Tests that take ``cluster`` share one control plane and leave it as they found it. Those that take ``disposable`` get a saved copy
+of it, and those that take ``bare`` get nodes with nothing on them; both may leave the lab in any state, and run last.
+With ``_shared``, the tests of a module go on from each other.
 KC_LAB names the lab, and each lane of a whole run has one of its own; KC_KEEP=1 leaves it for a look around.
 """
 
@@ -32,6 +33,7 @@ sys.path.insert(0, str(ROOT / "lab"))
 sys.path.insert(0, str(HERE))  # also for the tests: leaks, hardening, faults
 
 import leaks  # noqa: E402
+import results  # noqa: E402
 import scenarios  # noqa: E402
 from kclab import binaries, host, master  # noqa: E402
 from kclab.lab import Lab  # noqa: E402
@@ -47,10 +49,12 @@ DEPLOY = ["state.orchestrate", "kubernetes_controller.orchestrate.deploy"]
 PKI = ["state.orchestrate", "kubernetes_controller.orchestrate.pki"]
 SCENARIOS = scenarios.load()
 LANES = 2
+INTACT = set()  # the labs that run the shared control plane as its rollout left it
 
 
 def pytest_addoption(parser):
     parser.addoption("--scenarios", action="store_true", help="run exactly the tests of tests/scenarios.txt")
+    parser.addoption("--resume", action="store_true", help="leave out the files that have passed on this code")
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m and xdist read the markers
@@ -60,14 +64,18 @@ def pytest_collection_modifyitems(config, items):
             item.add_marker("system")
             if not scenarios.find(SCENARIOS, item.nodeid):
                 item.add_marker("long")
-    items.sort(key=wipes_the_lab)
+    if plugin := config.pluginmanager.get_plugin("results"):
+        items[:] = plugin.select(items)
+    # What a rollout left in /run is gone once a saved copy boots.
+    items.sort(key=lambda item: (wipes_the_lab(item), item.path.name != "test_secrets.py"))
     if config.getoption("scenarios", False):
         select_scenarios(config, items)
 
 
 def wipes_the_lab(item):
     fixtures = getattr(item, "fixturenames", ())
-    return any(name.startswith("bare") for name in fixtures) or ("lab" in fixtures and "watched_rollout" not in fixtures)
+    own = any(name.startswith(("bare", "disposable")) for name in fixtures)
+    return own or ("lab" in fixtures and "watched_rollout" not in fixtures)
 
 
 def select_scenarios(config, items):
@@ -91,6 +99,7 @@ def pytest_runtest_makereport(item, call):
     if report.failed and "lab" in item.fixturenames and "lab" in getattr(item, "funcargs", {}):
         directory = ROOT / "artifacts" / item.name.replace("/", "_")[:80]
         item.funcargs["lab"].evidence(directory)
+        INTACT.discard(item.funcargs["lab"].name)
         report.sections.append(("evidence", str(directory)))
     return report
 
@@ -142,6 +151,13 @@ class Progress:
 
 def pytest_configure(config):
     config.pluginmanager.register(Progress(config))
+    if config.getoption("resume", False):
+        config.pluginmanager.register(results.Results(config, binaries.default_cache() / "results.jsonl"), "results")
+
+
+def pytest_runtest_teardown(item):
+    if wipes_the_lab(item):
+        INTACT.clear()
 
 
 class Cluster:
@@ -173,6 +189,12 @@ class Cluster:
     def apply(self, *args, sls="kubernetes_controller", target="controller-*"):
         """Apply an SLS on the minions; return {minion: States}."""
         return {minion: States(answer) for minion, answer in self.salt("state.apply", sls, *args, target=target).items()}
+
+    def reload(self):
+        """Boot the saved copy of the fresh rollout in the place of whatever the lab runs."""
+        self.lab.load()
+        self.wait_for("the API servers", lambda: all(self.get(node, "/readyz")[0] == 200 for node in self.nodes))
+        self.wait_for("leaders and endpoints", self.settled)
 
     def go_back(self):
         """Bring the lab's own pillar to all nodes again, unrehearsed: it is what was there before."""
@@ -458,39 +480,87 @@ def smaller_lab():
 
 
 @pytest.fixture(scope="session")
-def watched_rollout(lab):
-    """The fresh rollout that the cluster of this session comes from, and what was recorded meanwhile (``leaks``)."""
-    cluster = Cluster(lab)
-    with leaks.watched(cluster) as watch:
-        return watch.said(cluster.orchestrate()), watch
+def fresh_rollouts():
+    """A function that rolls out a lab once, saves it, and returns the finished command and what was recorded (``leaks``)."""
+    rollouts = {}
+
+    def roll_out(lab):
+        if lab.name not in rollouts:
+            cluster = Cluster(lab)
+            if lab.record.get("used"):
+                lab.reset()
+            with leaks.watched(cluster) as watch:
+                rollouts[lab.name] = watch.said(cluster.orchestrate()), watch
+            if not rollouts[lab.name][0].returncode:
+                lab.save()
+            INTACT.add(lab.name)
+        return rollouts[lab.name]
+
+    return roll_out
 
 
-@pytest.fixture(scope="session")
+@pytest.fixture(scope="module")
+def watched_rollout(lab, fresh_rollouts):
+    return fresh_rollouts(lab)
+
+
+@pytest.fixture(scope="module")
 def rollout(watched_rollout):
     """The fresh rollout that the cluster of this session comes from."""
     return watched_rollout[0]
 
 
-@pytest.fixture(scope="session")
-def cluster(lab, rollout):
+def intact(lab, rollout):
     assert rollout.returncode == 0, rollout.stdout[-3000:] + rollout.stderr[-2000:]
-    return Cluster(lab)
+    cluster = Cluster(lab)
+    if lab.name not in INTACT:
+        cluster.reload()
+        INTACT.add(lab.name)
+    return cluster
+
+
+def dispose(lab):
+    """Yield the lab for any use. Afterwards its minions are off, so that they take no processor from the next lab."""
+    INTACT.discard(lab.name)
+    lab.note(used=True)
+    yield Cluster(lab)
+    INTACT.discard(lab.name)
+    if not os.environ.get("KC_KEEP"):
+        for node in lab.minions:
+            node.kill()
+
+
+@pytest.fixture(scope="module")
+def cluster(lab, rollout):
+    return intact(lab, rollout)
+
+
+@pytest.fixture
+def disposable(lab, rollout):
+    """A running cluster that the test may leave in any state."""
+    intact(lab, rollout)
+    yield from dispose(lab)
+
+
+@pytest.fixture(scope="module")
+def disposable_shared(lab, rollout):
+    """A running cluster that the tests of a module may leave in any state."""
+    intact(lab, rollout)
+    yield from dispose(lab)
 
 
 @pytest.fixture
 def bare(lab):
     """The lab with bare nodes and a master that knows of no cluster."""
     lab.reset()
-    yield Cluster(lab)
-    lab.pillar(None)
+    yield from dispose(lab)
 
 
 @pytest.fixture(scope="module")
 def bare_shared(lab):
     """Nodes that are bare when the module's first test gets them."""
     lab.reset()
-    yield Cluster(lab)
-    lab.pillar(None)
+    yield from dispose(lab)
 
 
 @pytest.fixture

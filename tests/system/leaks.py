@@ -136,7 +136,7 @@ def watched(cluster):
 
 def _files(node, patterns):
     """Return the files of a node, below its roots, that contain a line of the file ``patterns``: [(root, path)]."""
-    roots = [(node.directory / "upper", node.directory / "upper")]
+    roots = [(node.upper, node.upper)]
     roots += [(Path(f"/proc/{node.pid}/root"), Path(f"/proc/{node.pid}/root/{name}")) for name in ELSEWHERE]
     found, looked_at = [], 0
     for root, start in roots:
