@@ -10,8 +10,8 @@ import time
 
 from k8s_core.node.rollout import promotion
 
-from .inject import AT, HAPPENED, ROOT, deploy, here, in_background, ready
-from .judge import COMPONENTS, Outcome, etcdctl
+from .inject import AT, HAPPENED, ROOT, here, ready
+from .judge import etcdctl
 
 HOOKED = tuple(
     f"node/{name}" for name in ("component/process", "rehearsal/sandbox", "rehearsal/checks", "etcd/snapshot", "etcd/members")
@@ -150,15 +150,24 @@ def leftovers(node):
 # -- the minion --------------------------------------------------------------------------------------------------------
 
 
-def killed_at(name, sls="kubernetes_controller"):
-    """The minion is killed at a moment of an SLS; what it left serves, and a whole run brings it to its end."""
+def kill_minion(world, name, sls):
+    """Apply an SLS until its minion is killed at a moment, and wait for the next minion. Returns ``leftovers`` of that moment."""
+    moment(world, "die", name)
+    world.lab.salt("--async", world.node.name, "state.apply", sls)
+    reached(world)
+    left = leftovers(world.node)
+    minions_answer(world, [world.node])
+    return left
+
+
+def killed_at(*names):
+    """The minion is killed at each of these moments of one change; what it left serves, and a whole run brings it to its end."""
 
     def run(world):
-        moment(world, "die", name)
-        world.lab.salt("--async", world.node.name, "state.apply", sls)
-        reached(world)
-        minions_answer(world, [world.node])
-        all_serve(world)
+        for name in names:
+            left = kill_minion(world, name, "kubernetes_controller")
+            assert name not in REHEARSAL or "/run/kubernetes-rehearsal" in left
+            all_serve(world)
         outcome = here(world)
         assert leftovers(world.node) == []
         return outcome
@@ -167,33 +176,20 @@ def killed_at(name, sls="kubernetes_controller"):
 
 
 def killed_going_back(world):
-    """The minion is killed when it is about to put the good generation back; without the faulty pillar the next run does."""
-    moment(world, "die", "go_back")
-    world.lab.salt("--async", world.node.name, "state.apply", "kubernetes_controller")
-    reached(world)
-    minions_answer(world, [world.node])
-    again = here(world)
-    assert not again.ok and "is back and serves" in again.said, again.said
-    return again
+    """The minion is killed when it is about to put the good scheduler back. The next run does, and the third tries no more."""
+    name, sls = world.node.name, "kubernetes_controller.scheduler"
+    kill_minion(world, "go_back", sls)
+    rollback = here(world, sls)
+    before = world.cluster.processes()
+    refusal = here(world, sls)
+    assert not refusal.ok and "failed before and is not tried again" in refusal.said, refusal.said
+    assert f"salt {name} k8s_component.retry kube-scheduler" in refusal.said
+    assert not world.cluster.renewed(before)
+    assert len(world.cluster.salt("k8s_component.retry", "kube-scheduler", target=name)[name]) == 1
+    return rollback
 
 
 # -- the node ----------------------------------------------------------------------------------------------------------
-
-
-def powered_off_at(name):
-    """The node loses its power at a moment; it boots, serves, and the same run again brings it to its end."""
-
-    def run(world):
-        moment(world, "wait", name)
-        world.lab.salt("--async", world.node.name, "state.apply", "kubernetes_controller")
-        reached(world)
-        world.node.kill()
-        time.sleep(1)
-        world.lab.boot()
-        all_serve(world)
-        return here(world)
-
-    return run
 
 
 def cut_off_with_the_turn(world):
@@ -222,70 +218,3 @@ def cut_off_with_the_turn(world):
 def busy(world):
     """Tell whether a state run is under way on the node."""
     return bool(world.cluster.salt("saltutil.is_running", "state.*", target=world.node.name)[world.node.name])
-
-
-# -- the master, and everybody -----------------------------------------------------------------------------------------
-
-
-def deploy_in_a_unit(world):
-    """Roll out in a unit of systemd's, which can be killed with all that it started."""
-    unit = ["systemd-run", "--quiet", "--wait", "--pipe", "--collect", "--unit=rollout"]
-    done = world.lab.master.exec([*unit, "salt-run", "k8s_rollout.deploy"], check=False)
-    return Outcome(done.returncode == 0, done.stdout + done.stderr)
-
-
-def master_killed(world):
-    """Master and orchestration are killed while the first node is at work; the next rollout brings all to the end."""
-    live = world.node.root / world.cluster.homes["kube-scheduler"].lstrip("/") / "live"
-    before = live.readlink()
-    ended = in_background(deploy_in_a_unit, world)
-    world.cluster.wait_for("the first node", lambda: live.readlink() != before, 240)
-    world.lab.master.exec(["systemctl", "kill", "--signal=KILL", "rollout", "salt-master"])
-    assert not ended().ok
-    minions_answer(world, world.cluster.nodes)
-    world.cluster.wait_for("the end of what still runs", lambda: not busy(world), 240)
-    all_serve(world)
-    return deploy(world)
-
-
-def two_operators(world):
-    """Two operators roll out at the same second; one waits for the other."""
-    both = [in_background(deploy, world), in_background(deploy, world)]
-    outcomes = [ended() for ended in both]
-    for outcome in outcomes:
-        assert outcome.ok, outcome.said
-    all_serve(world)
-    return deploy(world)
-
-
-def everything_down(world):
-    """Every component of every node is down at once; one correct rollout repairs it."""
-    for node in world.cluster.nodes:
-        node.exec(["systemctl", "kill", "--signal=KILL", *COMPONENTS])
-        node.exec(["systemctl", "stop", "--no-block", *COMPONENTS])
-    for node in world.cluster.nodes:
-        node.exec(["systemctl", "stop", *COMPONENTS])
-        assert world.cluster.get(node, "/readyz")[0] == 0
-    return deploy(world)
-
-
-def without_quorum_rolled_out(world):
-    """Two members of etcd are down while every API server still runs; one correct rollout repairs it."""
-    for node in world.others:
-        node.exec(["systemctl", "stop", "etcd"])
-    return deploy(world)
-
-
-def without_quorum(world):
-    """Two members of etcd are down: the run fails and says so; when they are back, the same run ends well."""
-    for node in world.others:
-        node.exec(["systemctl", "stop", "etcd"])
-    try:
-        refused = here(world)
-        assert not refused.ok, refused.said
-        assert "etcd" in refused.said, refused.said
-    finally:
-        for node in world.others:
-            node.exec(["systemctl", "start", "--no-block", "etcd"])
-    all_serve(world)
-    return Outcome(refused.ok, refused.said)

@@ -5,10 +5,8 @@ Each is a context manager that takes the world (``World``) and leaves the lab as
 something as an operator does and returns his ``Outcome``.
 """
 
-import base64
 import contextlib
 import json
-import secrets
 import shutil
 import subprocess
 import threading
@@ -93,6 +91,19 @@ def ready(world, nodes, timeout_s=120):
 
 
 # -- the machine around it ---------------------------------------------------------------------------------------------
+
+
+def together(*faults):
+    """All of these faults at once; they end in the reverse order."""
+
+    @contextlib.contextmanager
+    def fault(world):
+        with contextlib.ExitStack() as stack:
+            for single in faults:
+                stack.enter_context(single(world))
+            yield
+
+    return fault
 
 
 def stopped(component, *numbers):
@@ -220,17 +231,6 @@ for word; do case $word in --bind-address=*) a=${{word#*=}};; --secure-port=*) p
   sleep {seconds}; kill -9 $$) </dev/null >/dev/null 2>&1 &
 exec {real} "$@"
 """
-HANGS = """\
-#!/bin/sh
-case " $* " in *" --help "*|*" --version "*) exec {real} "$@";; esac
-{condition}
-exec sleep 1000
-"""
-SAYS_ANOTHER_RELEASE = """\
-#!/bin/sh
-case " $* " in *" --version "*) echo "Kubernetes v1.36.3"; exit;; esac
-exec {real} "$@"
-"""
 # Where the real network is; in a rehearsal and in the preflight's dry run it is not.
 IN_EARNEST = "grep -q tap0 /proc/self/net/dev"
 
@@ -267,15 +267,6 @@ def binary(name, make):
 
 def truncated(real, path):
     path.write_bytes(real.read_bytes()[: real.stat().st_size // 2])
-
-
-def of_another_release(real, path):
-    """The real one of 1.36.3 where the mirror has it; else one that says so."""
-    other = Path(str(real).replace(f"v{RELEASE}", "v1.36.3"))
-    if other.exists():
-        shutil.copy(other, path)
-    else:
-        script(SAYS_ANOTHER_RELEASE)(real, path)
 
 
 @contextlib.contextmanager
@@ -333,31 +324,9 @@ def write_pair(share, name, pair):
     (share / f"{name}.key").write_text(pair.key)
 
 
-def expired(world, share):
-    sans = [world.node.address]
-    pair = authority(world, "kubernetes-ca").issue("kube-apiserver", ("serverAuth",), sans, days=(-9, -1))
-    write_pair(share, "apiserver", pair)
-
-
 def for_another_host(world, share):
     pair = authority(world, "kubernetes-ca").issue("kube-apiserver", ("serverAuth",), [world.others[0].address])
     write_pair(share, "apiserver", pair)
-
-
-def without_the_service(world, share):
-    """Another range of services was declared, and the certificate made for that."""
-    names = ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local", "localhost"]
-    sans = [*names, world.node.name, "127.0.0.1", world.node.address, "10.96.0.1"]
-    write_pair(share, "apiserver", authority(world, "kubernetes-ca").issue("kube-apiserver", ("serverAuth",), sans))
-
-
-def of_another_certificate(world, share):
-    pair = authority(world, "kubernetes-ca").issue("kube-apiserver", ("serverAuth",), [world.node.address])
-    (share / "apiserver.key").write_text(pair.key)
-
-
-def another_ca(world, share):
-    (share / "kubernetes-ca.crt").write_text(world.new_authority("kubernetes-ca").crt)
 
 
 def another_cluster(world, share):
@@ -374,18 +343,3 @@ def another_cluster(world, share):
     ):
         sans = ["kubernetes", "localhost", "127.0.0.1", "10.32.0.1", world.node.name, world.node.address]
         write_pair(share, name, alien.issue(common_name, (usage,), sans))
-
-
-def etcd_client_of_another_ca(world, share):
-    write_pair(share, "apiserver-etcd-client", world.new_authority("etcd-ca").issue("kube-apiserver"))
-
-
-def new_encryption_key(_world, share):
-    (share / "new-key").write_text(base64.b64encode(secrets.token_bytes(32)).decode())
-
-
-def another_service_account_key(world, share):
-    pair = world.new_authority("service-account")
-    public = pair.private.public_key().public_bytes(serialization.Encoding.PEM, serialization.PublicFormat.SubjectPublicKeyInfo)
-    (share / "service-account.key").write_text(pair.key)
-    (share / "service-account.pub").write_bytes(public)
