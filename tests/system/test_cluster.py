@@ -162,57 +162,27 @@ def test_a_secret_is_unreadable_in_etcd(cluster, namespace):
 
 # -- the objects of the installer -------------------------------------------------------------------------------------
 
-OBJECTS = {
-    "clusterrole": "ClusterRole system:kube-apiserver-to-kubelet is in the cluster",
-    "clusterrolebinding": "ClusterRoleBinding system:kube-apiserver is in the cluster",
-}
 
-
-@pytest.mark.parametrize("kind", OBJECTS)
-def test_an_object_of_the_formula_that_was_deleted_comes_back(cluster, kind):
-    sentence = OBJECTS[kind]
-    name = sentence.split()[1]
-    before = get(cluster, kind, name)
-    cluster.kubectl("delete", kind, name)
+def test_objects_of_the_formula_that_were_edited_or_deleted_come_back(cluster):
+    role, binding = "ClusterRole system:kube-apiserver-to-kubelet", "ClusterRoleBinding system:kube-apiserver"
     target = cluster.nodes[-1].name
+
+    def contents():
+        return [{**get(cluster, *name.lower().split()), "metadata": None} for name in (role, binding)]
+
+    before = contents()
+    cluster.kubectl("patch", *role.lower().split(), "--type=json", "-p", '[{"op": "remove", "path": "/rules/0"}]')
+    cluster.kubectl("delete", *binding.lower().split())
     answer = cluster.apply(sls="kubernetes_controller.objects", target=target)[target]
     assert answer.ok, answer.failures
-    assert answer.changes == {sentence: {"object": {"old": None, "new": f"{sentence.split()[0]} {name}"}}}
-    after = get(cluster, kind, name)
-    assert {key: after[key] for key in after if key != "metadata"} == {key: before[key] for key in before if key != "metadata"}
+    assert set(answer.changes) == {f"{name} is in the cluster" for name in (role, binding)}
+    assert answer.changes[f"{binding} is in the cluster"] == {"object": {"old": None, "new": binding}}
+    assert contents() == before
     again = cluster.apply(sls="kubernetes_controller.objects", target=target)[target]
     assert again.ok and not again.changes
 
 
-def test_an_object_of_the_formula_that_was_edited_is_put_right(cluster):
-    name, sentence = "system:kube-apiserver-to-kubelet", OBJECTS["clusterrole"]
-    rules = get(cluster, "clusterrole", name)["rules"]
-    cluster.kubectl("patch", "clusterrole", name, "--type=json", "-p", '[{"op": "remove", "path": "/rules/0"}]')
-    target = cluster.nodes[0].name
-    answer = cluster.apply(sls="kubernetes_controller.objects", target=target)[target]
-    assert answer.ok, answer.failures
-    assert list(answer.changes) == [sentence]
-    assert get(cluster, "clusterrole", name)["rules"] == rules
-
-
 # -- the operator's rights --------------------------------------------------------------------------------------------
-
-
-def test_an_operator_who_lost_his_rights_is_helped_by_the_master_alone(cluster):
-    """And the formula gives them back to him, though nobody but RBAC's own objects said that he has any."""
-    binding, asked = "kubernetes-controller:admins", ["get", "namespaces"]
-    cluster.kubectl("delete", "clusterrolebinding", binding)
-    cluster.wait_for("the loss of all rights", lambda: "forbidden" in cluster.kubectl(*asked, check=False).stderr)
-    made = cluster.lab.salt_run("--out=txt", "k8s_rollout.emergency_kubeconfig").stdout.strip()
-    emergency = cluster.lab.master.root / made.lstrip("/")
-    try:
-        assert "kube-system" in cluster.kubectl("--kubeconfig", str(emergency), *asked).stdout
-    finally:
-        emergency.unlink()
-    target = cluster.nodes[1].name
-    answer = cluster.apply(sls="kubernetes_controller.objects", target=target)[target]
-    assert list(answer.changes) == [f"ClusterRoleBinding {binding} is in the cluster"], answer.failures
-    cluster.wait_for("the operator's rights", lambda: not exit_status(cluster, *asked))
 
 
 def test_a_stolen_kubeconfig_is_worth_nothing_once_the_operator_has_another_group(cluster, tmp_path):

@@ -1,4 +1,4 @@
-"""Each case breaks a real cluster, follows only what ``k8s_rollout.status`` says, and ends healthy."""
+"""Each case breaks a real cluster, follows only what ``k8s_rollout.status`` says, and ends healthy. See also test_repair.py."""
 
 import json
 import os
@@ -6,18 +6,12 @@ import re
 import shlex
 import subprocess
 import time
-from pathlib import Path
 
 import new_master
 import pytest
 import yaml
+from advice import await_health, documented, etcdctl, follow, problem, repair, run, status
 
-RUNBOOK = (Path(__file__).parents[2] / "docs/runbook.md").read_text()
-SECTIONS = {
-    "#" + title.lower().replace(",", "").replace(" ", "-"): text
-    for title, _, text in (section.partition("\n") for section in re.split(r"^##+ ", RUNBOOK, flags=re.M)[1:])
-}
-ETCDCTL = re.search(r"```bash etcdctl\n(.*?)etcdctl member list", RUNBOOK, re.S)[1]
 WEBHOOK = """
 apiVersion: admissionregistration.k8s.io/v1
 kind: ValidatingWebhookConfiguration
@@ -77,65 +71,13 @@ spec:
   versionPriority: 1
   service: {name: dead, namespace: default}
 """
-NO_PEERS = "table inet no_peers { chain input { type filter hook input priority 0; tcp dport 2380 drop; tcp sport 2380 drop; }; }"
-
-
-def run(cluster, command, *arguments):
-    started = time.monotonic()
-    process = cluster.lab.salt_run(f"k8s_rollout.{command}", *arguments, check=False, timeout=900)
-    print(f"$ {command} {arguments}: {process.returncode} after {time.monotonic() - started:.1f} s")
-    print(process.stdout, process.stderr)
-    return process
-
-
-def status(cluster, timeout_s=120):
-    """The lab's nodes share two cores, so they get more time than the default."""
-    process = run(cluster, "status", f"timeout_s={timeout_s}", "--out=json")
-    record = json.loads(process.stdout)
-    assert process.returncode == int(bool(record["problems"]))
-    return record
-
-
-def problem(cluster, cause):
-    """Wait until the status has this problem and no other, and return it."""
-
-    def only():
-        problems = status(cluster)["problems"]
-        return {entry["cause"] for entry in problems} == {cause} and problems[0]
-
-    return cluster.wait_for(cause, only, 120)
-
-
-def documented(entry):
-    """Return the command of the runbook's section to which a problem links."""
-    return re.search(r"^```bash[^\n]*\n(.*?)\n```$", SECTIONS[entry["runbook"].removeprefix("docs/runbook.md")], re.M | re.S)[1]
-
-
-def follow(cluster, command):
-    print(f"$ {command}\n{(output := new_master.run(cluster.lab.master, command))}")
-    return output
-
-
-def repair(cluster, entry):
-    before = cluster.processes()
-    preview = run(cluster, entry["next"].removeprefix("salt-run k8s_rollout."))
-    assert preview.returncode
-    assert "confirm=True" in preview.stdout
-    assert [place for place in cluster.renewed(before) if place[1] == "kube-apiserver"] == []
-    assert documented(entry) == f"{entry['next']} confirm=True"
-    return follow(cluster, documented(entry))
-
-
-def etcdctl(node, arguments):
-    return new_master.run(node, f"{ETCDCTL}etcdctl {arguments}")
 
 
 @pytest.fixture
 def healthy(cluster):
     """The test ends without a problem."""
     yield
-    cluster.wait_for("no problem", lambda: not status(cluster)["problems"], 120)
-    cluster.wait_for("endpoints and leaders", cluster.settled)
+    await_health(cluster)
 
 
 def test_healthy_status(cluster):
@@ -213,7 +155,6 @@ def test_dead_conversion_webhook_is_named(cluster, healthy):
     try:
         cluster.wait_for("a failed read", lambda: cluster.kubectl("get", "limits.v2.example.org", check=False).returncode)
         entry = problem(cluster, "ConversionWebhookFails")
-        run(cluster, "status")
         assert "CRD limits.example.org" in entry["message"]
         assert entry["next"] == documented(entry)
         assert "127.0.0.1:9" in cluster.kubectl(*shlex.split(entry["next"])[1:]).stdout
@@ -230,40 +171,11 @@ def test_unavailable_aggregated_api_is_named(cluster, healthy):
     cluster.kubectl("create", "-f", "-", input=API_SERVICE)
     try:
         entry = problem(cluster, "AggregatedAPIUnavailable")
-        run(cluster, "status")
         assert entry["next"] == documented(entry)
         assert "ServiceNotFound" in cluster.kubectl(*shlex.split(entry["next"])[1:]).stdout
         assert cluster.health()[0] == 0
     finally:
         cluster.kubectl("delete", "-f", "-", input=API_SERVICE)
-
-
-def test_member_that_is_cut_off_is_stopped_and_keeps_its_data(cluster, healthy):
-    node, identity = cluster.nodes[0], "stat -c %i /var/lib/etcd/member/wal"
-    before = new_master.run(node, identity)
-    node.exec(["nft", NO_PEERS])
-    try:
-        entry = problem(cluster, "MemberCutOff")
-        for _ in range(3):
-            assert [(entry["cause"], entry["nodes"]) for entry in status(cluster, 12)["problems"]] == [
-                ("MemberCutOff", [node.name])
-            ]
-        run(cluster, "status")
-        assert run(cluster, "repair", "confirm=True").returncode
-        assert entry["next"] == documented(entry)
-        follow(cluster, entry["next"])
-        entry = problem(cluster, "PeersUnreachable")
-        run(cluster, "status")
-        for _ in range(12):
-            cluster.kubectl(
-                "--server", f"https://{cluster.nodes[1].address}:6443", "--request-timeout=5s", "get", "ns", "default"
-            )
-        assert run(cluster, "repair", "confirm=True").returncode
-    finally:
-        node.exec(["nft", "delete table inet no_peers"])
-    assert "Successfully connected" in follow(cluster, entry["next"])
-    assert run(cluster, "deploy").returncode == 0
-    assert new_master.run(node, identity) == before
 
 
 def test_check_that_cannot_run_is_no_pass(cluster, healthy):
@@ -272,19 +184,11 @@ def test_check_that_cannot_run_is_no_pass(cluster, healthy):
     node.exec(["mount", "--bind", "/root/broken", "/usr/bin/journalctl"])
     try:
         assert problem(cluster, "CheckFailed")["nodes"] == [node.name]
-        run(cluster, "status")
         for command in ("reboot", "repair"):
             refusal = run(cluster, command)
             assert (refusal.returncode, "Unknown: the check of" in refusal.stdout) == (1, True)
     finally:
         new_master.run(node, "umount /usr/bin/journalctl; rm /root/broken")
-
-
-def test_stopped_api_server_is_one_problem(cluster, healthy):
-    cluster.nodes[1].exec(["systemctl", "stop", "kube-apiserver"])
-    entry = problem(cluster, "Stopped")
-    run(cluster, "status")
-    follow(cluster, entry["next"])
 
 
 def test_new_directory_in_the_pillar_is_no_damage(cluster):
@@ -307,19 +211,6 @@ def test_dead_webhook_is_named(cluster, healthy):
     cluster.kubectl(*delete)
     assert rollout.returncode
     assert entry["next"] in rollout.stdout
-
-
-def test_rbac_defaults_are_restored(cluster, healthy):
-    cluster.kubectl("delete", "--raw", "/apis/rbac.authorization.k8s.io/v1/clusterrolebindings", check=False)
-    repair(cluster, problem(cluster, "RBACDefaultsMissing"))
-    assert cluster.kubectl("auth", "can-i", "*", "*").stdout.strip() == "yes"
-
-
-def test_edited_rbac_default_is_restored(cluster, healthy):
-    cluster.kubectl("patch", "clusterrolebinding", "system:kube-scheduler", "--type=merge", "-p", '{"subjects": []}')
-    entry = problem(cluster, "RBACDefaultsMissing")
-    assert "the subject of clusterrolebinding/system:kube-scheduler" in entry["message"]
-    repair(cluster, entry)
 
 
 def test_restart_risks_are_reported(cluster, healthy):
@@ -352,58 +243,6 @@ def test_slow_disk_is_named(cluster, healthy):
     follow(cluster, entry["next"])
 
 
-def test_no_repair_without_quorum(cluster, healthy):
-    for node in cluster.nodes[1:]:
-        node.exec(["systemctl", "stop", "etcd"])
-    cluster.wait_for("no quorum", lambda: [entry["cause"] for entry in status(cluster)["problems"]][:1] == ["NoQuorum"], 60)
-    cluster.nodes[2].exec(["systemctl", "stop", "salt-minion"])
-    problems = status(cluster, timeout_s=12)["problems"]
-    cluster.nodes[2].exec(["systemctl", "start", "salt-minion"])
-    assert [entry["cause"] for entry in problems][:2] == ["NoResponse", "NoQuorum"]
-    cluster.wait_for("the minion", lambda: not cluster.lab.salt("controller-3", "test.ping", check=False).returncode)
-    refusal = run(cluster, "repair", "confirm=True")
-    follow(cluster, problems[1]["next"])
-    assert refusal.returncode
-    assert "No repair is safe" in refusal.stdout
-
-
-def test_removed_member_returns(cluster, healthy):
-    node = cluster.lab.node("controller-3")
-    (member,) = [line.partition(",")[0] for line in etcdctl(node, "member list").splitlines() if node.name in line]
-    node.exec(["systemctl", "stop", "etcd"])
-    cluster.wait_for(
-        "a leader", lambda: not cluster.nodes[0].exec(["bash", "-c", f"{ETCDCTL}etcdctl get a"], check=False).returncode
-    )
-    etcdctl(cluster.nodes[0], f"member remove {member}")
-    node.exec(["systemctl", "start", "--no-block", "etcd"])
-    repair(cluster, problem(cluster, "MemberRemoved"))
-
-
-def test_member_restored_alone_is_rebuilt(cluster, healthy):
-    node = cluster.lab.node("controller-3")
-    peer = f"https://{node.address}:2380"
-    etcdctl(node, "snapshot save /root/alone.db")
-    script = f"""
-        systemctl stop etcd
-        $(ls -d /opt/etcd/*/bin/etcdutl | tail -n 1) snapshot restore /root/alone.db --data-dir /root/alone \\
-            --name {node.name} --initial-cluster {node.name}={peer} --initial-advertise-peer-urls {peer}
-        chown -R --reference=/var/lib/etcd/member /root/alone
-        rm -r /var/lib/etcd/member /root/alone.db; mv /root/alone/member /var/lib/etcd/; rmdir /root/alone
-        systemctl start --no-block etcd
-    """
-    new_master.run(node, script)
-    cluster.wait_for("the member", lambda: not node.exec(["systemctl", "is-active", "etcd"], check=False).returncode)
-    entry = cluster.wait_for("a problem", lambda: status(cluster)["problems"], 120)[0]
-    assert (entry["nodes"], entry["next"]) == ([node.name], "salt-run k8s_rollout.repair")
-    etcdctl(node, "put /only-here written-during-the-split")
-    run(cluster, "status")
-    assert "would be missing from the cluster" in run(cluster, "repair").stdout
-    (place,) = set(re.findall(r"former data of etcd are in (\S+)\. Writes that only", repair(cluster, entry)))
-    assert place.startswith("/var/lib/etcd.before-repair-")
-    assert not etcdctl(node, "get /only-here").strip()
-    new_master.run(node, f"grep -q written-during-the-split {place}/member/snap/db && rm -r {place}")
-
-
 def test_rehearsal_blames_the_cluster_if_the_live_configuration_fails(cluster, healthy):
     """The running scheduler keeps its watch of nodes. A new one cannot list them."""
     role = json.loads(cluster.kubectl("get", "clusterrole", "system:kube-scheduler", "-o", "json").stdout)
@@ -411,15 +250,14 @@ def test_rehearsal_blames_the_cluster_if_the_live_configuration_fails(cluster, h
     metadata = {**role["metadata"], "annotations": {"rbac.authorization.kubernetes.io/autoupdate": "false"}}
     rules = [rule for rule in role["rules"] if "nodes" not in rule["resources"]]
     cluster.kubectl("replace", "-f", "-", input=json.dumps({**role, "metadata": metadata, "rules": rules}))
-    cluster.pillar({"scheduler": {"settings": {"v": 3}}})
+    cluster.pillar({"scheduler": {"settings": {"v": 3}}, "rollout": {"rehearsal": {"timeout_s": 45}}})  # it runs out twice
     try:
-        rollout = run(cluster, "deploy")
+        (failure,) = cluster.apply(sls="kubernetes_controller.rehearsal", target="controller-1")["controller-1"].failures
     finally:
         cluster.pillar(None)
         cluster.kubectl("replace", "-f", "-", input=json.dumps(role))
-    assert rollout.returncode
-    assert "The live configuration fails the rehearsal, too" in rollout.stdout
-    assert "Correct the declaration" not in rollout.stdout
+    assert "The live configuration fails the rehearsal, too" in failure
+    assert "Correct the declaration" not in failure
 
 
 def test_drill_proves_a_backup(cluster):

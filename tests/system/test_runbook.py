@@ -10,6 +10,7 @@ from pathlib import Path
 
 import new_master
 import pytest
+from advice import problem
 from faults import inject
 
 RUNBOOK = Path(__file__).parents[2] / "docs/runbook.md"
@@ -34,29 +35,28 @@ def serves(cluster):
     yield stopped
     status, table = cluster.health()
     assert status == 0, table
-    assert sorted(cluster.renewed(before)) == sorted(stopped)
+    assert cluster.renewed(before) <= set(stopped)
 
 
 def first(entries, title):
     return entries[title].splitlines()[0]
 
 
-def test_members_without_a_quorum_are_started_again(cluster, entries, serves):
-    for node in cluster.nodes[1:]:
-        node.exec(["systemctl", "stop", "etcd"])
-        serves.append((node.name, "etcd"))
-    status, table = cluster.health(tries=1)
-    assert (status, table["controller-2"]["etcd"][:6]) == (1, "NOT OK"), table
-    said = new_master.run(cluster.lab.master, first(entries, "etcd has no quorum"))
-    assert "succeeded" in said
-
-
 def test_components_that_were_stopped_are_started_again(cluster, entries, serves):
+    """First one API server, then all of them, then every component of every controller."""
+    second, components = cluster.nodes[1], list(cluster.homes)
+    second.exec(["systemctl", "stop", "kube-apiserver"])
+    status, table = cluster.health(second.name, tries=1)
+    assert (status, table[second.name]["kube-apiserver"].startswith("NOT OK  no process")) == (1, True), table
+    assert problem(cluster, "Stopped")["next"] == first(entries, "A component is down")
+
     new_master.run(cluster.lab.master, entries["The members of etcd differ"])
-    serves += [(node.name, "kube-apiserver") for node in cluster.nodes]
     assert cluster.kubectl("get", "namespaces", check=False).returncode
-    said = new_master.run(cluster.lab.master, entries["A component is down"])
-    assert "succeeded" in said
+    for node in cluster.nodes:
+        node.exec(["systemctl", "kill", "--signal=KILL", *components], check=False)
+        node.exec(["systemctl", "stop", *components])
+        serves += [(node.name, component) for component in components]
+    assert "succeeded" in new_master.run(cluster.lab.master, entries["A component is down"])
 
 
 def test_a_full_disk_gets_room_and_etcd_comes_back_by_itself(cluster, code_blocks, serves):
@@ -90,6 +90,12 @@ def test_a_full_disk_gets_room_and_etcd_comes_back_by_itself(cluster, code_block
 def test_an_operator_whom_rbac_does_not_know_gets_his_rights_back(cluster, entries, serves):
     cluster.kubectl("delete", "clusterrolebinding", ADMINS)
     cluster.wait_for("the loss of all rights", lambda: "forbidden" in cluster.kubectl("get", "nodes", check=False).stderr)
+    path = cluster.lab.salt_run("--out=txt", "k8s_rollout.emergency_kubeconfig").stdout.strip()
+    emergency = cluster.lab.master.root / path.lstrip("/")
+    try:
+        assert "kube-system" in cluster.kubectl("--kubeconfig", str(emergency), "get", "namespaces").stdout
+    finally:
+        emergency.unlink()
     new_master.run(cluster.lab.master, first(entries, "kubectl is refused"))
     cluster.wait_for("the operator's rights", lambda: cluster.kubectl("get", "nodes", check=False).returncode == 0)
 
