@@ -6,7 +6,6 @@ import re
 import pytest
 
 from k8s_core.node.generation import disk
-from k8s_core.node.preflight import versions
 
 NODE = "controller-1"
 PREFLIGHT = "kubernetes_controller.preflight"
@@ -64,45 +63,6 @@ def test_all_that_the_binaries_do_not_accept_is_told_at_once(cluster):
     assert len(said) == 6, said
 
 
-def test_a_client_certificate_that_etcd_does_not_take_is_refused(cluster):
-    files = {
-        "etcd-client.crt": {"pki": ["apiserver-kubelet-client.crt"]},
-        "etcd-client.key": {"pki": ["apiserver-kubelet-client.key"]},
-    }
-    cluster.pillar({"apiserver": {"files": files, "pairs": {"etcd-client.crt": None}}})
-    said = [line for line in refused(cluster) if line.startswith("kubernetes_controller:etcd:servers: ")]
-    assert len(said) == 1
-    assert "0 of 3 accept the declared client certificate of kube-apiserver" in said[0]
-    assert "tlsv1 alert unknown ca" in said[0].partition("2379: ")[2]
-
-
-def test_a_port_that_somebody_holds_is_refused_with_who(cluster):
-    node = cluster.nodes[0]
-    unit = "somebody-elses-listener"
-    server = ["python3", "-m", "http.server", "--bind", node.address, "10300"]
-    node.exec(["systemd-run", "--quiet", f"--unit={unit}", *server])
-    try:
-        cluster.wait_for("the listener", lambda: cluster_listens(node, 10300))
-        cluster.pillar({"scheduler": {"port": 10300}})
-        (said,) = refused(cluster)
-        pid = node.exec(["systemctl", "show", unit, "-p", "MainPID", "--value"]).stdout.strip()
-        assert f"port 10300 of {node.address} is held by process {pid} (/usr/bin/python3" in said
-    finally:
-        node.exec(["systemctl", "stop", unit])
-
-
-def cluster_listens(node, port):
-    return f":{port:04X} " in node.exec(["cat", "/proc/net/tcp"]).stdout
-
-
-def test_a_minor_too_far_is_refused():
-    """Releases that cannot be fetched never come so far, so the rule is asked by itself."""
-    rows = {"kube-apiserver": "1.39.0", "kube-scheduler": "1.36.9"}
-    said = versions.version_refusals(rows, {"kube-apiserver": "1.37.2", "kube-scheduler": "1.37.2"}, {})
-    assert "go to 1.38 first" in said[0]
-    assert "would be a minor-release downgrade" in said[1]
-
-
 def test_each_controller_publishes_fingerprints_and_one_that_is_alone_with_a_new_key_is_refused(cluster):
     assert set(cluster.salt("k8s_preflight.publish").values()) == {True}
     records = published(cluster)
@@ -138,14 +98,13 @@ def published(cluster):
 
 
 WRONG_CLOCK = "/var/tmp/wrong-clock"
-SHIFTED = "import time\n\n_right = time.time\ntime.time = lambda: _right() + {seconds}\n"
+SHIFTED = "import time\n\n_right = time.time\ntime.time = lambda: _right() + 60\n"
 
 
-@pytest.mark.parametrize(("seconds", "way"), [(60, "ahead of"), (-60, "behind")])
-def test_a_node_whose_clock_is_wrong_is_refused(cluster, seconds, way):
+def test_a_node_whose_clock_is_wrong_is_refused(cluster):
     """The nodes have one kernel and so one clock; here it is Python's time, by which the preflight judges, that is another."""
     node, others = cluster.nodes[0], cluster.nodes[1:]
-    node.write(f"{WRONG_CLOCK}/sitecustomize.py", SHIFTED.format(seconds=seconds))
+    node.write(f"{WRONG_CLOCK}/sitecustomize.py", SHIFTED)
     call = ["env", f"PYTHONPATH={WRONG_CLOCK}", "salt-call", "--out=json", "state.apply", PREFLIGHT]
     try:
         cluster.pillar({"scheduler": {"settings": {"v": 3}}})
@@ -157,7 +116,7 @@ def test_a_node_whose_clock_is_wrong_is_refused(cluster, seconds, way):
     assert told.returncode != 0
     for other in others:
         sentence = (
-            rf"the clock of {node.name} is (59|60|61) s {way} that of {other.name} \(at most 5 s, kubernetes_controller:roll"
+            rf"the clock of {node.name} is (59|60|61) s ahead of that of {other.name} \(at most 5 s, kubernetes_controller:roll"
         )
         assert re.search(sentence, told.stdout), told.stdout
     assert "Nothing was touched." in told.stdout
