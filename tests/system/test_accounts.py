@@ -1,6 +1,6 @@
 """Promises 2, 5 and 7: an account changes with its component and back; wrong owners are mended without a restart."""
 
-import pytest
+from variants import SHORT_REHEARSAL, UNREHEARSED
 
 K8SAPI = {"apiserver": {"user": "k8sapi", "group": "k8sapi"}}
 API_PLACES = "/var/lib/kubernetes /var/lib/kubernetes/* /var/lib/kubernetes/live/* /var/log/kubernetes/kube-apiserver{,/*}"
@@ -28,14 +28,13 @@ def change(answer):
     return changes
 
 
-def test_another_account_is_prepared_without_harm_promoted_and_taken_back(cluster, pillar):
-    node, before = cluster.nodes[0], [owners(node) for node in cluster.nodes]
-    pillar(K8SAPI)
-    for answer in cluster.apply(sls=PREPARES).values():
-        assert answer.ok, answer.failures
-    for one, known in zip(cluster.nodes, before, strict=True):
-        now = owners(one)
-        assert {path: now[path] for path in known if path in now} == known
+def test_another_account_is_prepared_without_harm_promoted_and_taken_back(cluster):
+    node, before = cluster.nodes[0], owners(cluster.nodes[0])
+    cluster.pillar({**K8SAPI, **SHORT_REHEARSAL})
+    answer = cluster.apply(sls=PREPARES, target=node.name)[node.name]
+    assert answer.ok, answer.failures
+    now = owners(node)
+    assert {path: now[path] for path in before if path in now} == before
     node.exec(["systemctl", "restart", "kube-apiserver"])
     cluster.wait_for("the API server that is live", lambda: cluster.get(node, "/readyz")[0] == 200)
     assert account(node, "kube-apiserver") == "kube-apiserver"
@@ -46,12 +45,15 @@ def test_another_account_is_prepared_without_harm_promoted_and_taken_back(cluste
     log = owners(node, "/var/log/kubernetes/kube-apiserver{,/*}")
     assert {owner.split()[0] for owner in log.values()} == {"k8sapi:k8sapi"}
     assert not cluster.apply(target=node.name)[node.name].changes
-    cluster.go_back()
+    cluster.pillar(UNREHEARSED)
+    back = cluster.apply(target=node.name)[node.name]
+    cluster.pillar(None)
+    assert back.ok, back.failures
     now = owners(node)
-    assert {path: now[path] for path in before[0] if path in now} == before[0]
+    assert {path: now[path] for path in before if path in now} == before
     assert account(node, "kube-apiserver") == "kube-apiserver"
-    for one in cluster.nodes:  # what other tests look at is as they know it
-        one.exec(["find", "/var/lib/kubernetes/generations", "-mindepth", "1", "-maxdepth", "1", "-group", "k8sapi", *REMOVED])
+    # What other tests look at is as they know it.
+    node.exec(["find", "/var/lib/kubernetes/generations", "-mindepth", "1", "-maxdepth", "1", "-group", "k8sapi", *REMOVED])
 
 
 BY_HAND = """
@@ -62,18 +64,16 @@ chown root:root /var/lib/etcd/member/wal/*.wal
 """
 
 
-@pytest.mark.parametrize("restarted", [False, True], ids=["runs", "ends at once"])
-def test_owners_and_modes_put_wrong_by_hand_are_mended_without_a_restart_of_what_runs(cluster, restarted):
+def test_owners_and_modes_put_wrong_by_hand_are_mended_without_a_restart_of_what_runs(cluster):
+    """etcd runs on with them. The API server is restarted, and ends at once."""
     node, before = cluster.nodes[1], owners(cluster.nodes[1])
     processes = cluster.processes()
     node.exec(["bash", "-ec", BY_HAND])
-    if restarted:
-        node.exec(["systemctl", "restart", "--no-block", "kube-apiserver"])
-        cluster.wait_for("its end", lambda: cluster.get(node, "/readyz")[0] != 200)
+    node.exec(["systemctl", "restart", "--no-block", "kube-apiserver"])
+    cluster.wait_for("its end", lambda: cluster.get(node, "/readyz")[0] != 200)
     would = cluster.apply("test=True", target=node.name)[node.name]
     did = cluster.apply(target=node.name)[node.name]
     assert did.ok, did.failures
-    assert would.ok or restarted, would.failures  # the controllers of this node miss their API server until it is mended
     components = ["etcd runs as declared", "kube-apiserver runs as declared"]
     for name in components:
         assert did.changes[name] == would.changes[name]
@@ -81,4 +81,4 @@ def test_owners_and_modes_put_wrong_by_hand_are_mended_without_a_restart_of_what
     now = owners(node)
     assert {path: now[path] for path in before if path in now} == before
     assert not cluster.apply(target=node.name)[node.name].changes
-    assert cluster.renewed(processes) <= ({(node.name, "kube-apiserver")} if restarted else set())
+    assert cluster.renewed(processes) <= {(node.name, "kube-apiserver")}

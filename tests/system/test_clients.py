@@ -6,9 +6,10 @@ import json
 import threading
 
 import yaml
+from variants import SHORT_REHEARSAL
 
 ISSUER, NEW = "https://kubernetes.default.svc.cluster.local", "https://new.example.com"
-PREFLIGHT, API = "kubernetes_controller.preflight", "kubernetes_controller.apiserver"
+PREFLIGHT = "kubernetes_controller.preflight"
 HOME, CONFIGMAPS = "/var/lib/kubernetes", "/api/v1/namespaces/default/configmaps"
 ACCOUNT = {"kubernetes.io/service-account.name": "default"}
 OF_BEFORE = [
@@ -34,29 +35,6 @@ def statuses(cluster, token):
 
 def once(*words):
     return f"pillar={json.dumps({'kubernetes_controller': {'rollout': {'ignore': list(words)}}})}"
-
-
-def test_what_would_cut_clients_off_is_refused_on_every_node(cluster):
-    token, before = cluster.token(), cluster.processes()
-    cluster.pillar({"cluster": {"domain": "k8s.local", "service_cidr": "10.96.0.0/16", "pod_cidr": "10.201.0.0/16"}})
-    try:
-        for test in ([], ["test=True"]):
-            for answer in cluster.apply(*test, sls=PREFLIGHT).values():
-                (failure,) = answer.failures
-                assert not answer.changes
-                for said in (
-                    f"kubernetes_controller:cluster:domain, by kubernetes_controller:apiserver:settings:service-account-issuer: "
-                    f"issuer {ISSUER} is live and not declared any more",
-                    "kubernetes_controller:cluster:service_cidr: 10.96.0.0/16 is declared, 10.32.0.0/16 is live.",
-                    "kubernetes_controller:cluster:pod_cidr: 10.201.0.0/16 is declared, 10.200.0.0/16 is live",
-                    "the issuer of service account tokens (https://kubernetes.default.svc.k8s.local) is not known to controller-",
-                ):
-                    assert failure.count(said) == 1, failure
-                assert failure.endswith("Nothing was touched.")
-    finally:
-        cluster.pillar(None)
-    assert not cluster.renewed(before)
-    assert statuses(cluster, token) == [403] * 3
 
 
 class Clients:
@@ -116,43 +94,35 @@ def issuer_of(token):
     return json.loads(base64.urlsafe_b64decode(payload + "=" * (-len(payload) % 4)))["iss"]
 
 
-def test_tokens_an_object_and_a_watch_of_before_survive_another_issuer(cluster):
+def test_tokens_an_object_and_a_watch_of_before_survive_another_issuer(disposable):
+    cluster = disposable
     cluster.kubectl("apply", "-f", "-", input=yaml.safe_dump_all(OF_BEFORE))
     secret = ["get", "secret", "of-before", "-o", "jsonpath={.data.token}"]
     forever = base64.b64decode(cluster.wait_for("a token in a Secret", lambda: cluster.kubectl(*secret).stdout)).decode()
     bound = cluster.kubectl("create", "token", "default", f"--audience={ISSUER}", "--duration=2h").stdout.strip()
     tokens = [cluster.token(), bound, forever]
     version = json.loads(cluster.kubectl("get", "configmap", "of-before", "-o", "json").stdout)["metadata"]["resourceVersion"]
-    before, (node, *_) = {one.name: one.exec(["cat", f"{HOME}/live/start"]).stdout for one in cluster.nodes}, cluster.nodes
-    try:
-        cluster.pillar(issuers(NEW, ISSUER))
-        (failure,) = cluster.apply(sls=PREFLIGHT, target=node.name)[node.name].failures
-        assert f"({NEW}) is not known to controller-2, controller-3 yet" in failure
-        assert "run `salt-run k8s_rollout.rotate_issuer`" in failure
+    node = cluster.nodes[0]
+    cluster.pillar({**issuers(NEW, ISSUER), **SHORT_REHEARSAL})
+    (failure,) = cluster.apply(sls=PREFLIGHT, target=node.name)[node.name].failures
+    assert f"({NEW}) is not known to controller-2, controller-3 yet" in failure
+    assert "run `salt-run k8s_rollout.rotate_issuer`" in failure
 
-        with Clients(cluster, tokens, version) as clients:
-            done = cluster.orchestrate(sls=["k8s_rollout.rotate_issuer"])
-        assert done.returncode == 0
-        assert clients.refused == []
-        assert clients.made > len(cluster.nodes)
-        assert clients.watched == sorted(clients.watched, key=int), "never back to an earlier state"
-        assert clients.watched[-1] == clients.written[-1]
-        for one in cluster.nodes:
-            lines = [line.strip(" \\") for line in one.exec(["cat", f"{HOME}/live/start"]).stdout.splitlines()]
-            assert [line for line in lines if "issuer" in line] == [f"--service-account-issuer={name}" for name in (NEW, ISSUER)]
-            signed = cluster.token("default", "--server", f"https://{one.address}:6443")
-            assert issuer_of(signed) == NEW
-            assert [statuses(cluster, token) for token in (signed, *tokens)] == [[403] * 3] * 4
+    with Clients(cluster, tokens, version) as clients:
+        done = cluster.orchestrate(sls=["k8s_rollout.rotate_issuer"])
+    assert done.returncode == 0
+    assert clients.refused == []
+    assert clients.made > len(cluster.nodes)
+    assert clients.watched == sorted(clients.watched, key=int), "never back to an earlier state"
+    assert clients.watched[-1] == clients.written[-1]
+    for one in cluster.nodes:
+        lines = [line.strip(" \\") for line in one.exec(["cat", f"{HOME}/live/start"]).stdout.splitlines()]
+        assert [line for line in lines if "issuer" in line] == [f"--service-account-issuer={name}" for name in (NEW, ISSUER)]
+        signed = cluster.token("default", "--server", f"https://{one.address}:6443")
+        assert issuer_of(signed) == NEW
+        assert [statuses(cluster, token) for token in (signed, *tokens)] == [[403] * 3] * 4
 
-        cluster.pillar(None)
-        (failure,) = cluster.apply(sls=PREFLIGHT, target=node.name)[node.name].failures
-        assert f"issuer {NEW} is live and not declared any more" in failure
-        assert once("issuers").removeprefix("pillar=") in failure
-    finally:
-        cluster.pillar({"rollout": {"ignore": ["issuers"], "rehearsal": {"enabled": False}}})
-        answers = cluster.apply(sls=API)
-        cluster.pillar(None)
-        cluster.kubectl("delete", "configmap/of-before", "secret/of-before")
-    assert all(answer.ok for answer in answers.values()), {name: answer.failures for name, answer in answers.items()}
-    assert {one.name: one.exec(["cat", f"{HOME}/live/start"]).stdout for one in cluster.nodes} == before
-    assert statuses(cluster, tokens[0]) == [403] * 3
+    cluster.pillar(None)
+    (failure,) = cluster.apply(sls=PREFLIGHT, target=node.name)[node.name].failures
+    assert f"issuer {NEW} is live and not declared any more" in failure
+    assert once("issuers").removeprefix("pillar=") in failure

@@ -4,27 +4,22 @@ import base64
 
 import pytest
 from cryptography import x509
+from variants import UNREHEARSED
 
 AUTHORITIES = "srv/kubernetes_controller/pki/authorities"
 
 
-def deploy(cluster, declared):
-    cluster.pillar(declared)
-    done = cluster.lab.salt_run("k8s_rollout.deploy", check=False, timeout=900)
-    assert done.returncode == 0, done.stdout[-3000:]
-
-
 @pytest.fixture
-def keyless(cluster):
-    """Controllers without the signer's key; afterwards they have it again."""
-    refused = cluster.lab.salt_run("k8s_csr.sign", check=False)
+def cluster(disposable):
+    """Controllers without the signer's key."""
+    refused = disposable.lab.salt_run("k8s_csr.sign", check=False)
     assert (refused.returncode, "The controller managers sign" in refused.stdout) == (1, True), refused.stdout
-    deploy(cluster, {"pki": {"authorities": {"signer": {"key_on_nodes": False}}}})
-    yield
-    deploy(cluster, None)
+    disposable.pillar({"pki": {"authorities": {"signer": {"key_on_nodes": False}}}, **UNREHEARSED})
+    assert disposable.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
+    return disposable
 
 
-def test_no_controller_has_the_signers_key_and_the_master_signs(cluster, keyless):
+def test_no_controller_has_the_signers_key_and_the_master_signs(cluster):
     key = (cluster.lab.master.root / AUTHORITIES / "signer-ca.key").read_text().splitlines()[1]
     for node in cluster.nodes:
         live = node.exec(["readlink", "-f", "/var/lib/kube-controller-manager/live"]).stdout.strip()
@@ -40,4 +35,3 @@ def test_no_controller_has_the_signers_key_and_the_master_signs(cluster, keyless
     assert "Failed" in cluster.kubectl("get", "csr", bad).stdout
     again = cluster.lab.salt_run("k8s_csr.sign", check=False)
     assert again.returncode == 0, again.stdout
-    cluster.kubectl("delete", "csr", good, bad)

@@ -63,20 +63,3 @@ def test_kubelet_unit_follows_the_machine(cluster, defaults, nameserver, systemd
     """
     arguments = node.exec(["sh", "-ec", script]).stdout.split()
     assert arguments[arguments.index("--node-ip={address}") + 1 :] == flags
-
-
-def test_etcd_survives_log_rotation(cluster):
-    node, directory = cluster.nodes[0], "/var/log/etcd"
-    settings = {"enable-log-rotation": True, "log-outputs": f"{directory}/etcd.log", "log-rotation-config-json": '{"maxsize": 1}'}
-    rollout = {"rehearsal": {"enabled": False}}
-    full_log = f"install -d -o etcd {directory}; truncate -s 1M {directory}/etcd.log; chown etcd: {directory}/etcd.log"
-    node.exec(["sh", "-ec", full_log])
-    try:
-        cluster.pillar({"etcd": {"settings": settings, "directories": {directory: "0750"}}, "rollout": rollout})
-        result = cluster.apply(sls="kubernetes_controller.etcd", target=node.name)[node.name]
-        assert result.ok, result.failures
-        assert len(node.exec(["ls", directory]).stdout.split()) == 2
-        assert "status=31/SYS" not in node.exec(["journalctl", "-u", "etcd", "-o", "cat"]).stdout
-    finally:
-        cluster.go_back()
-        node.exec(["rm", "-rf", directory])

@@ -7,6 +7,7 @@ import uuid
 
 import pytest
 from cryptography import x509
+from variants import SHORT_REHEARSAL, UNREHEARSED, merge
 
 KEYS = {
     "etcd": "etcd",
@@ -34,11 +35,13 @@ FLAGS = {
             "runtime-config": {"api/beta": False, "api/alpha": False},
             "enable-admission-plugins": ["NodeRestriction", "AlwaysPullImages"],
             "audit-log-maxage": 40,
+            "audit-log-maxsize": 1,
             "watch-cache": False,
             "goaway-chance": None,
         },
         {
             "audit-log-maxage": {"old": "30", "new": "40"},
+            "audit-log-maxsize": {"old": "100", "new": "1"},
             "enable-admission-plugins": {"old": "NodeRestriction", "new": "NodeRestriction,AlwaysPullImages"},
             "goaway-chance": {"old": "0.001", "new": None},
             "runtime-config": {"old": None, "new": "api/alpha=false,api/beta=false"},
@@ -46,8 +49,9 @@ FLAGS = {
         },
     ),
     "kube-controller-manager": (
-        {"node-monitor-period": "6s", "terminated-pod-gc-threshold": 12000, "profiling": None},
+        {"bind-address": "0.0.0.0", "node-monitor-period": "6s", "terminated-pod-gc-threshold": 12000, "profiling": None},
         {
+            "bind-address": {"old": "10.8.0.102", "new": "0.0.0.0"},
             "node-monitor-period": {"old": None, "new": "6s"},
             "profiling": {"old": "false", "new": None},
             "terminated-pod-gc-threshold": {"old": "12500", "new": "12000"},
@@ -66,10 +70,13 @@ LEVELS = [
     {"level": "None", "users": ["nobody"]},
     {"level": "RequestResponse", "resources": [{"group": "", "resources": ["configmaps"]}]},
 ]
-OTHERS = {
-    "apiserver": {"settings": {"audit-log-maxsize": 1}, "files": {"audit-policy.yaml": {"yaml": {"rules": LEVELS}}}},
-    "controller_manager": {"settings": {"bind-address": "0.0.0.0"}},
+FILES = {
+    "apiserver": {"files": {"audit-policy.yaml": {"yaml": {"rules": LEVELS}}}},
     "scheduler": {"config": {"percentageOfNodesToScore": 40}, "files": {"kubeconfig": {"kubeconfig": {"embed": False}}}},
+}
+CHANGED_FILES = {
+    "kube-apiserver": ["audit-policy.yaml"],
+    "kube-scheduler": ["kubeconfig", "kubeconfig.authority", "kubeconfig.certificate", "kubeconfig.key", "scheduler.yaml"],
 }
 
 
@@ -109,45 +116,41 @@ class Story:
 
 
 @pytest.fixture(scope="module")
+def cluster(disposable_shared):
+    """Nothing is changed back, so each story has a node of its own."""
+    return disposable_shared
+
+
+@pytest.fixture(scope="module")
 def story(cluster):
-    """Tell the story of an override; what it changed is changed back at the end of the module."""
-    yield lambda node, declared: Story(cluster, node, declared)
-    cluster.go_back()
-
-
-@pytest.fixture(scope="module")
-def flags(story, cluster):
-    return story(cluster.nodes[1], {KEYS[name]: {"settings": settings} for name, (settings, _) in FLAGS.items()})
-
-
-@pytest.fixture(scope="module")
-def others(story, cluster):
-    return story(cluster.nodes[2], OTHERS)
+    """Flags and files of all components are overridden at once."""
+    flags = {KEYS[name]: {"settings": settings} for name, (settings, _) in FLAGS.items()}
+    return Story(cluster, cluster.nodes[1], merge(flags, FILES, SHORT_REHEARSAL))
 
 
 # -- flags ------------------------------------------------------------------------------------------------------------
 
 
-def test_flags_of_all_components_change_on_one_node_and_a_second_run_is_quiet(flags):
-    flags.check(*FLAGS)
+def test_flags_of_all_components_change_on_one_node_and_a_second_run_is_quiet(story):
+    story.check(*FLAGS)
 
 
 @pytest.mark.parametrize("name", FLAGS)
-def test_exactly_the_overridden_flags_change(flags, name):
-    settings, expected = FLAGS[name]
-    changes = flags.changes(name)
-    assert changes["flags"] == expected
-    assert set(changes) == {"generation", "flags", "process"}
-    assert changes["process"] == f"restart ({', '.join(f'flag {flag}' for flag in expected)})"
+def test_exactly_the_overridden_flags_and_files_change(story, name):
+    changes, flags, files = story.changes(name), FLAGS[name][1], CHANGED_FILES.get(name, [])
+    assert (changes["flags"], list(changes.get("files", []))) == (flags, files)
+    assert set(changes) - {"files"} == {"generation", "flags", "process"}
+    reasons = [*(f"flag {flag}" for flag in flags), *(f"file {file}" for file in files)]
+    assert changes["process"] == f"restart ({', '.join(reasons)})"
     assert changes["generation"] == {
-        side: story[flags.node.name, name][0].removeprefix("generations/")
-        for side, story in (("old", flags.before), ("new", flags.after))
+        side: processes[story.node.name, name][0].removeprefix("generations/")
+        for side, processes in (("old", story.before), ("new", story.after))
     }
 
 
 @pytest.mark.parametrize("name", FLAGS)
-def test_the_process_has_the_overridden_flags(flags, name):
-    arguments = flags.arguments(name)
+def test_the_process_has_the_overridden_flags(story, name):
+    arguments = story.arguments(name)
     for flag, change in FLAGS[name][1].items():
         assert arguments.get(flag) == change["new"]
 
@@ -155,39 +158,30 @@ def test_the_process_has_the_overridden_flags(flags, name):
 # -- files, addresses, configuration ----------------------------------------------------------------------------------
 
 
-def test_overrides_other_than_flags_change_what_they_name(others):
-    others.check("kube-apiserver", "kube-controller-manager", "kube-scheduler")
-    assert list(others.changes("kube-apiserver")["files"]) == ["audit-policy.yaml"]
-    assert others.changes("kube-controller-manager")["flags"] == {"bind-address": {"old": "10.8.0.103", "new": "0.0.0.0"}}
-    names = ["kubeconfig", "kubeconfig.authority", "kubeconfig.certificate", "kubeconfig.key", "scheduler.yaml"]
-    assert list(others.changes("kube-scheduler")["files"]) == names
-    assert "files" not in others.changes("kube-controller-manager")
-
-
-def test_no_change_shows_a_key(others):
-    said = json.dumps([others.pending.answer, others.real.answer])
-    assert others.changes("kube-scheduler")["files"]["kubeconfig"] == "changed (secret, not shown)"
-    assert others.changes("kube-scheduler")["files"]["kubeconfig.key"] == "added"
+def test_no_change_shows_a_key(story):
+    said = json.dumps([story.pending.answer, story.real.answer])
+    assert story.changes("kube-scheduler")["files"]["kubeconfig"] == "changed (secret, not shown)"
+    assert story.changes("kube-scheduler")["files"]["kubeconfig.key"] == "added"
     assert "PRIVATE KEY" not in said
     assert "client-key-data" not in said
 
 
-def test_an_audit_policy_of_ones_own_decides_what_is_logged(others):
-    cluster, marker = others.cluster, uuid.uuid4().hex
+def test_an_audit_policy_of_ones_own_decides_what_is_logged(story):
+    cluster, marker = story.cluster, uuid.uuid4().hex
     words = ["create", "configmap", f"audited-{marker[:6]}", "--dry-run=server", f"--from-literal=said={marker}"]
-    cluster.kubectl("--server", f"https://{others.node.address}:6443", *words)
-    log = others.node.root / "var/log/kubernetes/kube-apiserver/audit.log"
+    cluster.kubectl("--server", f"https://{story.node.address}:6443", *words)
+    log = story.node.root / "var/log/kubernetes/kube-apiserver/audit.log"
     (line,) = [json.loads(line) for line in log.read_text().splitlines() if marker in line]
     assert line["level"] == "RequestResponse"
 
 
-def test_the_audit_log_begins_anew_at_its_size_and_what_was_written_is_kept(others, tmp_path):
+def test_the_audit_log_begins_anew_at_its_size_and_what_was_written_is_kept(story, tmp_path):
     """CIS 1.2.19. A megabyte here; request and answer of each of these objects are logged in full."""
     (tmp_path / "large").write_text("x" * 200_000)
     words = ["create", "configmap", "large", "--dry-run=server", f"--from-file={tmp_path}/large"]
     for _ in range(8):
-        others.cluster.kubectl("--server", f"https://{others.node.address}:6443", *words)
-    directory = others.node.root / "var/log/kubernetes/kube-apiserver"
+        story.cluster.kubectl("--server", f"https://{story.node.address}:6443", *words)
+    directory = story.node.root / "var/log/kubernetes/kube-apiserver"
     log = directory / "audit.log"
     kept = sorted(path for path in directory.iterdir() if re.fullmatch(r"audit-.*\.log", path.name))
     assert len(kept) > 1
@@ -198,23 +192,23 @@ def test_the_audit_log_begins_anew_at_its_size_and_what_was_written_is_kept(othe
         assert path.stat().st_size <= 1024 * 1024
 
 
-def test_a_component_that_binds_all_addresses_is_healthy_at_the_nodes_own(others):
-    sockets = others.node.exec(["ss", "-Hltn", "sport = :10257"]).stdout.split()
+def test_a_component_that_binds_all_addresses_is_healthy_at_the_nodes_own(story):
+    sockets = story.node.exec(["ss", "-Hltn", "sport = :10257"]).stdout.split()
     assert sockets[3] in ("*:10257", "0.0.0.0:10257")
-    health = others.cluster.salt("k8s_health.status", target=others.node.name)[others.node.name]
-    assert health["kube-controller-manager"].startswith(f"ok  https://{others.node.address}:10257")
+    health = story.cluster.salt("k8s_health.status", target=story.node.name)[story.node.name]
+    assert health["kube-controller-manager"].startswith(f"ok  https://{story.node.address}:10257")
 
 
-def test_the_scheduler_uses_the_configuration_of_the_pillar(others):
-    admin = others.cluster.lab.master.root / "srv/kubernetes_controller/pki/admin"
+def test_the_scheduler_uses_the_configuration_of_the_pillar(story):
+    admin = story.cluster.lab.master.root / "srv/kubernetes_controller/pki/admin"
     identity = ["--cert", str(admin / "admin.crt"), "--key", str(admin / "admin.key")]
-    status, body = others.cluster.get(others.node, "/configz", *identity, port=10259)
+    status, body = story.cluster.get(story.node, "/configz", *identity, port=10259)
     assert status == 200, body
     assert json.loads(body)["componentconfig"]["percentageOfNodesToScore"] == 40
 
 
-def test_a_kubeconfig_may_name_its_credentials_instead_of_holding_them(others):
-    live = others.node.root / "var/lib/kube-scheduler/live"
+def test_a_kubeconfig_may_name_its_credentials_instead_of_holding_them(story):
+    live = story.node.root / "var/lib/kube-scheduler/live"
     text = (live / "kubeconfig").read_text()
     assert "client-key: /var/lib/kube-scheduler/live/kubeconfig.key" in text
     assert "-data" not in text
@@ -224,8 +218,8 @@ def test_a_kubeconfig_may_name_its_credentials_instead_of_holding_them(others):
 # -- units ------------------------------------------------------------------------------------------------------------
 
 
-def test_an_option_of_a_unit_restarts_that_component_only(story, cluster):
-    one = story(cluster.nodes[0], {"scheduler": {"unit": {"Service": {"LimitNOFILE": 4096}}}})
+def test_an_option_of_a_unit_restarts_that_component_only(cluster):
+    one = Story(cluster, cluster.nodes[0], {"scheduler": {"unit": {"Service": {"LimitNOFILE": 4096}}}, **UNREHEARSED})
     one.check("kube-scheduler")
     assert "+LimitNOFILE=4096" in one.changes("kube-scheduler")["unit"]
     assert one.changes("kube-scheduler")["process"] == "restart (unit)"
@@ -247,9 +241,8 @@ RENEWED = {
 @pytest.fixture(scope="module")
 def renewed(cluster):
     """New serving certificates for all components of one node: what was served before, and what the run said."""
-    cluster.pillar(None)
-    node = cluster.nodes[1]
-    assert cluster.apply(target=node.name)[node.name].ok
+    cluster.pillar(UNREHEARSED)
+    node = cluster.nodes[2]
     share = cluster.lab.master.root / "srv/kubernetes_controller/pki/hosts" / node.name / "kubernetes_controller_pki"
     serials = {name: cluster.serial(node, port) for name, (_, _, port) in RENEWED.items()}
     for name in RENEWED:
@@ -274,3 +267,18 @@ def test_a_renewed_serving_certificate_is_served_without_a_restart(cluster, rene
     assert after[0] != before[node.name, component][0]
     assert after[1:] == before[node.name, component][1:]
     assert serials[name] != new[name] == cluster.serial(node, port)
+
+
+# -- one component alone ----------------------------------------------------------------------------------------------
+
+
+def test_a_phase_renews_its_component_and_no_other(cluster):
+    node, component, before = cluster.nodes[2], "kube-controller-manager", cluster.processes()
+    pending = {key: {"settings": {"heartbeat-interval": 120} if key == "etcd" else {"v": 1}} for key in KEYS.values()}
+    cluster.pillar({**pending, **UNREHEARSED})
+    answer = cluster.apply(sls="kubernetes_controller.controller_manager", target=node.name)[node.name]
+    assert answer.ok, answer.failures
+    assert list(answer.changes) == [f"{component} runs as declared"]
+    assert cluster.renewed(before) == {(node.name, component)}
+    old, new = before[node.name, component], cluster.processes()[node.name, component]
+    assert not set(old) & set(new), "generation, process and start time are new"

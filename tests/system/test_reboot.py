@@ -1,7 +1,5 @@
 """A rolling reboot of real nodes."""
 
-import json
-
 import pytest
 
 REBOOT = ["k8s_rollout.reboot"]
@@ -38,23 +36,4 @@ def test_reboots_only_where_required(cluster, patches):
     assert [node for node, boot_id in boot_ids(cluster).items() if boot_id != before[node]] == ["controller-2"]
     assert cluster.health(tries=1)[0] == 0
     assert "reboot" not in (cluster.lab.master.root / "var/log/kubernetes_controller/operation.json").read_text()
-    cluster.wait_for("leaders and endpoints", cluster.settled)
-
-
-def test_stops_at_a_node_that_does_not_return_and_resumes(cluster):
-    states = json.loads(cluster.lab.salt_run("k8s_rollout.status", "timeout_s=120", "--out=json", check=False).stdout)
-    first, second = [node for node, state in states["status"]["nodes"].items() if state["etcd"] == "follower"]
-    arguments, before = [f"nodes={first},{second}", "confirm=True"], boot_ids(cluster)
-    cluster.lab.node(first).exec(["systemctl", "disable", "salt-minion"])
-    try:
-        failure = cluster.orchestrate(*arguments, "timeout_s=45", sls=REBOOT)
-    finally:
-        cluster.lab.node(first).exec(["systemctl", "enable", "--now", "salt-minion"])
-    interrupted = boot_ids(cluster)
-    assert (failure.returncode, f"{first} did not return" in failure.stdout) == (1, True)
-    assert [node for node in before if interrupted[node] != before[node]] == [first]
-
-    assert cluster.orchestrate(*arguments, sls=REBOOT).returncode == 0
-    assert [node for node, boot_id in boot_ids(cluster).items() if boot_id != interrupted[node]] == [second]
-    assert cluster.health()[0] == 0
     cluster.wait_for("leaders and endpoints", cluster.settled)

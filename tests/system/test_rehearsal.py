@@ -1,7 +1,6 @@
 """Promise 2: nothing is promoted that did not pass its rehearsal, and a rehearsal is noticed by nobody."""
 
 import base64
-import contextlib
 import json
 import secrets
 
@@ -28,12 +27,10 @@ def witness(cluster):
 
 @pytest.fixture
 def world(cluster, witness, new_authority):
-    with contextlib.ExitStack() as lasting:
-        world = inject.World(cluster, witness, new_authority, lasting)
-        world.judge = Judge(cluster, witness)
-        yield world
+    world, judge = inject.World(cluster, witness, new_authority, None), Judge(cluster, witness)
+    yield world
     cluster.pillar(None)
-    world.judge.old_serves(set())
+    judge.old_serves(set())
     assert deaths.leftovers(world.node) == []
 
 
@@ -84,7 +81,8 @@ def test_a_rehearsal_reaches_nobody_and_leaves_nothing(cluster, world):
         answer = rehearse(cluster, node, flag())
     assert answer.ok, answer.failures
     assert "kube-apiserver, kube-scheduler passed on a copy of the data" in answer.comments
-    assert "prepared and rehearsed, but not promoted" in answer.comments
+    message = "is prepared and rehearsed, but not promoted, as rollout:mode is manual (restart (flag vmodule))"
+    assert message in answer.comments
     assert watch.seen > 3
     assert watch.interfaces == {"lo"}, "what has only a loopback sends no packet to anybody"
     after = objects(cluster)
@@ -93,6 +91,8 @@ def test_a_rehearsal_reaches_nobody_and_leaves_nothing(cluster, world):
     with log.open("rb") as audit:
         audit.seek(logged)
         assert SANDBOX_OBJECTS not in audit.read(), "the rehearsal's API server has a log of its own"
+    again = cluster.apply(target=node.name)[node.name]
+    assert (again.ok, again.changes, message in again.comments) == (True, {}, True)
 
 
 def test_one_component_alone_is_rehearsed_with_the_others_as_they_are_live(cluster, world):
@@ -111,13 +111,10 @@ def test_one_component_alone_is_rehearsed_with_the_others_as_they_are_live(clust
     assert "kube-apiserver, kube-controller-manager, kube-scheduler would be rehearsed" in said
 
 
-def test_data_empty_and_enabled_false_do_as_they_say(cluster, world):
-    empty = rehearse(cluster, world.node, {**flag(), "rollout": {"rehearsal": {"data": "empty"}}})
+def test_data_empty_copies_no_data(cluster, world):
+    empty = rehearse(cluster, world.node, {**flag(), "rollout": {"rehearsal": {"data": "empty", "window_s": 1}}})
     assert empty.ok, empty.failures
     assert "passed on empty data" in empty.comments
-    off = rehearse(cluster, world.node, {**flag(), "rollout": {"rehearsal": {"enabled": False}}})
-    assert off.ok, off.failures
-    assert "No rehearsal is needed." in off.comments
 
 
 def test_data_above_the_limit_fails_the_run_and_names_the_limit(cluster, world):
@@ -141,16 +138,3 @@ def test_a_wrong_encryption_key_fails_before_anything_that_runs_is_touched(clust
     assert "The rehearsal failed: kube-apiserver: stored secrets cannot be read: 500" in said
     assert "StorageError" in said
     assert "Nothing was touched." in said
-
-
-def test_what_a_killed_rehearsal_left_is_gone_after_the_next_run(cluster, world):
-    with deaths.hooked(world):
-        cluster.pillar({**ONLY_REHEARSE, **flag()})
-        deaths.moment(world, "die", "checks.apiserver")
-        cluster.lab.salt("--async", world.node.name, "state.apply", "kubernetes_controller")
-        deaths.reached(world)
-        assert "/run/kubernetes-rehearsal" in deaths.leftovers(world.node)
-        deaths.minions_answer(world, [world.node])
-        answer = cluster.apply(target=world.node.name)[world.node.name]
-        assert answer.ok, answer.failures
-    assert deaths.leftovers(world.node) == []

@@ -2,19 +2,34 @@
 
 import json
 
-RENEW = ["state.orchestrate", "kubernetes_controller.orchestrate.renew"]
+import new_master
+import pytest
+from variants import UNREHEARSED, variant
+
 KEYS = ["var/lib/kubernetes/live/tls.key", "var/lib/kubernetes/live/etcd-client.key", "var/lib/kubernetes-etcd/live/server.key"]
 PORTS = {"etcd": 2379, "kube-apiserver": 6443, "kube-controller-manager": 10257, "kube-scheduler": 10259}
 
 
+@pytest.fixture(scope="module")
+def cluster(disposable_shared):
+    """Its salt-master caches pillars, and has everybody's. Renewed certificates have to get past that cache."""
+    cluster = variant(disposable_shared, UNREHEARSED)
+    cluster.lab.master.write("/etc/salt/master.d/zz_pillar_cache.conf", "pillar_cache: True\n")
+    cluster.lab.master.exec(["systemctl", "restart", "salt-master"])
+    new_master.wait_for_minions(cluster.lab)
+    assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
+    return cluster
+
+
 def test_all_certificates_are_renewed_when_asked_and_the_record_has_them(cluster):
-    cluster.pillar(None)
     keys = [(node, component) for node in cluster.nodes for component in PORTS]
     old = {(node.name, component): cluster.serial(node, PORTS[component]) for node, component in keys}
     key_paths = [node.root / path for node in cluster.nodes for path in KEYS]
     old_keys = [path.read_text() for path in key_paths]
-    done = cluster.orchestrate('pillar={"force": true}', sls=RENEW)
+    done = cluster.orchestrate("force=True", sls=["k8s_rollout.renew"])
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-2000:]
+    rows = json.loads((cluster.lab.master.root / "var/log/kubernetes_controller/last.json").read_text())["rows"]
+    assert [row["result"] for row in rows].count("new serving") == 12
     for node, component in keys:
         assert cluster.serial(node, PORTS[component]) != old[node.name, component], f"{component} of {node.name}"
     for path, key in zip(key_paths, old_keys, strict=True):
@@ -32,3 +47,14 @@ def test_all_certificates_are_renewed_when_asked_and_the_record_has_them(cluster
         assert {name: "tls.crt" in files or "server.crt" in files for name, files in found.items()} == dict.fromkeys(PORTS, True)
     assert {"kubernetes-ca.crt", "etcd-ca.crt"} <= set(record["certificates"]["master"]["authorities"])
     assert "The next certificate to expire: " in said.stderr
+
+
+def test_no_run_goes_on_from_a_cached_pillar_of_the_master(cluster):
+    cluster.orchestrate("test=True")
+    cluster.pillar({"scheduler": {"settings": {"v": 3}}})
+    # A plain orchestration may get the master's own pillar from the cache, and says so. The runner bypasses the cache.
+    done = cluster.orchestrate("test=True")
+    assert done.returncode == 1
+    assert "this salt-master caches pillars (pillar_cache: True)" in done.stdout
+    cluster.pillar({"scheduler": {"settings": {"v": 4}}})
+    assert "3 components would change." in cluster.orchestrate("test=True", sls=["k8s_rollout.deploy"]).stdout
