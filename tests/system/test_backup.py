@@ -1,8 +1,4 @@
-"""
-Backups and restores on nodes: what a namespace had is there again, and nobody's data are other than the snapshot's.
-
-The cluster is that of all tests: it goes through a restore here and serves afterwards.
-"""
+"""Backups and restores on nodes: what a namespace had is there again, and nobody's data are other than the snapshot's."""
 
 import base64
 import json
@@ -10,7 +6,13 @@ import re
 import tarfile
 
 import pytest
-from stored import SETS, Poll, last_set, objects, runner
+from stored import SETS, Poll, differing, last_set, objects, runner
+from variants import UNREHEARSED
+
+
+@pytest.fixture(scope="module")
+def cluster(disposable_shared):
+    return disposable_shared
 
 
 @pytest.fixture
@@ -48,8 +50,7 @@ def made(cluster):
     cluster.token("precious")
     before = objects(cluster.nodes[0])
     runner(cluster, "k8s_rollout.backup")
-    yield last_set(cluster), before
-    cluster.kubectl("delete", "namespace", "precious")
+    return last_set(cluster), before
 
 
 def test_one_file_has_all_that_a_cluster_is_made_of(cluster, made):
@@ -63,24 +64,51 @@ def test_one_file_has_all_that_a_cluster_is_made_of(cluster, made):
         assert not list(node.root.glob("var/backups/kubernetes_controller/restore-*")), "a snapshot was left on a node"
 
 
-def test_a_namespace_that_was_deleted_comes_back_by_one_command(cluster, made):
+def encryption(*keys):
+    return {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": [*keys]}}, {"identity": {}}]}]}
+
+
+def pki_files(cluster):
+    directory = cluster.lab.master.root / "srv/kubernetes_controller/pki"
+    return {path: path.read_bytes() for path in directory.rglob("*") if path.is_file()}
+
+
+@pytest.fixture(scope="module")
+def rotated(cluster, made):
+    """The key that encrypts the Secrets of the backup is replaced."""
+    cluster.pillar({**encryption("later-key"), **UNREHEARSED})
+    runner(cluster, "k8s_rollout.rotate_encryption")
+    cluster.pillar(encryption("later-key"))
+
+
+def test_backup_outlives_the_rotation_of_its_key(cluster, made, rotated):
+    runner(cluster, "k8s_rollout.extract", made[0], "namespace=precious", "name=kept", "output=/root/extracted.yaml")
+    assert base64.b64encode(b"value").decode() in (cluster.lab.master.root / "root/extracted.yaml").read_text()
+
+
+def test_a_deleted_namespace_comes_back_once_the_former_key_is_declared(cluster, made, rotated):
     node, (path, before) = cluster.nodes[0], made
     cluster.kubectl("delete", "namespace", "precious")
     cluster.kubectl("create", "namespace", "later")
+    refusal = cluster.orchestrate(path, sls=["k8s_rollout.restore"])
+    assert (refusal.returncode, "encryption-key1" in refusal.stdout) == (1, True)
 
-    running = cluster.processes()
+    cluster.pillar(encryption("later-key", "encryption-key1"))
+    running, keys = cluster.processes(), pki_files(cluster)
     said = runner(cluster, "k8s_rollout.restore", path)
     assert re.search(r"passed its rehearsal on controller-\d", said), said[-3000:]
     assert re.search(r"would be lost \(.*namespaces 1", said), said[-3000:]
     assert re.search(r"would come back \(.*secrets 1", said), said[-3000:]
     assert not cluster.renewed(running), "the question stopped something"
+    assert pki_files(cluster) == keys
 
     confirm = re.search(r"confirm=(\w+)", said)[0]
     with Poll(cluster) as poll:
         told = runner(cluster, "k8s_rollout.restore", path, confirm)
     print(f"no API server was ready for {poll.longest:.1f} s")
     assert f"k8s_rollout.restore former={confirm.partition('=')[2]}" in told
-    assert objects(node) == before
+    assert "kube-apiserver (settings that need a new key or file)" in told
+    assert differing(before, objects(node)) == []
     secret = cluster.kubectl("-n", "precious", "get", "secret", "kept", "-o", "jsonpath={.data.key}").stdout
     assert base64.b64decode(secret) == b"value"
     assert cluster.health()[0] == 0

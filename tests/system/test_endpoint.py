@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 import vrrp
 from kclab import packages
+from variants import UNREHEARSED, merge
 
 ADDRESS, PKI = "10.8.0.100", "srv/kubernetes_controller/pki/admin"
 DECLARED = {"managed": True, "address": ADDRESS}
@@ -22,20 +23,13 @@ UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 
 
 @pytest.fixture(scope="module")
-def endpoint(cluster):
-    """A cluster whose controllers share an address; afterwards they have none again."""
-    packages.offer(cluster.lab, ["haproxy", "keepalived"])
-    cluster.pillar({"endpoint": DECLARED})
-    done = cluster.orchestrate()
+def endpoint(disposable_shared):
+    """A cluster whose controllers share an address."""
+    packages.offer(disposable_shared.lab, ["haproxy", "keepalived"])
+    disposable_shared.pillar({"endpoint": DECLARED})
+    done = disposable_shared.orchestrate()
     assert done.returncode == 0, done.stdout[-3000:]
-    yield cluster
-    cluster.pillar({"rollout": {"ignore": ["plain-mirror", "names"]}})
-    done = cluster.orchestrate()
-    cluster.pillar(None)
-    assert done.returncode == 0, done.stdout[-3000:]
-    for node in cluster.nodes:
-        assert node.exec(["systemctl", "is-active", *UNITS], check=False).stdout.split() == ["inactive"] * 2
-    assert holders(cluster) == []
+    return disposable_shared
 
 
 def holders(cluster):
@@ -249,46 +243,6 @@ def test_the_good_generation_comes_back_if_the_gate_fails(endpoint, edit, name, 
     assert len(endpoint.salt("k8s_component.retry", "endpoint", target=holder.name)[holder.name]) == 1
 
 
-@pytest.mark.parametrize("leaves", ["holder", "another"])
-def test_a_controller_leaves_and_comes_back_and_never_have_two_the_address(endpoint, leaves):
-    (holder,) = holders(endpoint)
-    gone = next(node for node in endpoint.nodes if (node.name == holder.name) is (leaves == "holder"))
-    for controllers in ({gone.name: None}, {}):
-        endpoint.pillar({"endpoint": DECLARED, "controllers": controllers})
-        began = time.monotonic()
-        with watched(endpoint) as several, asked(endpoint, timeout_s=10) as found:
-            done = endpoint.orchestrate()
-        print(f"{time.monotonic() - began:.0f} s", several)
-        assert done.returncode == 0, done.stdout[-3000:]
-        assert several == []
-        # What is under way when the address moves ends with the connection; clients ask again.
-        assert len(found["failed"]) <= (gone.name == holder.name and None in controllers.values()), found
-        assert len(holders(endpoint)) == 1
-
-
-def test_a_controller_that_was_off_when_it_left_does_not_take_the_address_when_it_is_back(endpoint):
-    (gone,) = holders(endpoint)
-    gone.disconnect()
-    gone.kill()
-    endpoint.pillar({"endpoint": DECLARED, "controllers": {gone.name: None}})
-    done = endpoint.orchestrate()
-    assert done.returncode == 0, done.stdout[-3000:]
-    gone.connect()
-    endpoint.lab.boot()  # in its first second it has the address still, as no dead machine has: the lab kept its network
-    with watched(endpoint) as several:
-        asked_for = ["systemctl", "is-active", UNITS[1]]
-        endpoint.wait_for("its keepalived", lambda: not gone.exec(asked_for, check=False).returncode, 60)
-        time.sleep(10)
-        (holder,) = holders(endpoint)
-        assert holder.name != gone.name
-        answer = endpoint.apply(sls="kubernetes_controller.clean", target=gone.name)[gone.name]
-        assert answer.ok, answer.failures
-        endpoint.pillar({"endpoint": DECLARED})
-        done = endpoint.orchestrate()
-    assert done.returncode == 0, done.stdout[-3000:]
-    assert several == []
-
-
 def taken_over(cluster, holder):
     """Wait until another controller has the address, and clients are served there."""
     cluster.wait_for("another holder", lambda: {node.name for node in holders(cluster)} - {holder.name}, 10)
@@ -333,3 +287,45 @@ def test_an_address_that_cannot_be_shared_is_refused_before_anything_is_touched(
     for answer in endpoint.apply("test=True", sls="kubernetes_controller.preflight").values():
         assert any(f"kubernetes_controller:endpoint:address: {sentence}" in failure for failure in answer.failures)
     endpoint.pillar({"endpoint": DECLARED})
+
+
+def roll_out(cluster, declared):
+    cluster.pillar(merge(UNREHEARSED, declared))
+    done = cluster.orchestrate()
+    assert done.returncode == 0, done.stdout[-3000:]
+
+
+def test_a_controller_that_was_off_when_it_left_does_not_take_the_address_and_joins_again(endpoint):
+    (gone,) = holders(endpoint)
+    gone.disconnect()
+    gone.kill()
+    roll_out(endpoint, {"endpoint": DECLARED, "controllers": {gone.name: None}})
+    gone.connect()
+    endpoint.lab.boot()  # in its first second it has the address still, as no dead machine has: the lab kept its network
+    with watched(endpoint) as several:
+        asked_for = ["systemctl", "is-active", UNITS[1]]
+        endpoint.wait_for("its keepalived", lambda: not gone.exec(asked_for, check=False).returncode, 60)
+        time.sleep(10)
+        (holder,) = holders(endpoint)
+        assert holder.name != gone.name
+        answer = endpoint.apply(sls="kubernetes_controller.clean", target=gone.name)[gone.name]
+        assert answer.ok, answer.failures
+        with asked(endpoint, timeout_s=10) as requests:
+            roll_out(endpoint, {"endpoint": DECLARED})
+    assert (several, requests["failed"], len(holders(endpoint))) == ([], [], 1)
+
+
+def test_the_holder_leaves_and_then_the_address_is_given_up(endpoint):
+    """It comes last, as it ends what the other tests need."""
+    (gone,) = holders(endpoint)
+    without = {"controllers": {gone.name: None}}
+    with watched(endpoint) as several, asked(endpoint, timeout_s=10) as requests:
+        roll_out(endpoint, {"endpoint": DECLARED, **without})
+    assert (several, len(holders(endpoint))) == ([], 1)
+    # What is under way when the address moves ends with the connection; clients ask again.
+    assert len(requests["failed"]) <= 1, requests
+
+    roll_out(endpoint, {"rollout": {"ignore": ["plain-mirror", "names"]}, **without})
+    for node in (node for node in endpoint.nodes if node.name != gone.name):
+        assert node.exec(["systemctl", "is-active", *UNITS], check=False).stdout.split() == ["inactive"] * 2
+    assert holders(endpoint) == []

@@ -156,19 +156,3 @@ def test_ctrl_c_leaves_nothing(cluster, backup, output):
     status, text = signalled(cluster, command, "reads the backup")
     assert (status, output.exists()) == (1, False)
     assert "STOPPED" in text
-
-
-def test_backup_outlives_the_rotation_of_its_key(cluster, backup, output):
-    def rotate(name):
-        providers = [{"secretbox": {"keys": [name]}}, {"identity": {}}]
-        cluster.pillar({"encryption": [{"resources": ["secrets"], "providers": providers}]})
-        stored.runner(cluster, "k8s_rollout.rotate_encryption")
-
-    try:
-        rotate("extracted-key")
-        result = extract(cluster, backup, "namespace=shop", "name=db")
-    finally:
-        rotate("encryption-key1")
-        cluster.pillar(None)
-    assert result.returncode == 0
-    assert base64.b64encode(PASSWORD.encode()).decode() in output.read_text()

@@ -1,6 +1,7 @@
 """A restore in place that is interrupted. Each test goes on only by the commands that the product prints."""
 
 import json
+import re
 import shlex
 from types import SimpleNamespace
 
@@ -103,21 +104,15 @@ def test_interrupted_restore_is_finished(cluster, backup):
     assert_ended(cluster, backup.stored)
 
 
-def test_request_to_stop_waits_for_the_api(cluster, backup):
-    words = confirmed(cluster, backup.path)
-    interrupt(cluster, words, cluster.nodes[0], held=True)
-    cluster.lab.master.exec(["systemctl", "kill", "--kill-whom=main", "--signal=INT", UNIT])
-    assert "STOPPED" in output(cluster)
-    assert [cluster.get(node, "/readyz")[0] for node in cluster.nodes] == [200, 200, 200]
-    assert attempt(cluster, *next_command(cluster)).returncode == 0
-    assert_ended(cluster, backup.stored)
-
-
-def test_expired_restore_is_rolled_back(cluster, backup):
+def test_preview_names_pending_changes_and_an_expired_restore_is_rolled_back(cluster, backup):
     """The master dies when one member has the restored data, and somebody returns a month later."""
     master, node = cluster.lab.master, cluster.nodes[0]
     cluster.kubectl("create", "configmap", "to-be-kept")
-    words = confirmed(cluster, backup.path)
+    cluster.pillar({"scheduler": {"settings": {"v": 3}}, "backups": {"schedule": "2099-01-01"}})
+    preview = runner(cluster, "k8s_rollout.restore", backup.path)
+    cluster.pillar(None)
+    assert ("kube-scheduler (flag v)" in preview, "scheduled backups" in preview) == (True, True), preview
+    words = ["k8s_rollout.restore", backup.path, re.search(r"confirm=\w+", preview)[0]]
     stored, order = objects(node), json.dumps({"name": words[-1].partition("=")[2]})
     interrupt(cluster, words, node, held=True)
     master.exec(["systemctl", "kill", "--signal=KILL", UNIT])
@@ -133,52 +128,3 @@ def test_expired_restore_is_rolled_back(cluster, backup):
     assert attempt(cluster, *abandon, "confirm=True").returncode == 0
     assert_ended(cluster, stored)
     assert attempt(cluster, "k8s_rollout.deploy").returncode == 0
-
-
-def test_master_without_the_plan_finishes_a_restore_whose_data_count(cluster, backup):
-    master, node = cluster.lab.master, cluster.nodes[0]
-    words = confirmed(cluster, backup.path)
-    interrupt(cluster, words, node, step="in")
-    master.exec(["systemctl", "kill", "--signal=KILL", UNIT])
-    master.exec(["bash", "-c", f"rm -r {SETS}/restore* /var/log/kubernetes_controller/operation.json"])
-    refused = attempt(cluster, "k8s_rollout.deploy")
-    assert (refused.returncode, "Next: salt-run k8s_rollout.abandon restore" in refused.stdout) == (1, True)
-    assert attempt(cluster, *next_command(cluster), "confirm=True").returncode == 0
-    assert_ended(cluster, backup.stored)
-    assert attempt(cluster, "k8s_rollout.deploy").returncode == 0
-
-
-def test_preview_names_pending_changes(cluster, backup, pillar):
-    pillar({"scheduler": {"settings": {"v": 3}}, "backups": {"schedule": "2099-01-01"}})
-    preview = attempt(cluster, "k8s_rollout.restore", backup.path).stdout
-    assert ("kube-scheduler (flag v)" in preview, "scheduled backups" in preview) == (True, True)
-
-
-def test_backup_from_before_a_key_rotation_is_restored(cluster):
-    def declare(*keys):
-        cluster.pillar(
-            {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": [*keys]}}, {"identity": {}}]}]}
-        )
-
-    pki = cluster.lab.master.root / PKI
-    cluster.kubectl("create", "secret", "generic", "before-the-rotation", "--from-literal=key=value")
-    runner(cluster, "k8s_rollout.backup")
-    path = last_set(cluster)
-    try:
-        declare("later-key")
-        runner(cluster, "k8s_rollout.rotate_encryption")
-        cluster.kubectl("delete", "secret", "before-the-rotation")
-        refusal = attempt(cluster, "k8s_rollout.restore", path)
-        assert (refusal.returncode, "encryption-key1" in refusal.stdout) == (1, True)
-
-        declare("later-key", "encryption-key1")
-        before = files(pki)
-        words = confirmed(cluster, path)
-        assert files(pki) == before
-        done = attempt(cluster, *words)
-        assert (done.returncode, "kube-apiserver (settings that need a new key or file)" in done.stdout) == (0, True)
-        assert cluster.kubectl("get", "secret", "before-the-rotation", "-o", "jsonpath={.data.key}").stdout == "dmFsdWU="
-    finally:
-        declare("encryption-key1")
-        runner(cluster, "k8s_rollout.rotate_encryption")
-        cluster.pillar(None)

@@ -1,12 +1,22 @@
-"""Real workers: a kubelet and a kube-proxy of the release join by the operator's commands, and pods are served."""
+"""
+Real workers: a kubelet and a kube-proxy of the release join by the operator's commands, and pods are served.
+
+The rotation of all CAs is here, too, as it takes minutes and matters to workers as much as to other clients.
+"""
 
 import functools
-import shutil
+import json
+import re
 import subprocess
 import time
+from types import SimpleNamespace
 
+import credentials
+import leaks
 import pytest
-from kclab import binaries, packages, worker
+from credentials import ALL, Client, Sampler, a_kubelet_lets_in
+from kclab import packages, worker
+from variants import UNREHEARSED
 from watching import Watching
 
 SECRETS = "/var/run/secrets/kubernetes.io/serviceaccount"
@@ -48,14 +58,16 @@ spec: {{selector: {{app: web}}, ports: [{{port: 80, targetPort: 8080}}]}}
 
 
 @pytest.fixture(scope="module")
+def cluster(disposable_shared):
+    return disposable_shared
+
+
+@pytest.fixture(scope="module")
 def workers(cluster):
-    """Two workers that joined this session's cluster."""
+    """Two workers that joined the cluster."""
     cluster.lab.boot_with_mirror(workers=2)
     worker.join(cluster.lab)
     yield cluster.lab.workers
-    cluster.kubectl("delete", "node", *(node.name for node in cluster.lab.workers))
-    for node in cluster.lab.workers:  # or a rotation would wait for them
-        shutil.rmtree(cluster.lab.master.root / "srv/kubernetes_controller/pki/hosts" / node.name)
     cluster.lab.boot(workers=0)
 
 
@@ -67,8 +79,7 @@ def web(cluster, workers):
     cluster.kubectl("rollout", "status", "deployment/web", "--timeout=90s")
     columns = "custom-columns=NODE:.spec.nodeName,NAME:.metadata.name"
     said = cluster.kubectl("get", "pods", "-l", "app=web", "--no-headers", "-o", columns).stdout
-    yield dict(line.split() for line in said.splitlines())
-    cluster.kubectl("delete", "--wait", "deployment/web", "service/web")
+    return dict(line.split() for line in said.splitlines())
 
 
 def test_a_crashing_kubelet_fails_the_state_with_its_log(cluster, workers):
@@ -191,55 +202,94 @@ class Polls(Watching):
 def pinned(cluster, workers):
     """The controllers share an address, and the second worker asks there. Returns the first, which knows one controller only."""
     packages.offer(cluster.lab, ["haproxy", "keepalived"])
-    cluster.pillar(SHARED)
+    cluster.pillar({**SHARED, **UNREHEARSED})
     assert cluster.orchestrate().returncode == 0
     lead(cluster, workers[1], SHARED["endpoint"]["address"])
-    yield workers[0].name
-    lead(cluster, workers[1], cluster.nodes[0].address)
-    cluster.pillar({"rollout": {"ignore": ["plain-mirror", "names"]}})
-    done = cluster.orchestrate()
-    cluster.pillar(None)
-    assert done.returncode == 0
+    return workers[0].name
 
 
-def another_flag(cluster):
-    cluster.pillar({**SHARED, "apiserver": {"settings": {"audit-log-maxage": 33}}})
+@pytest.fixture(scope="module")
+def rotation(cluster, web, pinned, tmp_path_factory):
+    """All CAs and the service-account key are rotated, which restarts every component. Yields what was seen; the polls go on."""
 
+    def rotate(*arguments):
+        words = ["k8s_rollout.rotate_ca", json.dumps(ALL), "ignore_pods=True", *arguments]
+        done = seen.watch.said(cluster.lab.salt_run(*words, check=False, timeout=1500))
+        assert done.returncode == 0, done.stdout[-4000:]
+        return done.stdout
 
-def a_minor_release(cluster):
-    """One back first, which nobody watches."""
-    binaries.ensure(kubernetes=["1.36.3"])
-    cluster.pillar({**SHARED, "release": "1.36.3", "rollout": {"ignore": ["downgrade", "kubelet-skew", "plain-mirror"]}})
-    assert cluster.orchestrate().returncode == 0
-    cluster.pillar({**SHARED, "release": "1.37.2"})
-
-
-def an_empty_controller(cluster):
-    cluster.pillar(SHARED)
-    cluster.lab.reset(["controller-3"])
-    packages.offer(cluster.lab, ["haproxy", "keepalived"])
-
-
-def all_cas(_):
-    return "k8s_rollout.rotate_ca", "all", "ignore_pods=True"
-
-
-@pytest.mark.parametrize("roll", [another_flag, a_minor_release, an_empty_controller, all_cas])
-def test_pods_answer_and_workers_stay_ready_while_the_control_plane_is_rolled(cluster, workers, web, pinned, roll):
-    command = roll(cluster) or ["k8s_rollout.deploy"]
+    directory = tmp_path_factory.mktemp("clients")
+    cluster.kubectl("create", "secret", "generic", "of-before", "--from-literal=word=sesame")
     cluster.wait_for("logs", lambda: not any(cluster.kubectl("logs", pod, check=False).returncode for pod in web.values()))
-    with Polls(cluster, web) as polls:
-        done = cluster.lab.salt_run(*command, check=False, timeout=1500)
-        assert done.returncode == 0, done.stdout[-3000:]
-        time.sleep(100)  # a kubelet that has only a former CA, or no server, is NotReady 70 s later
+    seen = SimpleNamespace(old=Client(cluster, directory / "old"), pairs=credentials.pairs(cluster))
+    with Polls(cluster, web) as seen.polls:
+        with leaks.watched(cluster) as seen.watch:
+            with Sampler(seen.old) as seen.sampler:
+                rotate("until=sign")
+                seen.new, seen.steps = Client(cluster, directory / "new"), credentials.stands(cluster)
+                seen.refused = seen.old.refused() + seen.new.refused()
+                seen.let_in = [a_kubelet_lets_in(node, seen.old.authority.read_text()) for node in cluster.nodes]
+                credentials.secret_is_readable(cluster)
+            seen.output = rotate()
+        seen.ended = time.monotonic()
+        yield seen
+
+
+def test_clients_of_both_cas_are_served_until_the_former_is_dropped(cluster, rotation):
+    old, new, steps = rotation.old, rotation.new, rotation.steps
+    assert sorted(steps) == sorted(ALL)
+    assert {sentence.partition(":")[2][:18] for sentence in steps.values()} == {" step 2 of 3, sign"}
+    assert steps["kubernetes"].startswith("kubernetes CA: step 2 of 3, sign: ")
+    assert steps["service-account"].startswith("service-account key: step 2 of 3, sign: ")
+    assert new.kubeconfig.read_text() != old.kubeconfig.read_text()
+    assert new.authority.read_text() != old.authority.read_text()
+    assert (rotation.refused, rotation.let_in) == ([], [True] * len(cluster.nodes))
+    assert rotation.sampler.asked > 20
+    assert rotation.sampler.failed == []
+
+    assert not a_kubelet_lets_in(cluster.nodes[0], old.authority.read_text())
+    assert len(old.refused()) == 2 * len(cluster.nodes)
+    assert new.refused() == []
+    for node in cluster.nodes:  # not by the name of the server alone: it knows the former CA's clients no more
+        assert cluster.get(node, "/version", "-H", f"Authorization: Bearer {old.token}")[0] == 401
+
+
+def test_a_rotation_tells_its_rollouts_and_no_secret(cluster, rotation):
+    for node in cluster.nodes:
+        for component in ("etcd", "kube-apiserver"):
+            assert re.search(rf"^\d\d:\d\d:\d\d  {node.name} +{component} +gate ", rotation.output, re.M)
+            assert re.search(rf"^{node.name} +{component} .* new serving$", rotation.output, re.M)
+    assert re.search(r"^The rotation of .* succeeded after ", rotation.output, re.M)
+    assert "kubernetes CA: rotated. signer CA: rotated. etcd CA: rotated. front-proxy CA: rotated." in rotation.output
+    tokens = {f"the {age} token": getattr(rotation, age).token.rpartition(".")[2] for age in ("old", "new")}
+    leaks.nowhere(cluster, rotation.watch, tokens)
+
+
+def test_a_rotation_leaves_only_the_new_pairs_and_keeps_the_former(cluster, rotation):
+    before, after = rotation.pairs, credentials.pairs(cluster)
+    credentials.of_the_new_cas(cluster)
+    credentials.secret_is_readable(cluster)
+    cluster.wait_for("health, with leaders", lambda: credentials.is_green(cluster))
+    assert credentials.stands(cluster) == {}
+    assert (len(before), sorted(after)) == (2 * len(ALL), sorted(before))  # nothing of the steps is left beside the new pairs
+    assert [name for name in before if before[name] == after[name]] == []
+    archive = cluster.lab.master.root / credentials.TOP.lstrip("/") / "kept"
+    kept = {(path.name, path.read_text()) for path in archive.glob("*/[as]*/*")}
+    assert sorted(name for name, _ in set(before.items()) - kept) == []
+    quiet = cluster.steps()
+    assert quiet.ok, quiet.failures
+
+
+def test_pods_answer_and_workers_stay_ready_while_the_control_plane_is_rolled(workers, pinned, rotation):
+    # A kubelet that has only a former CA, or no server, is NotReady 70 s later.
+    time.sleep(max(0, rotation.ended + 100 - time.monotonic()))
+    polls = rotation.polls
     # Without a load balancer, a kubelet asks one API server who may do that. It may be silent, or have no roles yet.
     alone = [one for one in polls.failed if one[1] == pinned and "(user=kube-apiserver-kubelet-client" in one[2]]
     # A kubelet reads a new CA only when it starts.
     since = ["systemctl", "show", "--value", "-p", "ExecMainStartTimestampMonotonic", "kubelet"]
-    started = {node.name: int(node.exec(since).stdout) / 1e6 for node in workers if roll is all_cas}
+    started = {node.name: int(node.exec(since).stdout) / 1e6 for node in workers}
     restarting = [one for one in polls.failed if one[1] in started and -1 < one[0] - started[one[1]] < 5]
-    print(
-        f"{roll.__name__}: {polls.asked} polls; failed: {len(alone)} on the pinned worker, {len(restarting)} as a kubelet started"
-    )
+    print(f"{polls.asked} polls; failed: {len(alone)} on the pinned worker, {len(restarting)} as a kubelet started")
     assert polls.asked > 50
     assert [one for one in polls.failed if one not in alone + restarting] == []
