@@ -36,7 +36,7 @@ def labels(page):
 def test_lookups_are_detected():
     assert {
         ("test_bare_members.py", "replace: master"),
-        ("test_bare_restore.py", "new: master"),
+        ("test_bare_recovery.py", "new: master"),
         ("test_bare_expired.py", "expired: master"),
         ("test_runbook.py", "Salt is down"),
     } <= set(LOOKUPS)

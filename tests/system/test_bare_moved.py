@@ -1,42 +1,28 @@
 """
-Restores into another world: other addresses, other encryption keys.
+Restores at other addresses.
 
 The tests go on from each other, on one lab, and use the commands of docs/controllers.md.
 """
 
+import json
 import time
-from types import SimpleNamespace
 
 import new_master
 import pytest
 from stored import Poll, confirmed, differing, last_set, objects, runner
+from variants import SHORT_REHEARSAL, variant
 
 KEPT = "/root/kept.tar"  # where the lab's master keeps it when it forgets the cluster
 
 
-def keys(*names):
-    """The pillar for Secrets under these keys, the present one first."""
-    return {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": [*names]}}, {"identity": {}}]}]}
-
-
 @pytest.fixture(scope="module")
-def cluster(bare_shared):
-    """A cluster whose machines keep the address that a test gives them."""
-
-    class Moving(type(bare_shared)):
-        nodes = bare_shared.nodes
-
-    return Moving(bare_shared.lab)
-
-
-@pytest.fixture(scope="module")
-def made(cluster):
-    """A cluster with a Secret, and a set of it."""
-    runner(cluster, "k8s_rollout.deploy")
+def cluster(disposable_shared):
+    """A cluster with a Secret, whose machines keep the address that a test gives them."""
+    cluster = variant(disposable_shared, SHORT_REHEARSAL)
     cluster.kubectl("create", "namespace", "precious")
     cluster.kubectl("-n", "precious", "create", "secret", "generic", "kept", "--from-literal=key=value")
-    runner(cluster, "k8s_rollout.backup")
-    return SimpleNamespace(path=last_set(cluster), pillar={})
+    cluster.token("precious")  # then the controller manager has added its objects
+    return cluster
 
 
 def restored(cluster, *words):
@@ -66,25 +52,10 @@ def move(cluster, first):
         node.exec(["bash", "-ec", words])
 
 
-def test_a_set_from_before_a_rotation_is_restored_with_the_former_key(cluster, made):
-    cluster.pillar(keys("encryption-key2"))
-    runner(cluster, "k8s_rollout.rotate_encryption")
-    done = cluster.lab.salt_run("k8s_rollout.restore", made.path, check=False, timeout=900)
-    print(done.stdout[-2000:])
-    assert done.returncode == 1 and "encryption-key1" in done.stdout
-    cluster.pillar(keys("encryption-key2", "encryption-key1"))
-    restored(cluster, made.path)
-    is_whole(cluster)
-    cluster.pillar(keys("encryption-key2"))
-    runner(cluster, "k8s_rollout.rotate_encryption")
-    is_whole(cluster)
-    made.pillar = keys("encryption-key2")
-
-
-def test_all_controllers_get_other_addresses_at_once(cluster, made):
+def test_all_controllers_get_other_addresses_at_once(cluster):
     stored = objects(cluster.nodes[0])
     move(cluster, 111)
-    cluster.pillar(made.pillar | {"controllers": {node.name: node.address for node in cluster.nodes}})
+    cluster.pillar({"controllers": {node.name: node.address for node in cluster.nodes}})
     new_master.wait_for_minions(cluster.lab)
     done = cluster.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
     print(f"a rollout says: {done.stdout[-3000:]}")
@@ -92,17 +63,22 @@ def test_all_controllers_get_other_addresses_at_once(cluster, made):
     restored(cluster, "from=controller-1")
     assert differing(stored, objects(cluster.nodes[0])) == []
     is_whole(cluster)
-    runner(cluster, "k8s_rollout.backup")
-    made.path = last_set(cluster)
 
 
-def test_new_machines_at_other_addresses_become_the_cluster_from_a_set(cluster, made):
+def test_new_machines_at_other_addresses_become_the_cluster_from_a_set(cluster):
     master = cluster.lab.master
-    master.exec(["cp", made.path, KEPT])
+    runner(cluster, "k8s_rollout.backup")
+    master.exec(["cp", last_set(cluster), KEPT])
+    revision = json.loads(master.exec(["tar", "-xOf", KEPT, "facts.json"]).stdout)["revision"]
+    stored = objects(cluster.nodes[0], revision)
     for number, node in enumerate(cluster.nodes, 101):  # where the lab boots them
         node.exec(["ip", "address", "flush", "dev", "tap0"])
         node.address = f"10.8.0.{number}"
     cluster.lab.reset()
-    cluster.pillar(made.pillar)
+    cluster.pillar()
+    refused = cluster.lab.salt_run("k8s_rollout.restore", "/root/no-such.tar", check=False)
+    assert (refused.returncode, "No such file" in refused.stdout) == (1, True), refused.stdout[-2000:]
     restored(cluster, KEPT)
+    for node in cluster.nodes:
+        assert differing(stored, objects(node)) == [], node.name
     is_whole(cluster)

@@ -1,43 +1,35 @@
 """
-Restores of a cluster that has lost more than a namespace, and one that is killed on its way.
+Restores of a cluster that has lost more than a namespace.
 
-The tests go on from each other, on one lab and one set. After each, etcd has what the set, or the member that survived, had.
+The tests go on from each other, on one lab.
 """
 
 import contextlib
-import json
 import re
 import time
 from types import SimpleNamespace
 
 import new_master
 import pytest
-from stored import CORRUPT, SETS, Poll, confirmed, differing, last_set, objects, runner
+from stored import CORRUPT, Poll, confirmed, differing, last_set, objects, runner
 
-UNIT = "restore-that-dies"
 PKI = "/srv/kubernetes_controller/pki"
 KUBECONFIG, OPERATORS = f"{PKI}/admin/kubeconfig", "/root/.kube/config"
 SET = "kubernetes-STAMP.tar"  # as the docs name it
-KEPT = "/root/kept.tar"  # where the lab's master keeps it when it forgets the cluster
 MINIONS = ["etc/salt/minion", "etc/salt/pki/minion/minion_master.pub"]
 
 
 @pytest.fixture(scope="module")
-def made(bare_shared):
-    """A cluster, the content of a set of it, and which objects that has."""
-    bare_shared.pillar({"admin": {"kubeconfig": KUBECONFIG}})
-    runner(bare_shared, "k8s_rollout.deploy")
-    take_kubeconfig(bare_shared)
-    bare_shared.kubectl("create", "namespace", "precious")
-    bare_shared.kubectl("-n", "precious", "create", "secret", "generic", "kept", "--from-literal=key=value")
-    bare_shared.token("precious")
-    runner(bare_shared, "k8s_rollout.backup")
-    master = bare_shared.lab.master
-    master.exec(["cp", last_set(bare_shared), KEPT])
-    facts = json.loads(master.exec(["tar", "-xOf", KEPT, "facts.json"]).stdout)
-    stored = objects(bare_shared.nodes[0], facts["revision"])
-    assert "/registry/secrets/precious/kept" in stored
-    return SimpleNamespace(path=KEPT, content=(master.root / KEPT[1:]).read_bytes(), stored=stored, former={})
+def made(disposable_shared):
+    """The content of a set of the cluster."""
+    disposable_shared.pillar({"admin": {"kubeconfig": KUBECONFIG}})
+    runner(disposable_shared, "k8s_rollout.deploy")
+    take_kubeconfig(disposable_shared)
+    disposable_shared.kubectl("create", "namespace", "precious")
+    disposable_shared.kubectl("-n", "precious", "create", "secret", "generic", "kept", "--from-literal=key=value")
+    disposable_shared.token("precious")
+    runner(disposable_shared, "k8s_rollout.backup")
+    return SimpleNamespace(content=(disposable_shared.lab.master.root / last_set(disposable_shared)[1:]).read_bytes())
 
 
 def take_kubeconfig(cluster):
@@ -99,109 +91,54 @@ def trust_it(cluster, blocks):
     new_master.accept(cluster.lab)
 
 
-def test_a_new_master_takes_over_a_cluster_that_runs_as_the_docs_say(bare_shared, made, code_blocks):
-    running, began = bare_shared.processes(), time.monotonic()
-    with Poll(bare_shared) as poll, another_master(bare_shared, made, code_blocks) as docs:
+def test_a_new_master_takes_over_a_cluster_that_runs_as_the_docs_say(disposable_shared, made, code_blocks):
+    running, began = disposable_shared.processes(), time.monotonic()
+    with Poll(disposable_shared) as poll, another_master(disposable_shared, made, code_blocks) as docs:
         docs.run("lost: the new master")
-        trust_it(bare_shared, docs.blocks)
-        done = bare_shared.lab.salt_run("k8s_rollout.plan", check=False, timeout=600)
+        trust_it(disposable_shared, docs.blocks)
+        done = disposable_shared.lab.salt_run("k8s_rollout.plan", check=False, timeout=600)
         print(f"{done.stdout[-3000:]}\n{done.stderr[-3000:]}\nafter {time.monotonic() - began:.0f} s, away {poll.longest:.1f} s")
         assert done.returncode == 0
-        assert "Nothing to do" in runner(bare_shared, "k8s_rollout.deploy")
-    assert not bare_shared.renewed(running)
-    new_master.wait_for_minions(bare_shared.lab)
+        assert "Nothing to do" in runner(disposable_shared, "k8s_rollout.deploy")
+    assert not disposable_shared.renewed(running)
+    new_master.wait_for_minions(disposable_shared.lab)
 
 
-def test_three_new_machines_and_a_new_master_become_the_cluster_from_the_set_alone(bare_shared, made, code_blocks):
-    bare_shared.lab.reset()
-    began = time.monotonic()
-    with another_master(bare_shared, made, code_blocks) as docs:
-        docs.run("new: master")
-        trust_it(bare_shared, docs.blocks)
-        print(f"the new master was ready after {time.monotonic() - began:.0f} s")
-        done = bare_shared.lab.salt_run("k8s_rollout.restore", f"{SETS}/no-such.tar", check=False)
-        assert (done.returncode, "No such file" in done.stdout) == (1, True), done.stdout[-2000:]
-        said = restored(bare_shared, f"{SETS}/{SET}")
-        assert re.search("succeeded", said)
-        take_kubeconfig(bare_shared)
-        is_whole(bare_shared, made.stored)
-        assert bare_shared.kubectl("-n", "precious", "get", "secret", "kept", "-o", "jsonpath={.data.key}").stdout == "dmFsdWU="
-    # The lab's own master goes on with this cluster.
-    new_master.run(bare_shared.lab.master, f"tar -xf {made.path} -C /srv/kubernetes_controller pki")
-    bare_shared.pillar({"admin": {"kubeconfig": KUBECONFIG}})
-    new_master.wait_for_minions(bare_shared.lab)
-
-
-def test_a_quorum_that_is_lost_for_good_comes_back_from_the_member_that_survived(bare_shared, made):
-    survivor, *lost = bare_shared.nodes
+def test_a_quorum_that_is_lost_for_good_comes_back_from_the_member_that_survived(disposable_shared, made):
+    survivor, *lost = disposable_shared.nodes
     stored = objects(survivor)
     survivor.exec(["bash", "-euc", CORRUPT])  # the alarm is part of the data
-    bare_shared.lab.reset([node.name for node in lost])
+    disposable_shared.lab.reset([node.name for node in lost])
     survivor.exec(["systemctl", "restart", "--no-block", "etcd"])  # it answers nothing from now on
-    restored(bare_shared, f"from={survivor.name}")
-    is_whole(bare_shared, stored)
-
-
-def noted(place):
-    return json.loads(place.read_text()) if place.exists() else {}
-
-
-@pytest.mark.parametrize("step", ["ready", "in", "begun"])
-def test_a_restore_goes_on_where_master_and_minion_were_killed(bare_shared, made, step):
-    master, node = bare_shared.lab.master, bare_shared.nodes[1]
-    bare_shared.kubectl("create", "namespace", f"later-{step}")
-    words = confirmed(bare_shared, made.path)
-    name = words[-1].partition("=")[2]
-    places = [master.root / f"{SETS[1:]}/restore.json", node.root / "var/lib/kubernetes-etcd/restore.json"]
-    made.former = {"name": name, "stored": objects(node)}
-
-    def reached():
-        found = [one for one in map(noted, places) if one.get("name") == name]
-        return step in [one.get(key) for one in found for key in ("state", "step")]
-
-    master.exec(["systemd-run", "--quiet", f"--unit={UNIT}", "--collect", "salt-run", *words])
-    bare_shared.wait_for(f"the step {step}", reached, 300)
-    node.exec(["systemctl", "kill", "--signal=KILL", "salt-minion"])
-    master.exec(["systemctl", "kill", "--signal=KILL", UNIT, "salt-master"], check=False)
-    bare_shared.lab.boot()
-    began = time.monotonic()
-    runner(bare_shared, *words)
-    print(f"went on for {time.monotonic() - began:.0f} s")
-    is_whole(bare_shared, made.stored)
-
-
-def test_the_way_back_is_one_command(bare_shared, made):
-    if not made.former:
-        pytest.skip("there was no restore before")
-    restored(bare_shared, f"former={made.former['name']}")
-    is_whole(bare_shared, made.former["stored"])
+    restored(disposable_shared, f"from={survivor.name}")
+    is_whole(disposable_shared, stored)
 
 
 @pytest.mark.usefixtures("made")
-def test_without_a_backup_the_keys_come_from_a_controller_as_the_docs_say(bare_shared, code_blocks):
+def test_without_a_backup_the_keys_come_from_a_controller_as_the_docs_say(disposable_shared, code_blocks):
     blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook.md")}
-    master, node = bare_shared.lab.master, bare_shared.nodes[0]
+    master, node = disposable_shared.lab.master, disposable_shared.nodes[0]
     master.exec(["bash", "-c", f"rm -r {PKI}/*"])
     new_master.run(node, blocks["keys: a controller"])
     (master.root / "root/pki.tar").write_bytes((node.root / "root/pki.tar").read_bytes())
     *copied, exchange = blocks["keys: the master"].strip().splitlines()
     new_master.run(master, "\n".join(["cd /root", *copied]))
     began = time.monotonic()
-    with Poll(bare_shared) as poll:
+    with Poll(disposable_shared) as poll:
         new_master.run(master, f"{exchange} confirm=True")
     print(f"exchanged after {time.monotonic() - began:.0f} s, away {poll.longest:.1f} s")
-    take_kubeconfig(bare_shared)
-    is_whole(bare_shared, {})
+    take_kubeconfig(disposable_shared)
+    is_whole(disposable_shared, {})
 
 
 @pytest.mark.usefixtures("made")
-def test_one_machine_that_is_left_serves_alone(bare_shared):
-    survivor, *lost = bare_shared.nodes
+def test_one_machine_that_is_left_serves_alone(disposable_shared):
+    survivor, *lost = disposable_shared.nodes
     stored = objects(survivor)
     for node in lost:
         node.kill()
-    bare_shared.pillar({"admin": {"kubeconfig": KUBECONFIG}, "controllers": {node.name: None for node in lost}})
-    restored(bare_shared, f"from={survivor.name}")
+    disposable_shared.pillar({"admin": {"kubeconfig": KUBECONFIG}, "controllers": {node.name: None for node in lost}})
+    restored(disposable_shared, f"from={survivor.name}")
     assert differing(stored, objects(survivor)) == []
-    status, table = bare_shared.health(survivor.name)
+    status, table = disposable_shared.health(survivor.name)
     assert status == 0, table
