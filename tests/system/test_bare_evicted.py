@@ -103,35 +103,33 @@ class Watch(Watching):
             self.away_s, self.ready = max(self.away_s, time.monotonic() - self.ready), time.monotonic()
 
 
-def test_a_thief_who_was_root_on_a_controller_is_put_out(bare, tmp_path):
-    done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
-    assert done.returncode == 0, done.stdout[-3000:]
-    first, taken, last = bare.nodes
-    bare.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
-    thief = Thief(bare, taken, tmp_path / "loot")
+def test_a_thief_who_was_root_on_a_controller_is_put_out(disposable, tmp_path):
+    first, taken, last = disposable.nodes
+    disposable.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
+    thief = Thief(disposable, taken, tmp_path / "loot")
     assert {what: status for what, status in thief.tries(first).items() if status not in SERVED} == {}
     grant = ["--clusterrole=cluster-admin", "--serviceaccount=default:default"]
-    bare.kubectl("create", "clusterrolebinding", "of-the-thief", *grant)
+    disposable.kubectl("create", "clusterrolebinding", "of-the-thief", *grant)
 
-    refused = bare.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False)
+    refused = disposable.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False)
     assert (refused.returncode, f"controllers:{taken.name} is declared. Take it out" in refused.stdout) == (1, True), (
         refused.stdout
     )
-    bare.pillar({"controllers": {taken.name: None}})
-    asked = bare.lab.salt_run("k8s_rollout.evict", taken.name, check=False)
+    disposable.pillar({"controllers": {taken.name: None}})
+    asked = disposable.lab.salt_run("k8s_rollout.evict", taken.name, check=False)
     assert (asked.returncode, "run this again with confirm=True" in asked.stdout) == (1, True), asked.stdout
     for unclear in ("confirm=n", last.name):
-        refused = bare.lab.salt_run("k8s_rollout.evict", taken.name, unclear, check=False)
+        refused = disposable.lab.salt_run("k8s_rollout.evict", taken.name, unclear, check=False)
         assert (refused.returncode, refused.stdout.partition(":")[0]) == (1, "confirm")
     assert {what: status for what, status in thief.tries(first).items() if status not in SERVED} == {}
 
     try:
-        with Watch(bare, [first, last]) as watch:
+        with Watch(disposable, [first, last]) as watch:
             stop = "Every controller is stopped and has the new keys: starts"
-            status, output = signalled(bare, ["k8s_rollout.evict", taken.name, "confirm=True"], after=stop)
+            status, output = signalled(disposable, ["k8s_rollout.evict", taken.name, "confirm=True"], after=stop)
             assert (status, "STOPPED" in output, "API is DOWN" in output) == (1, True, False)
-            assert [bare.get(node, "/readyz")[0] for node in (first, last)] == [200, 200]
-            done = bare.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False, timeout=900)
+            assert [disposable.get(node, "/readyz")[0] for node in (first, last)] == [200, 200]
+            done = disposable.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False, timeout=900)
         print(f"{done.stdout[-6000:]}\nNo API server was ready for {watch.away_s:.1f} s")
         assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]
         for node in (first, last):
@@ -139,11 +137,11 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(bare, tmp_path):
         assert re.search(r"of-the-thief +cluster-admin for ServiceAccount default/default", done.stdout)
         said = taken.exec(["timeout", "30", "salt-call", "--out=json", "pillar.items"], check=False)
         assert (said.returncode != 0, "PRIVATE KEY" in said.stdout) == (True, False)
-        assert json.loads(bare.kubectl("get", "secret", "precious", "-o", "json").stdout)["data"] == {"word": "c2VzYW1l"}
-        assert [node.name for node in (first, last) if bare.health(node.name)[0]] == []
-        members = bare.salt("k8s_etcd.members", target=first.name)[first.name]["members"]
+        assert json.loads(disposable.kubectl("get", "secret", "precious", "-o", "json").stdout)["data"] == {"word": "c2VzYW1l"}
+        assert [node.name for node in (first, last) if disposable.health(node.name)[0]] == []
+        members = disposable.salt("k8s_etcd.members", target=first.name)[first.name]["members"]
         assert sorted(one["name"] for one in members) == [first.name, last.name]
-        again = bare.lab.salt_run("k8s_rollout.evict", taken.name, check=False).stdout
+        again = disposable.lab.salt_run("k8s_rollout.evict", taken.name, check=False).stdout
         assert "No CA or service-account key that it had is in use any more." in again
     finally:
-        bare.lab.master.exec(["salt-key", "--yes", "--include-rejected", "-a", taken.name], check=False)
+        disposable.lab.master.exec(["salt-key", "--yes", "--include-rejected", "-a", taken.name], check=False)

@@ -5,10 +5,11 @@ import time
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
+from variants import variant
 
 PKI = "srv/kubernetes_controller/pki"
 SHARE = "kubernetes_controller_pki"
-LIFE_S = 240  # for a first rollout on a slow machine
+LIFE_S = {1: 90, 3: 150}  # by the number of controllers: enough for their first rollout beside another lane
 
 
 def signed_anew(certificate, authorities, end):
@@ -45,7 +46,8 @@ def is_ca(path):
 
 def rolled_out_to_its_end(cluster, certificates):
     """Let these certificates of the master end soon, roll them out, and wait for their end."""
-    end = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0) + datetime.timedelta(seconds=LIFE_S)
+    life_s = LIFE_S[len(cluster.nodes)]
+    end = datetime.datetime.now(datetime.timezone.utc).replace(microsecond=0) + datetime.timedelta(seconds=life_s)
     authorities = read_authorities(cluster.lab.master.root / PKI / "authorities")
     texts = {path: path.read_bytes() for path in certificates}
     others = {text: signed_anew(text, authorities, end) for text in {*texts.values()}}
@@ -59,16 +61,17 @@ def rolled_out_to_its_end(cluster, certificates):
 
 
 def test_a_cluster_whose_cas_have_all_ended_is_brought_back_as_the_docs_say(bare):
-    bare.make_pki()
-    rolled_out_to_its_end(bare, filter(is_ca, (bare.lab.master.root / PKI).rglob("*.crt")))
-    for node in bare.nodes:  # connections that are open outlive a certificate
+    cluster = variant(bare, controllers=1)
+    cluster.make_pki()
+    rolled_out_to_its_end(cluster, filter(is_ca, (cluster.lab.master.root / PKI).rglob("*.crt")))
+    for node in cluster.nodes:  # connections that are open outlive a certificate
         node.exec(["systemctl", "restart", "--no-block", "etcd", "kube-apiserver"])
-    assert bare.health(tries=1)[0] != 0
-    done = bare.lab.salt_run("k8s_rollout.rotate_ca", "all", "overlap=False", "confirm=True", check=False, timeout=600)
+    assert cluster.health(tries=1)[0] != 0
+    done = cluster.lab.salt_run("k8s_rollout.rotate_ca", "all", "overlap=False", "confirm=True", check=False, timeout=600)
     assert done.returncode == 0, done.stdout[-4000:] + done.stderr[-1000:]
-    status, table = bare.health()
+    status, table = cluster.health()
     assert status == 0, table
-    done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
+    done = cluster.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
     assert (done.returncode, "Nothing to do" in done.stdout) == (0, True), done.stdout[-3000:]
 
 

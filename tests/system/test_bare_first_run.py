@@ -7,6 +7,9 @@ never touched by surprise), and that plain Salt does what the orchestration does
 
 import os
 import shutil
+from concurrent.futures import ThreadPoolExecutor
+
+import new_master
 
 HOMES = {
     "etcd": "var/lib/kubernetes-etcd",
@@ -101,7 +104,23 @@ def test_test_mode_without_certificates_says_what_to_run_too(bare_shared):
         assert MAKE_PKI in answer.comments, minion
 
 
-def test_what_the_formula_did_not_start_is_named_and_left_alone_until_the_operator_hands_it_over(bare_shared):
+def roll_out_and_kill_the_second_minion(cluster, *args):
+    """It dies when its API server is promoted and has not passed its gate. The other two become healthy without it."""
+    struck, others = cluster.nodes[1], "controller-[13]"
+    home = struck.root / HOMES["kube-apiserver"]
+    with ThreadPoolExecutor() as pool:
+        answers = pool.submit(cluster.apply, *args, target=others)
+        cluster.lab.salt("--async", struck.name, "state.apply", "kubernetes_controller", *args)
+        cluster.wait_for("kube-apiserver is promoted", (home / "live").is_symlink, timeout_s=300)
+        struck.exec(["systemctl", "kill", "--kill-whom=all", "--signal=KILL", "salt-minion"])
+        assert not (home / "good").is_symlink()
+    assert not failures(answers.result())
+    status, table = cluster.health(others)
+    assert status == 0, table
+    new_master.wait_for_minions(cluster.lab)
+
+
+def test_foreign_processes_stay_until_handed_over_and_a_killed_first_rollout_is_finished(bare_shared):
     bare_shared.make_pki()
     first, second, _ = bare_shared.nodes
     unit_path = "/etc/systemd/system/kube-scheduler.service"
@@ -125,9 +144,13 @@ def test_what_the_formula_did_not_start_is_named_and_left_alone_until_the_operat
 
     # Handed over: the port by hand, the unit by the word that the error gave.
     second.exec(["systemctl", "stop", "somebody-elses"])
-    assert not failures(bare_shared.apply(f"pillar={ADOPT}"))
+    roll_out_and_kill_the_second_minion(bare_shared, f"pillar={ADOPT}")
     assert first.exec(["readlink", f"/proc/{main_pid(first, 'kube-scheduler')}/exe"]).stdout.startswith("/opt/kubernetes/")
     assert unit.read_text() == (first.root / HOMES["kube-scheduler"] / "live/unit").read_text()
+
+    assert not failures(bare_shared.apply())
+    home = second.root / HOMES["kube-apiserver"]
+    assert (home / "good").readlink() == (home / "live").readlink()
     assert_healthy(bare_shared)
 
 
@@ -150,22 +173,3 @@ def test_the_command_of_the_readme_leads_there_shows_it_and_can_be_repeated(bare
         assert "Server Version: v" in done.stdout
         words = [line.partition(f"--name {bare.lab.name} ")[2].split() for line in lines[lines.index("Try") + 1 :]]
         assert [word[0] for word in words] == ["kubectl", "salt", "exec"]
-
-
-def test_a_minion_that_is_killed_in_the_middle_of_the_first_rollout_is_finished_by_the_next_run(bare):
-    bare.make_pki()
-    struck = bare.nodes[1]
-    home, others = struck.root / HOMES["kube-apiserver"], "controller-[13]"
-    bare.lab.salt("--async", "controller-*", "state.apply", "kubernetes_controller")
-    # Promoted and starting, but its gate has not been passed.
-    bare.wait_for("kube-apiserver is promoted", (home / "live").is_symlink, timeout_s=300)
-    struck.exec(["systemctl", "kill", "--kill-whom=all", "--signal=KILL", "salt-minion"])
-    assert not (home / "good").is_symlink()
-    running = ["saltutil.is_running", "state.*"]
-    bare.wait_for("the other two", lambda: not any(bare.salt(*running, target=others).values()), timeout_s=300)
-    status, table = bare.health(others)
-    assert status == 0, table
-
-    assert not failures(bare.apply())
-    assert (home / "good").readlink() == (home / "live").readlink()
-    assert_healthy(bare)

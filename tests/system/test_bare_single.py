@@ -12,12 +12,12 @@ ETCD_36 = "3.6.16"
 
 @pytest.fixture
 def only(bare_shared):
-    """Declare one controller and no other, and what else is given; return the node."""
+    """Declare one controller and no other, on etcd 3.6; return the node."""
 
-    def declare(name, **more):
+    def declare(name):
         chosen = bare_shared.lab.node(name)
         others = {node.name: None for node in bare_shared.nodes}
-        bare_shared.pillar({"controllers": {**others, name: chosen.address}, **more})
+        bare_shared.pillar({"controllers": {**others, name: chosen.address}, "etcd": {"release": ETCD_36}})
         return chosen
 
     return declare
@@ -42,19 +42,29 @@ def assert_never_touched(node):
         assert not (node.root / path).exists(), f"{node.name}: {path}"
 
 
-def test_one_controller_alone_becomes_a_healthy_control_plane(bare_shared, only):
-    node = only("controller-1")
-    done = bare_shared.orchestrate()
-    assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-2000:]
+def test_a_minion_that_was_never_synced_becomes_a_control_plane_by_one_state_apply_on_etcd_3_6(bare_shared, only):
+    binaries.ensure(etcd=[ETCD_36])
+    node = only("controller-2")
+    bare_shared.make_pki()  # which brings the modules to it
+    node.exec(["rm", "-r", "/var/cache/salt/minion/extmods"])
+    assert_never_touched(node)
+    answer = bare_shared.apply(target=node.name)[node.name]
+    assert answer.ok, answer.failures
     assert_healthy_alone(bare_shared, node)
+    binary = f"/opt/etcd/{ETCD_36}/bin/etcd"
+    assert f"etcd Version: {ETCD_36}" in node.exec([binary, "--version"]).stdout
+    assert node.exec(["pgrep", "-f", f"^{binary} "]).stdout.split() == [main_pid(node, "etcd")]
+    again = bare_shared.apply(target=node.name)[node.name]
+    assert again.ok and not again.changes, again.failures
+    assert bare_shared.orchestrate().returncode == 0
     bare_shared.kubectl("create", "configmap", "alone")
-    for other in bare_shared.nodes[1:]:
+    for other in bare_shared.nodes[::2]:
         assert_never_touched(other)
 
 
 def test_without_salt_a_component_goes_back_to_its_good_generation_as_the_docs_say(bare_shared, only, code_blocks):
     blocks = {words.partition(" ")[2]: text for words, text in code_blocks("docs/runbook.md")}
-    node, home = only("controller-1"), "/var/lib/kubernetes"
+    node, home = only("controller-2"), "/var/lib/kubernetes"
     broken = "cp -a good/. generations/broken/ && sed -i 's/--etcd-servers=/--no-such-flag=/' generations/broken/start"
     live = "ln -sfn generations/broken live && systemctl restart --no-block kube-apiserver && systemctl stop salt-minion"
     node.exec(["bash", "-ec", f"cd {home} && mkdir generations/broken && {broken} && {live}"])
@@ -68,28 +78,11 @@ def test_without_salt_a_component_goes_back_to_its_good_generation_as_the_docs_s
     assert_healthy_alone(bare_shared, node)
 
 
-def test_a_minion_that_was_never_synced_becomes_a_control_plane_by_one_state_apply_on_etcd_3_6(bare_shared, only):
-    binaries.ensure(etcd=[ETCD_36])
-    bare_shared.lab.reset()  # the cluster of the first test exists: another controller would not found one in its place
-    node = only("controller-2", etcd={"release": ETCD_36})
-    bare_shared.make_pki()  # which brings the modules to it
-    node.exec(["rm", "-r", "/var/cache/salt/minion/extmods"])
-    assert_never_touched(node)
-    answer = bare_shared.apply(target=node.name)[node.name]
-    assert answer.ok, answer.failures
-    assert_healthy_alone(bare_shared, node)
-    binary = f"/opt/etcd/{ETCD_36}/bin/etcd"
-    assert f"etcd Version: {ETCD_36}" in node.exec([binary, "--version"]).stdout
-    assert node.exec(["pgrep", "-f", f"^{binary} "]).stdout.split() == [main_pid(node, "etcd")]
-    again = bare_shared.apply(target=node.name)[node.name]
-    assert again.ok and not again.changes, again.failures
-
-
 def test_a_node_that_is_not_declared_is_told_so(bare_shared, only):
-    only("controller-1")
+    only("controller-2")
     answer = bare_shared.apply(target="controller-3")["controller-3"]
     assert not answer.ok
-    assert "kubernetes_controller:controllers: minion controller-3 is not in it (it has controller-1)" in answer.comments
+    assert "kubernetes_controller:controllers: minion controller-3 is not in it (it has controller-2)" in answer.comments
     assert not (bare_shared.lab.node("controller-3").root / "opt/kubernetes").exists()
 
 
