@@ -9,18 +9,15 @@ import ipaddress
 import json
 
 import pytest
+import vrrp
 import yaml
 from kclab import master, network, packages, worker
+from variants import SHORT_REHEARSAL, variant
 
 PODS, SERVICES = {4: "10.200.0.0/16", 6: "fd10:200::/48"}, {4: "10.32.0.0/16", 6: "fd10:32::/112"}
 SHARED, KUBERNETES = "fd10:8::100", "fd10:32::1"  # the address that the controllers share, and that of the Service
 PORTS = {"etcd": 2379, "kube-apiserver": 6443, "kube-controller-manager": 10257, "kube-scheduler": 10259}
 NETWORK, MIRROR_PORT = "10.8.0.0/24", 8081
-CHANGED = {
-    "apiserver": {"settings": {"v": 1}},
-    "endpoint": {"managed": True, "address": SHARED},
-    "backups": {"schedule": "02:00"},
-}
 
 
 def ranges(*families):
@@ -29,9 +26,10 @@ def ranges(*families):
 
 
 def declare(cluster, *families, **more):
-    """Declare the controllers and the mirror by their IPv6 addresses."""
+    """Declare the controllers, the address that they share and the mirror by their IPv6 addresses."""
     mirror = f"http://[{cluster.lab.master.ipv6}]:{MIRROR_PORT}"
     layer = {"binaries": {"mirror": mirror}, "etcd": {"mirror": f"{mirror}/etcd"}, "cluster": ranges(*families)}
+    layer |= {"endpoint": {"managed": True, "address": SHARED}, **SHORT_REHEARSAL}
     cluster.pillar({"controllers": {node.name: node.ipv6 for node in cluster.nodes}, **layer, **more})
 
 
@@ -77,13 +75,14 @@ def within(found, declared):
 
 
 def test_a_control_plane_is_founded_with_ipv6_as_its_second_family(bare_shared):
-    bare_shared.pillar({"cluster": ranges(4, 6)})
-    roll_out(bare_shared)
-    status, table = bare_shared.health()
+    cluster = variant(bare_shared, controllers=1)
+    cluster.pillar({"cluster": ranges(4, 6)})
+    roll_out(cluster)
+    status, table = cluster.health()
     assert status == 0, table
-    assert families(bare_shared, "both") == [4, 6]
-    assert families_of_pods(bare_shared, "both") == [4, 6]
-    for minion, answer in bare_shared.apply().items():
+    assert families(cluster, "both") == [4, 6]
+    assert families_of_pods(cluster, "both") == [4, 6]
+    for minion, answer in cluster.apply().items():
         assert answer.ok and not answer.changes, (minion, answer.failures)
 
 
@@ -92,6 +91,7 @@ def alone(bare_shared):
     """Bare controllers without a route to each other's IPv4 addresses, and a mirror at an IPv6 address. Salt has IPv4."""
     lab = bare_shared.lab
     lab.reset()
+    packages.offer(lab, ["haproxy", "keepalived"])
     serve = ["python3", "-m", "http.server", "--directory=/srv/mirror", f"--bind={lab.master.ipv6}", str(MIRROR_PORT)]
     lab.master.exec(["systemd-run", "--unit=mirror-ipv6", *serve])
     for node in lab.nodes:
@@ -102,6 +102,22 @@ def alone(bare_shared):
     for node in lab.nodes:
         node.exec(["ip", "route", "replace", NETWORK, "dev", "tap0", "src", node.address])
     lab.master.exec(["systemctl", "stop", "mirror-ipv6"])
+
+
+def test_first_rollout_fails_while_vrrp_is_dropped(alone):
+    declare(alone, 6)
+    try:
+        for node in alone.nodes:
+            vrrp.block(node, "output")
+        result = alone.orchestrate(sls=["k8s_rollout.deploy"])
+        assert result.returncode == 1
+        assert "IP protocol 112" in " ".join(result.stdout.split())
+        status, table = alone.health(tries=1)
+        assert status == 1
+        assert all(f"{SHARED} has 3 holders" in checks["endpoint"] for checks in table.values()), table
+    finally:
+        for node in alone.nodes:
+            vrrp.allow(node)
 
 
 def test_a_control_plane_is_founded_on_ipv6_alone(alone):
@@ -120,32 +136,23 @@ def test_a_control_plane_is_founded_on_ipv6_alone(alone):
     assert families(alone, "first") == [6]
     assert families_of_pods(alone, "first") == [6]
     for node in alone.nodes:
-        assert node.exec(["ss", "-4Hltn"]).stdout == ""
+        listeners = {line.split()[3] for line in node.exec(["ss", "-4Hltn"]).stdout.splitlines()}
+        assert listeners <= {"127.0.0.1:6443"}  # HAProxy's, for its health check
+
+
+def test_the_controllers_share_an_ipv6_address(alone):
+    status, table = alone.health()
+    assert status == 0, table
+    assert sum("this node has it" in checks["endpoint"] for checks in table.values()) == 1
+    server = alone.kubectl("config", "view", "-o", "jsonpath={.clusters[0].cluster.server}").stdout
+    assert server == f"https://[{SHARED}]:6443"
+    assert alone.kubectl("get", "--raw", "/readyz").stdout == "ok"
 
 
 def test_a_second_run_on_ipv6_changes_nothing(alone):
     for minion, answer in alone.apply().items():
         assert answer.ok, (minion, answer.failures)
         assert not answer.changes, minion
-
-
-def test_a_change_is_rehearsed_and_the_controllers_share_an_ipv6_address(alone):
-    packages.offer(alone.lab, ["haproxy", "keepalived"])
-    before = alone.processes()
-    declare(alone, 6, **CHANGED)
-    said = roll_out(alone)
-    assert said.count("kube-apiserver passed on a copy of the data") == len(alone.nodes)
-    assert alone.renewed(before) == {(node.name, "kube-apiserver") for node in alone.nodes}
-    assert_served(alone)
-    server = alone.kubectl("config", "view", "-o", "jsonpath={.clusters[0].cluster.server}").stdout
-    assert server == f"https://[{SHARED}]:6443"
-    assert alone.kubectl("get", "--raw", "/readyz").stdout == "ok"
-
-
-def test_a_scheduled_backup_is_taken_on_ipv6(alone):
-    node = alone.nodes[0]
-    node.exec(["systemctl", "start", "kubernetes-backup"])
-    assert list((node.root / "var/backups/kubernetes_controller/scheduled").glob("etcd-*.db.gz"))
 
 
 def test_an_empty_machine_takes_the_place_of_a_member_on_ipv6(alone, code_blocks):
@@ -160,13 +167,22 @@ def test_an_empty_machine_takes_the_place_of_a_member_on_ipv6(alone, code_blocks
 
 
 def test_a_cluster_on_ipv6_gets_ipv4_as_its_second_family(alone):
-    declare(alone, 6, 4, **CHANGED)
-    roll_out(alone)
+    before = alone.processes()
+    declare(alone, 6, 4, backups={"schedule": "02:00"})
+    changed = ("kube-apiserver", "kube-controller-manager")
+    assert roll_out(alone).count(f"{', '.join(changed)} passed on a copy of the data") == len(alone.nodes)
+    assert alone.renewed(before) == {(node.name, component) for node in alone.nodes for component in changed}
     assert_served(alone)
     asked = ["get", "servicecidr", "kubernetes", "-o", "jsonpath={.spec.cidrs[1]}"]
     alone.wait_for("the second range", lambda: alone.kubectl(*asked).stdout == SERVICES[4], 120)
     assert families(alone, "later") == [6, 4]
     assert families_of_pods(alone, "later") == [6, 4]
+
+
+def test_a_scheduled_backup_is_taken_on_ipv6(alone):
+    node = alone.nodes[0]
+    node.exec(["systemctl", "start", "kubernetes-backup"])
+    assert list((node.root / "var/backups/kubernetes_controller/scheduled").glob("etcd-*.db.gz"))
 
 
 def test_a_worker_joins_on_ipv6(alone):
