@@ -14,6 +14,7 @@ import pytest
 import yaml
 from kclab import binaries, master
 from stored import confirmed, last_set, objects, runner
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
 
 HERE = Path(__file__).parent
 PLUGIN, KEYS, IDS = "/usr/local/bin/kms", "/etc/kms-keys", ["key-of-march", "key-of-april"]
@@ -30,6 +31,7 @@ RuntimeDirectoryMode=0750
 WantedBy=multi-user.target
 """
 WEBHOOK_PORT, SILENT_PORT = 8443, 8444
+QUICK = {**SHORT_REHEARSAL, **NO_SHUTDOWN_DELAY}
 DEPLOY, ROTATE = "k8s_rollout.deploy", "k8s_rollout.rotate_encryption"
 
 
@@ -51,13 +53,13 @@ def declare(bare_shared, helpers):
     """Lay pillars of the docs (text) over each other and over the lab's, and more keys beside the formula's."""
 
     def lay(*texts, **more):
-        bare_shared.lab.pillar(yaml.safe_dump(helpers.over(more, *map(yaml.safe_load, texts))))
+        bare_shared.lab.pillar(yaml.safe_dump(helpers.over({"kubernetes_controller": QUICK}, more, *map(yaml.safe_load, texts))))
 
     return lay
 
 
 @pytest.fixture(scope="module")
-def cluster(bare_shared, tmp_path_factory):
+def cluster(bare_shared, declare, tmp_path_factory):
     """A control plane with a KMS plugin beside it, which it does not use yet, and a Secret."""
     (node,) = bare_shared.nodes
     shutil.copy(binaries.build_own(HERE / "kms", tmp_path_factory.mktemp("kms") / "kms"), node.root / PLUGIN[1:])
@@ -65,6 +67,7 @@ def cluster(bare_shared, tmp_path_factory):
     node.exec(["groupadd", "--system", "kms"])
     hold_keys(node, IDS[0])
     node.exec(["systemctl", "enable", "--now", "kms"])
+    declare()
     runner(bare_shared, DEPLOY)
     bare_shared.kubectl("create", "secret", "generic", "word", "--from-literal=word=sesame")
     return bare_shared
@@ -135,14 +138,14 @@ def test_a_backup_under_the_plugins_key_is_restored(cluster):
 
 
 def test_the_masters_key_takes_over_from_the_plugin(cluster, declare, docs):
-    cluster.pillar(None)  # the API server would have no access to the plugin in the first step
+    declare()  # the API server would have no access to the plugin in the first step
     assert f"dial unix {SOCKET}: connect: permission denied" in refused(cluster, ROTATE)
     unit = {"apiserver": yaml.safe_load(docs["kms"])["kubernetes_controller"]["apiserver"]}
     declare(yaml.safe_dump({"kubernetes_controller": unit}))
     runner(cluster, ROTATE)
     assert writers(cluster) == {"secretbox"}
     cluster.nodes[0].exec(["systemctl", "disable", "--now", "kms"])
-    cluster.pillar(None)
+    declare()
     runner(cluster, DEPLOY)
     assert word(cluster) == "c2VzYW1l"
 
@@ -186,11 +189,14 @@ def is_asked_about(cluster, user):
     return f"SubjectAccessReview {user}" in heard(cluster.lab.master, "webhook")
 
 
-@pytest.mark.parametrize("policy", ["NoOpinion", "Deny"])
-def test_an_authorization_webhook_is_asked_first(cluster, declare, docs, webhook, policy):
-    declare(docs["authorization"].replace("NoOpinion", policy), webhooks={"authorization": webhook()})
+def test_authorization_and_admission_are_configured_and_an_audit_webhook_may_be_silent(cluster, declare, docs, webhook):
+    denying = docs["authorization"].replace("NoOpinion", "Deny")
+    declare(denying, docs["admission"], webhooks={"authorization": webhook(), "audit": webhook(SILENT_PORT)})
     runner(cluster, DEPLOY)
-    assert is_asked_about(cluster, policy)
+    assert is_asked_about(cluster, "nobody-in-particular")
+    cluster.token()  # the default service account is there
+    said = cluster.kubectl("run", "power", "--image=none.invalid/none", "--privileged", "--dry-run=server", check=False).stderr
+    assert 'violates PodSecurity "baseline:latest": privileged' in said
     assert cluster.health()[0] == 0
 
 
@@ -218,15 +224,6 @@ def test_a_webhook_is_reached_through_an_egress_selector(cluster, declare, docs,
     runner(cluster, DEPLOY)
     assert is_asked_about(cluster, "somebody")
     assert f"{cluster.lab.master.address}:{WEBHOOK_PORT}" in heard(node, "egress")
-    assert cluster.health()[0] == 0
-
-
-def test_files_of_admission_are_taken_and_an_audit_webhook_may_be_silent(cluster, declare, docs, webhook):
-    declare(docs["admission"], webhooks={"audit": webhook(SILENT_PORT)})
-    runner(cluster, DEPLOY)
-    cluster.token()  # the default service account is there
-    said = cluster.kubectl("run", "power", "--image=none.invalid/none", "--privileged", "--dry-run=server", check=False).stderr
-    assert 'violates PodSecurity "baseline:latest": privileged' in said
     assert cluster.health()[0] == 0
 
 

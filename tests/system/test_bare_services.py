@@ -8,6 +8,7 @@ import pytest
 import yaml
 from kclab.shell import run
 from stored import runner
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
 DEPLOY = "k8s_rollout.deploy"
 BEFORE, AFTER = (ipaddress.ip_network(name) for name in ("10.32.0.0/16", "10.96.0.0/16"))
@@ -37,7 +38,7 @@ def address(cluster, name):
 
 
 def test_services_move_to_another_range(bare_shared, steps):
-    cluster, (shell, declared) = bare_shared, steps
+    cluster, (shell, declared) = variant(bare_shared, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY), steps
     runner(cluster, DEPLOY)
     cluster.kubectl("create", "service", "clusterip", "web", "--tcp=80")
     assert address(cluster, "web") in BEFORE
@@ -50,7 +51,7 @@ def test_services_move_to_another_range(bare_shared, steps):
     cluster.kubectl("replace", "--force", "--filename=-", input=json.dumps(again))
     assert address(cluster, "web") in AFTER
 
-    cluster.lab.pillar(declared)
+    cluster.pillar(yaml.safe_load(declared)["kubernetes_controller"])
     runner(cluster, DEPLOY)
     cluster.kubectl("delete", "service", "kubernetes")
     cluster.wait_for("the Service kubernetes in the new range", lambda: "kubernetes" in names(cluster, "services"))

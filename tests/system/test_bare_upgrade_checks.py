@@ -6,6 +6,7 @@ import json
 import pytest
 import stored
 from kclab import binaries, worker
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
 OLD, NEW = "1.36.3", "1.37.2"
 BETA = "networking.k8s.io/v1beta1"  # 1.37 removes it
@@ -20,7 +21,7 @@ def lab(smaller_lab):
 @pytest.fixture(scope="module")
 def controller(bare_shared):
     """A cluster of the old release with a custom resource, stored as v1."""
-    cluster = bare_shared
+    cluster = variant(bare_shared, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY)
     binaries.ensure(kubernetes=[OLD, NEW])
     cluster.lab.boot_with_mirror(workers=1)
     cluster.pillar({"release": OLD, "apiserver": {"settings": {"runtime-config": f"{BETA}=true"}}})

@@ -6,6 +6,7 @@ import pytest
 import stored
 import yaml
 from kclab import binaries
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
 OLD, NEW = "1.36.3", "1.37.2"
 OBJECTS = """
@@ -45,7 +46,7 @@ def lab(smaller_lab):
 
 @pytest.fixture(scope="module")
 def controller(bare_shared):
-    cluster = bare_shared
+    cluster = variant(bare_shared, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY)
     binaries.ensure(kubernetes=[OLD, NEW])
     cluster.pillar({"release": OLD})
     assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
