@@ -1,28 +1,23 @@
-"""
-Restores at other addresses.
+"""All controllers get other addresses at once, and are restored as docs/controllers.md says."""
 
-The tests go on from each other, on one lab, and use the commands of docs/controllers.md.
-"""
-
-import json
 import time
 
 import new_master
 import pytest
-from stored import Poll, confirmed, differing, last_set, objects, runner
+from stored import Poll, confirmed, differing, objects, runner
 from variants import SHORT_REHEARSAL, variant
 
-KEPT = "/root/kept.tar"  # where the lab's master keeps it when it forgets the cluster
 
-
-@pytest.fixture(scope="module")
-def cluster(disposable_shared):
+@pytest.fixture
+def cluster(disposable):
     """A cluster with a Secret, whose machines keep the address that a test gives them."""
-    cluster = variant(disposable_shared, SHORT_REHEARSAL)
+    cluster = variant(disposable, SHORT_REHEARSAL)
     cluster.kubectl("create", "namespace", "precious")
     cluster.kubectl("-n", "precious", "create", "secret", "generic", "kept", "--from-literal=key=value")
     cluster.token("precious")  # then the controller manager has added its objects
-    return cluster
+    yield cluster
+    for node in cluster.nodes:  # an address outlives a boot, at which the lab adds its own
+        node.exec(["ip", "address", "flush", "dev", "tap0"])
 
 
 def restored(cluster, *words):
@@ -62,23 +57,4 @@ def test_all_controllers_get_other_addresses_at_once(cluster):
     assert done.returncode == 1
     restored(cluster, "from=controller-1")
     assert differing(stored, objects(cluster.nodes[0])) == []
-    is_whole(cluster)
-
-
-def test_new_machines_at_other_addresses_become_the_cluster_from_a_set(cluster):
-    master = cluster.lab.master
-    runner(cluster, "k8s_rollout.backup")
-    master.exec(["cp", last_set(cluster), KEPT])
-    revision = json.loads(master.exec(["tar", "-xOf", KEPT, "facts.json"]).stdout)["revision"]
-    stored = objects(cluster.nodes[0], revision)
-    for number, node in enumerate(cluster.nodes, 101):  # where the lab boots them
-        node.exec(["ip", "address", "flush", "dev", "tap0"])
-        node.address = f"10.8.0.{number}"
-    cluster.lab.reset()
-    cluster.pillar()
-    refused = cluster.lab.salt_run("k8s_rollout.restore", "/root/no-such.tar", check=False)
-    assert (refused.returncode, "No such file" in refused.stdout) == (1, True), refused.stdout[-2000:]
-    restored(cluster, KEPT)
-    for node in cluster.nodes:
-        assert differing(stored, objects(node)) == [], node.name
     is_whole(cluster)

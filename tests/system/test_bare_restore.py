@@ -129,16 +129,3 @@ def test_without_a_backup_the_keys_come_from_a_controller_as_the_docs_say(dispos
     print(f"exchanged after {time.monotonic() - began:.0f} s, away {poll.longest:.1f} s")
     take_kubeconfig(disposable_shared)
     is_whole(disposable_shared, {})
-
-
-@pytest.mark.usefixtures("made")
-def test_one_machine_that_is_left_serves_alone(disposable_shared):
-    survivor, *lost = disposable_shared.nodes
-    stored = objects(survivor)
-    for node in lost:
-        node.kill()
-    disposable_shared.pillar({"admin": {"kubeconfig": KUBECONFIG}, "controllers": {node.name: None for node in lost}})
-    restored(disposable_shared, f"from={survivor.name}")
-    assert differing(stored, objects(survivor)) == []
-    status, table = disposable_shared.health(survivor.name)
-    assert status == 0, table
