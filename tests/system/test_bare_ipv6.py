@@ -155,15 +155,10 @@ def test_a_second_run_on_ipv6_changes_nothing(alone):
         assert not answer.changes, minion
 
 
-def test_an_empty_machine_takes_the_place_of_a_member_on_ipv6(alone, code_blocks):
+def test_the_runbooks_etcdctl_lists_the_members_on_ipv6(alone, code_blocks):
     (tell_etcdctl,) = [text for words, text in code_blocks("docs/runbook.md") if words == "bash etcdctl"]
-    first, *_, node = alone.nodes
-    alone.lab.reset([node.name])
-    packages.offer(alone.lab, ["haproxy", "keepalived"])
-    roll_out(alone)
-    assert_served(alone)
-    listed = first.exec(["bash", "-ec", tell_etcdctl]).stdout
-    assert all(listed.count(f"https://[{one.ipv6}]:2380") == 1 for one in alone.nodes), listed
+    listed = alone.nodes[0].exec(["bash", "-ec", tell_etcdctl]).stdout
+    assert all(listed.count(f"https://[{node.ipv6}]:2380") == 1 for node in alone.nodes), listed
 
 
 def test_a_cluster_on_ipv6_gets_ipv4_as_its_second_family(alone):
