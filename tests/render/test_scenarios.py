@@ -56,7 +56,7 @@ def test_xfails(): assert False
 def test_scenario_must_exist_and_pass(tmp_path, test, status, output):
     system = tmp_path / "tests/system"
     system.mkdir(parents=True)
-    for name in ("conftest.py", "scenarios.py", "leaks.py", "watching.py"):
+    for name in ("conftest.py", "results.py", "scenarios.py", "leaks.py", "watching.py"):
         (system / name).write_text((ROOT / "tests/system" / name).read_text())
     for name in ("lab", "pyproject.toml"):
         (tmp_path / name).symlink_to(ROOT / name)

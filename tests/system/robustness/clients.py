@@ -199,7 +199,9 @@ class Clients:
         value, previous, last = field(key, item, "value"), field(key, item, "previous"), self.watched[key]
         is_rewrite = value == last  # by a rotation of the encryption key
         if event["type"] != "MODIFIED" or following <= version or not (is_rewrite or previous == last):
-            self.errors.append(f"A watch saw {key} {event['type']} from {previous} to {value} at {following}, after {last} at {version}")
+            self.errors.append(
+                f"A watch saw {key} {event['type']} from {previous} to {value} at {following}, after {last} at {version}"
+            )
         self.watched[key] = value
         self.watch_events += 1
         return following

@@ -13,7 +13,12 @@ from stored import ACCESS
 from .history import now
 from .world import HOMES, RUNNER
 
-SECTIONS = {"etcd": "etcd", "kube-apiserver": "apiserver", "kube-controller-manager": "controller_manager", "kube-scheduler": "scheduler"}
+SECTIONS = {
+    "etcd": "etcd",
+    "kube-apiserver": "apiserver",
+    "kube-controller-manager": "controller_manager",
+    "kube-scheduler": "scheduler",
+}
 FLAGS = {
     "etcd": "max-wals",
     "kube-apiserver": "audit-log-maxage",
@@ -49,7 +54,9 @@ def change(world, component, value):
     def verify(_):
         for node in world.lab.nodes:
             pid = node.exec(["systemctl", "show", "--value", "--property=MainPID", component]).stdout.strip()
-            assert f"--{flag}={value}\0" in node.exec(["cat", f"/proc/{pid}/cmdline"]).stdout, f"{node.name} lacks --{flag}={value}"
+            assert f"--{flag}={value}\0" in node.exec(["cat", f"/proc/{pid}/cmdline"]).stdout, (
+                f"{node.name} lacks --{flag}={value}"
+            )
 
     return Command(runner("deploy"), verify)
 

@@ -28,7 +28,9 @@ def files(node):
     """Return {path: (time of its last change, fingerprint)} of a machine that is frozen or off."""
     tops = [top for pattern in (MASTER if node is node.lab.master else CONTROLLER) for top in node.upper.glob(pattern)]
     statuses = {path: path.lstat() for top in tops for path in (top, *top.rglob("*")) if not VOLATILE.search(str(path))}
-    return {f"/{path.relative_to(node.upper)}": (status.st_ctime, _fingerprint(path, status)) for path, status in statuses.items()}
+    return {
+        f"/{path.relative_to(node.upper)}": (status.st_ctime, _fingerprint(path, status)) for path, status in statuses.items()
+    }
 
 
 def losses(before, after, reported_at):

@@ -46,5 +46,7 @@ class History:
 
     def error(self, checker, picture):
         """Return why the history is not linearizable, or ""."""
-        result = subprocess.run([checker, picture], input=json.dumps(self.completed()), capture_output=True, text=True, check=False)
+        result = subprocess.run(
+            [checker, picture], input=json.dumps(self.completed()), capture_output=True, text=True, check=False
+        )
         return result.stderr.strip() or "The checker failed" if result.returncode else ""

@@ -8,6 +8,7 @@ import shutil
 import sys
 import time
 from collections import Counter
+from functools import partial
 
 from kclab import binaries, host, master
 from kclab.lab import CHECKOUT, Lab
@@ -24,7 +25,11 @@ HOMES = {
     "kube-controller-manager": "var/lib/kube-controller-manager",
     "kube-scheduler": "var/lib/kube-scheduler",
 }
-PROBES = {"kube-apiserver": (6443, "/readyz"), "kube-controller-manager": (10257, "/healthz"), "kube-scheduler": (10259, "/healthz")}
+PROBES = {
+    "kube-apiserver": (6443, "/readyz"),
+    "kube-controller-manager": (10257, "/healthz"),
+    "kube-scheduler": (10259, "/healthz"),
+}
 PRINTED_COMMAND = re.compile(r"Next: (salt.*)|`(salt-run k8s_rollout\.[^`]*)`")
 ATTEMPTS = 8
 
@@ -141,7 +146,12 @@ class World:
             if step.name == "promote":
                 promoted[step.component] = step.text.split()[-1]
             reported[step.component] = step.name == "done"
-        links = {node.root / HOMES[name] / link: digest for name, digest in promoted.items() if reported[name] for link in ("live", "good")}
+        links = {
+            node.root / HOMES[name] / link: digest
+            for name, digest in promoted.items()
+            if reported[name]
+            for link in ("live", "good")
+        }
         return [f"{link} does not lead to {digest}" for link, digest in links.items() if link.resolve().name != digest]
 
     def serves(self, node, component):
@@ -153,7 +163,7 @@ class World:
     def wait_until_serving(self, places=None):
         """Wait for each (name of a node, component) of ``places``, or for all. Nothing is sent through Salt."""
         for name, component in [(node.name, name) for node in self.lab.nodes for name in HOMES] if places is None else places:
-            self.wait_for(f"{component} on {name}", lambda place=(self.lab.node(name), component): self.serves(*place))
+            self.wait_for(f"{component} on {name}", partial(self.serves, self.lab.node(name), component))
 
     def wait_for_minions(self):
         master.wait_for_minions(self.lab.master, self.lab.nodes, 600)
