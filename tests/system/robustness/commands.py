@@ -30,7 +30,8 @@ FLAGS = {
 @dataclass
 class Command:
     words: list[str]
-    verify: Callable[..., None] = lambda process: None  # is given the run that succeeded
+    verify: Callable[[], None] = lambda: None  # when the cluster serves again
+    record: Callable[..., None] = lambda process: None  # is given the run that succeeded, at once
     stops_api: bool = False  # so what served before may stay down until it has finished
     may_stay_unfinished: bool = True  # while the operator turns to another command
 
@@ -51,7 +52,7 @@ def change(world, component, value):
     flag = FLAGS[component]
     world.declare(f"{SECTIONS[component]}:settings:{flag}", value)
 
-    def verify(_):
+    def verify():
         for node in world.lab.nodes:
             pid = node.exec(["systemctl", "show", "--value", "--property=MainPID", component]).stdout.strip()
             assert f"--{flag}={value}\0" in node.exec(["cat", f"/proc/{pid}/cmdline"]).stdout, (
@@ -61,11 +62,16 @@ def change(world, component, value):
     return Command(runner("deploy"), verify)
 
 
+def apply(world, component, value):
+    """Make a change on all controllers at once, so that only the restart lock orders them."""
+    return Command(["salt", "controller-*", "state.apply", "kubernetes_controller"], change(world, component, value).verify)
+
+
 def upgrade(world):
     world.declare("release", master.RELEASE)
     world.backup = None
 
-    def verify(_):
+    def verify():
         versions = [json.loads(world.connector.get(node.address, "/version")[1])["gitVersion"] for node in world.lab.nodes]
         assert set(versions) == {f"v{master.RELEASE}"}, versions
 
@@ -75,7 +81,7 @@ def upgrade(world):
 def renew(world):
     before = _pki_files(world, "hosts/*/**/apiserver.crt")
 
-    def verify(_):
+    def verify():
         after = _pki_files(world, "hosts/*/**/apiserver.crt")
         assert before and not set(before.values()) & set(after.values())
         live = {(node.root / HOMES["kube-apiserver"] / "live/tls.crt").read_bytes() for node in world.lab.nodes}
@@ -91,7 +97,7 @@ def rotate(world, name):
     before = {path: content for path, content in _pki_files(world, pattern).items() if len(path.suffixes) == 1}
     before = {path: content for path, content in before.items() if path.suffix in (".key", ".crt", ".pub")}
 
-    def verify(_):
+    def verify():
         after = _pki_files(world, pattern)
         assert after.keys() == before.keys(), f"The rotation left {sorted(after)}"
         assert not [path for path in before if before[path] == after[path]]
@@ -103,7 +109,7 @@ def rotate_encryption(world, key):
     world.declare("encryption", [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": [key]}}, {"identity": {}}]}])
     world.backup = None
 
-    def verify(_):
+    def verify():
         script = f"{ACCESS}$etcdctl get /registry/secrets/ --prefix --write-out=json"
         stored = json.loads(world.lab.nodes[0].exec(["bash", "-euc", script]).stdout)["kvs"]
         assert all(base64.b64decode(item["value"]).startswith(f"k8s:enc:secretbox:v1:{key}:".encode()) for item in stored)
@@ -117,18 +123,20 @@ def rotate_encryption(world, key):
 def backup(world):
     call = now()
 
-    def verify(process):
+    def record(process):
         world.backup = re.search(r"(/\S+\.tar) has", process.output)[1]
         world.record("backup", call)
+
+    def verify():
         assert (world.lab.master.root / world.backup[1:]).exists()
 
-    return Command(runner("backup"), verify)
+    return Command(runner("backup"), verify, record)
 
 
 def _ensure_backup(world):
     if not world.backup:
         command = backup(world)
-        command.verify(world.finish(command.words))
+        command.record(world.finish(command.words))
 
 
 def drill(world):
@@ -140,20 +148,20 @@ def restore(world):
     _ensure_backup(world)
     preview = world.finish(runner("restore", world.backup))
     words, call = shlex.split(re.search(r"To restore: (.*)", preview.output)[1]), now()
-    return Command(words, lambda _: world.record("restore", call), stops_api=True, may_stay_unfinished=False)
+    return Command(words, record=lambda _: world.record("restore", call), stops_api=True, may_stay_unfinished=False)
 
 
 def defragment(world):
     return Command(runner("defragment"))
 
 
-def reboot(world, node):
-    return Command(runner("reboot", f"nodes={node.name}", "confirm=True"), stops_api=True)
+def reboot(world, name):
+    return Command(runner("reboot", f"nodes={name}", "confirm=True"), stops_api=True)
 
 
-def replace(world, node):
+def replace(world, name):
     world.recover()
-    world.lab.reset([node.name])
+    world.lab.reset([name])
     return Command(runner("deploy"), stops_api=True, may_stay_unfinished=False)
 
 

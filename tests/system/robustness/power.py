@@ -48,7 +48,8 @@ def cut_at_each_step(world, command, cuts_all, first=False):
             world.ended(process)
         world.wait_for_minions()
         if process.succeeded:
-            command.verify(process)
+            command.record(process)
+            command.verify()
             return
 
 

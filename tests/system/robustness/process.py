@@ -67,10 +67,13 @@ class Process:
         except (FileNotFoundError, ProcessLookupError):  # it has just ended
             pass
 
-    def follow(self):
+    def follow(self, timeout_s=TIMEOUT_S):
         """Yield each step when it begins, until the command ends. All files from before ``reported_at`` are finished work."""
+        deadline = time.monotonic() + timeout_s
         while self.running:
             yield from self._new_steps()
+            if time.monotonic() > deadline:
+                return
             time.sleep(0.02)
         self.reported_at = time.time()
 

@@ -114,7 +114,8 @@ class World:
             others = [command for command in printed if shlex.split(command) not in (words, ["salt-run", f"{RUNNER}status"])]
             if not (others and self.obey(others[0]).succeeded and others[0].startswith("salt-run")):
                 runs = self.counts["runs"]
-                self.recover()
+                if repeats := [success for success in self.recover() if success.words == words]:
+                    return repeats[-1]
                 is_explained = printed or self.counts["runs"] > runs + 1
                 assert is_explained, f"The command fails, and the status has no problem: {process.output_path}"
         raise AssertionError(f"{shlex.join(words)} does not finish: {process.output_path}")
