@@ -2,6 +2,9 @@
 
 import shlex
 
+from kclab import master
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, merge
+
 from . import commands
 from .world import PREVIOUS_RELEASE
 
@@ -54,8 +57,8 @@ def cut_at_each_step(world, command, cuts_all, first=False):
 
 
 def run(world, names, cuts_all):
-    if "upgrade" in names:
-        world.declare("release", PREVIOUS_RELEASE)
+    world.pillar = merge(NO_SHUTDOWN_DELAY, SHORT_REHEARSAL)
+    world.declare("release", PREVIOUS_RELEASE if "upgrade" in names else master.RELEASE)
     if "rollout" not in names:
         world.finish(commands.deploy(world).words)
     for name in filter(names.__contains__, COMMANDS):

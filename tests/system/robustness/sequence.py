@@ -145,10 +145,13 @@ def _execute(world, entry, is_settled):
     return True
 
 
+def upgrades(entries):
+    return any(entry.command == "upgrade" for _, entry in entries)
+
+
 def run(world, entries):
     """``entries`` are pairs of a number and an entry."""
-    upgrades = any(entry.command == "upgrade" for _, entry in entries)
-    world.pillar = merge(NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, {"release": PREVIOUS_RELEASE} if upgrades else {})
+    world.pillar = merge(NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, {"release": PREVIOUS_RELEASE} if upgrades(entries) else {})
     world.declare("rollout:rehearsal:enabled", False)
     world.finish(commands.deploy(world).words)
     world.start_clients()

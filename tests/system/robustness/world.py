@@ -205,13 +205,13 @@ class World:
 
 
 @contextlib.contextmanager
-def bare_world(name, filesystem, keep=False):
+def bare_world(name, filesystem, upgrades, keep=False):
     """Yield a new lab of three bare controllers. After a failure, its journals are in ``artifacts/NAME``."""
     host.check()
     lab, artifacts = Lab(name), CHECKOUT / "artifacts" / name
     shutil.rmtree(artifacts, ignore_errors=True)
     artifacts.mkdir(parents=True)
-    binaries.ensure(kubernetes=[PREVIOUS_RELEASE])
+    binaries.ensure(kubernetes=[PREVIOUS_RELEASE if upgrades else master.RELEASE])
     lab.down()
     world = None
     try:
