@@ -18,7 +18,6 @@ from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.node.rollout import housekeeping
 from k8s_core.system import https
 from k8s_core.system.processes import Process
-from k8s_core.system.run import Companion
 
 STATE = "k8s_component.running"
 
@@ -110,11 +109,13 @@ class Component:
         assert not rests or (ret.result, ret.changes) == (True, {})
         return ret
 
-    def gets_turn(self, *runs):
-        """Let it have the lock, as all neighbours are ready; what holds it ``runs``, or not, each time that it is asked."""
+    def gets_turn(self, confirmations=None):
+        """Let it have the lock, as all neighbours are ready. The lock is lost after so many ``confirmations``."""
         self.minion.fake("node.component.restart_lock.neighbours_ready")
-        holder = mock.create_autospec(Companion, instance=True)
-        holder.runs.side_effect = runs or None
+        names = self.minion.core.names("node.component.restart_lock")
+        holder = mock.create_autospec(names["Holder"], instance=True)
+        if confirmations is not None:
+            holder.confirm.side_effect = [None] * confirmations + [names["LockLost"]("the restart lock was lost")]
         return self.minion.fake("node.component.restart_lock.acquire", return_value=holder)
 
     def links(self):
@@ -578,12 +579,28 @@ def test_a_turn_that_was_lost_is_not_used(scheduler):
     scheduler.run()
     good = scheduler.digest()
     scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
-    take = scheduler.gets_turn(False)
+    take = scheduler.gets_turn(confirmations=0)
     ret = scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes) == (False, {})
-    assert "the restart lock was lost while waiting" in ret.comment
+    assert "the restart lock was lost" in ret.comment
     assert scheduler.links() == {"live": good, "good": good}
     take.return_value.end.assert_called_once_with()
+
+
+def test_lock_lost_after_the_promotion_prevents_the_restart(scheduler):
+    scheduler.run()
+    good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
+    scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
+    scheduler.gets_turn(confirmations=1)
+    scheduler.systemd.log.clear()
+    ret = scheduler.run(changed)
+    assert ret.result is False and "the restart lock was lost" in ret.comment
+    assert scheduler.systemd.log == []
+    assert scheduler.links() == {"live": scheduler.digest(changed), "good": good}
+    scheduler.gets_turn()
+    assert scheduler.run(changed).result is True
+    assert scheduler.systemd.log == ["restart"]
+    assert scheduler.links()["good"] == scheduler.digest(changed)
 
 
 def test_manual_mode_prepares_and_rehearses_and_leaves_the_rest_to_the_operator(scheduler, testmode):
@@ -745,7 +762,7 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
     scheduler.run()
     changed = scheduler.declare({"settings": {"v": 4}})
     scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
-    scheduler.gets_turn(True, held)
+    scheduler.gets_turn().return_value.runs.return_value = held
     answer = Answer(True, "fine", 1.0, 0.5)
     scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     ret = scheduler.run(changed)
@@ -760,7 +777,7 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
 def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again(apiserver):
     apiserver.run()
     apiserver.minion.fake("node.component.endpoint.serves", return_value=True)
-    apiserver.gets_turn(True, True).return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
+    apiserver.gets_turn().return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
     answer = Answer(True, "fine", 1.0)
     apiserver.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]

@@ -1,5 +1,7 @@
 """etcd asked with a declared client certificate: a real member on the loopback, real certificates that do not fit."""
 
+import os
+import signal
 import subprocess
 import time
 
@@ -192,3 +194,18 @@ def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_ha
     core["node.etcd.quota.disarm"](small)
     assert core["node.etcd.quota.state"](small)[0] is True
     core["node.component.restart_lock.acquire"](small).end()
+
+
+def test_frozen_holder_notices_that_its_lock_has_expired(node, small):
+    holder = node.core["node.component.restart_lock.acquire"](small)
+    holder.confirm()
+    os.kill(holder.pid, signal.SIGSTOP)
+    try:
+        access = node.core["node.etcd.etcdctl.environment"](small)
+        subprocess.run([small["etcdctl"], "lease", "revoke", holder.key.rpartition("/")[2]], env=access, check=True)
+        assert holder.runs()
+        with pytest.raises(CommandExecutionError, match="the restart lock was lost"):
+            holder.confirm()
+    finally:
+        os.kill(holder.pid, signal.SIGCONT)
+        holder.end()

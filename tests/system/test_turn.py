@@ -3,6 +3,8 @@
 import json
 import subprocess
 import sys
+import time
+from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 from variants import UNREHEARSED, variant
@@ -57,6 +59,24 @@ def test_three_runs_at_the_same_second_change_one_flag_and_never_leave_fewer_tha
     assert cluster.renewed(before) == {(node.name, "kube-apiserver") for node in cluster.nodes}
     assert min(samples) >= 2, f"{min(samples)} of 3 ready at worst, in {len(samples)} samples"
     assert min(samples) < 3, "no restart was seen, so nothing was proven"
+
+
+def test_frozen_lock_holder_restarts_nothing(cluster):
+    node, place = cluster.nodes[0], (cluster.nodes[0].name, "kube-scheduler")
+    link = node.root / cluster.homes["kube-scheduler"][1:] / "live"
+    before, generation = cluster.processes()[place], link.readlink()
+    cluster.pillar({"scheduler": {"settings": {"kube-api-burst": 101}}})
+    with ThreadPoolExecutor() as pool:
+        run = pool.submit(cluster.apply, sls="kubernetes_controller.scheduler", target=node.name)
+        while link.readlink() == generation and not run.done():
+            time.sleep(0.002)
+        node.freeze()
+        time.sleep(25)  # an election of etcd extends the lease of 15 s
+        node.thaw()
+    assert "the restart lock was lost" in run.result()[node.name].comments
+    assert cluster.processes()[place][1:] == before[1:] or cluster.lost_lease(*place, before)
+    assert cluster.apply(sls="kubernetes_controller.scheduler", target=node.name)[node.name].ok
+    assert link.readlink() == link.with_name("good").readlink() != generation
 
 
 def etcdctl(node, *words):

@@ -24,8 +24,44 @@ class LockHeld(FormulaError):
     """Another node has the restart lock."""
 
 
+class LockLost(FormulaError):
+    """The lease of the restart lock has expired, so another node may have it."""
+
+
+class Holder(run.Companion):
+    """The program that waits for the restart lock, and then holds it."""
+
+    def __init__(self, row: Row, directory: str | None) -> None:
+        self._row, self._directory = row, directory
+        self.key = ""  # in etcd, for as long as it holds the lock
+        access = etcdctl.whole(row, directory)
+        command = [row["etcdctl"], "lock", f"--ttl={row['turn']['ttl_s']}", row["turn"]["key"]]
+        super().__init__(command, access, etcdctl.reader(access))
+
+    def confirm(self) -> None:
+        """
+        Raise LockLost unless it still holds the lock. Call this right before an interruption.
+
+        etcd is asked, because a node that was frozen goes on before the program notices that its lease has expired. Where etcd
+        cannot be asked, a program that outlives another lease still holds the lock.
+        """
+        deadline, exists = time.monotonic() + self._row["turn"]["ttl_s"] + POLL_S, True
+        while self.runs() and time.monotonic() < deadline:
+            try:
+                exists = self.key in etcdctl.get(self._row, self.key, self._directory)
+                break
+            except CommandExecutionError as exc:
+                log_ignored(exc)
+                time.sleep(1)
+        if not (exists and self.runs()):
+            raise LockLost(
+                "the restart lock was lost (was this node frozen, or cut off from etcd?), so nothing was interrupted. "
+                "Run this again."
+            )
+
+
 @contextlib.contextmanager
-def held(row: Row, directory: str | None = None) -> Iterator[run.Companion | None]:
+def held(row: Row, directory: str | None = None) -> Iterator[Holder | None]:
     """Hold the restart lock in a context, unless the operator said to ignore it (it is None then); see ``acquire``."""
     holder = None if "turn" in row["ignore"] else acquire(row, directory)
     try:
@@ -35,7 +71,7 @@ def held(row: Row, directory: str | None = None) -> Iterator[run.Companion | Non
             holder.end()
 
 
-def acquire(row: Row, directory: str | None = None) -> run.Companion:
+def acquire(row: Row, directory: str | None = None) -> Holder:
     """
     Take the restart lock for a component of this node, waiting for it up to the pillar's deadline.
 
@@ -46,13 +82,10 @@ def acquire(row: Row, directory: str | None = None) -> run.Companion:
     long that the lock's lease runs out. While it waits, the master is told who holds the restart lock. Raises FormulaError if it
     does not get it: with the holder and the override, or with what etcd says and how to make it answer.
     """
-    turn = row["turn"]
-    command = [row["etcdctl"], "lock", f"--ttl={turn['ttl_s']}", turn["key"]]
-    access = etcdctl.whole(row, directory)
-    holder = run.Companion(command, access, etcdctl.reader(access))
+    holder = Holder(row, directory)
     try:
-        _wait_for_lock(row, holder, directory)
-        etcdctl.put(row, f"{turn['key']}-holder", f"{row['minion']} for {row['name']}", directory)
+        holder.key = _wait_for_lock(row, holder, directory)
+        etcdctl.put(row, f"{row['turn']['key']}-holder", f"{row['minion']} for {row['name']}", directory)
     except BaseException as exc:
         holder.end()
         if not isinstance(exc, CommandExecutionError):
@@ -133,14 +166,14 @@ def _ports(api: ApiRow) -> list[int]:
     return list(dict.fromkeys([api["port"], int(disk.flags(api["home"]).get("secure-port", api["port"]))]))
 
 
-def _wait_for_lock(row: Row, waiting: run.Companion, directory: str | None) -> None:
-    """Wait until ``waiting`` holds the lock. After the deadline, raise FormulaError with the reason."""
+def _wait_for_lock(row: Row, waiting: Holder, directory: str | None) -> str:
+    """Wait until ``waiting`` holds the lock, and return its key. After the deadline, raise FormulaError with the reason."""
     timeout_s, key = row["turn"]["timeout_s"], f"{row['turn']['key']}-holder"
     deadline, answered, shown, who = time.monotonic() + timeout_s, time.monotonic(), "", "somebody"
     while True:
         line = waiting.line(min(POLL_S, max(0, deadline - time.monotonic())))
         if line:
-            return
+            return line.strip()
         if line is not None or not waiting.runs():
             reason = waiting.end() or "no reason given"
             etcdctl.raise_if_denied(row, etcdctl.whole(row, directory), reason)

@@ -36,13 +36,15 @@ def run(row: Row, before: Usage) -> str:
 
     Returns what was done, in words. Raises FormulaError if another member is not well, or if etcd takes no writes then.
     """
-    with restart_lock.held(row) if row["neighbours"] else contextlib.nullcontext():
+    with restart_lock.held(row) if row["neighbours"] else contextlib.nullcontext() as holder:
         restart_lock.neighbours_ready(row)
         if before.full:
             process.tell(row["name"], "compact", "gives up former versions")
             quota.compact(row)
         leader = etcdctl.hand_over(row)
         process.tell(row["name"], "defragment", f"{before.in_full()}{f'; {leader} leads now' if leader else ''}")
+        if holder:
+            holder.confirm()
         began = time.monotonic()
         quota.defragment(row)
         away_s = round(time.monotonic() - began, 1)

@@ -27,7 +27,6 @@ from k8s_core.node.rehearsal import stamps, steps
 from k8s_core.node.rollout import decision
 from k8s_core.node.rollout.decision import Changes, Plan
 from k8s_core.system import pillar, processes
-from k8s_core.system.run import Companion
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
 SILENCE_S = 15  # longer than an election of etcd, and enough for two answers that hang (https.TIMEOUT_S) and a third
@@ -65,7 +64,7 @@ class Outcome(TypedDict, total=False):
 class Lock(NamedTuple):
     """The restart lock, while something that serves is interrupted."""
 
-    holder: Companion | None  # see ``turn.take``; None if the operator said to ignore it
+    holder: restart_lock.Holder | None  # None if the operator said to ignore it
 
 
 def run(row: Row, test: bool) -> Outcome:
@@ -86,7 +85,7 @@ def restart(row: Row) -> str:
     plan = Plan("restart", "repair")
     with _lock(row, plan, disk.links(row["home"])["live"] or "") as lock:
         before, since = _facts(row), time.monotonic()
-        _activate(row, plan, since)
+        _activate(row, plan, since, lock)
         answer = _gate(row, plan, since)
         if not answer.ok:
             _report(row, plan, answer, before, "not serving", answer.message)
@@ -150,7 +149,7 @@ def _change(row: Row, plan: Plan, changes: Changes) -> Outcome:
         return _await_manual_promotion(row, plan, changes, test=False)
     _snapshot(row, changes)
     with _lock(row, plan, generation) as lock, _join(row, generation):
-        answer = _promote_and_gate(row, plan, generation)
+        answer = _promote_and_gate(row, plan, generation, lock)
         if not answer.ok:
             raise FormulaError(_rollback(row, generation, plan, answer, before, lock))
         _mark_good(row, generation)
@@ -159,15 +158,17 @@ def _change(row: Row, plan: Plan, changes: Changes) -> Outcome:
     return {"changes": changes, "comment": f"{row['name']} serves after {answer.seconds} s: {answer.message}"}
 
 
-def _promote_and_gate(row: Row, plan: Plan, generation: str) -> Answer:
+def _promote_and_gate(row: Row, plan: Plan, generation: str, lock: Lock | None) -> Answer:
     """Let the process run from the generation, and return what the gate says; an error on the way is a failed gate, too."""
     try:
         since = _promote(row, generation)
-        _activate(row, plan, since)
+        _activate(row, plan, since, lock)
         answer = _gate(row, plan, since)
         if answer.ok and row["name"] == "etcd":
             members.complete(row, functools.partial(_begin, row, Step.JOIN))
         return answer
+    except restart_lock.LockLost:
+        raise  # a rollback would restart it, too; the next run completes the promotion
     except Exception as exc:  # noqa: BLE001 (whatever it is, what did not pass its gate must not stay)
         if disk.links(row["home"])["live"] != generation:
             raise  # nothing was promoted, and the former process runs
@@ -338,11 +339,8 @@ def _lock(row: Row, plan: Plan, generation: str) -> Iterator[Lock | None]:
     with restart_lock.held(row, staged) as holder:
         if change in (None, "move"):
             restart_lock.neighbours_ready(row, staged)
-        if holder and not holder.runs():
-            raise FormulaError(
-                "the restart lock was lost while waiting (is this node cut off from etcd?); nothing was touched. "
-                f"{etcdctl.must_answer()}"
-            )
+        if holder:
+            holder.confirm()
         yield Lock(holder)
 
 
@@ -371,7 +369,7 @@ def _promote(row: Row, generation: str) -> float:
     return since
 
 
-def _activate(row: Row, plan: Plan, since: float) -> None:
+def _activate(row: Row, plan: Plan, since: float, lock: Lock | None = None) -> None:
     """Make the process use the live generation: touch the files that it watches, or restart it."""
     _begin(row, Step.ACTIVATE, str(plan))
     if plan.how == "reload":
@@ -382,6 +380,8 @@ def _activate(row: Row, plan: Plan, since: float) -> None:
             return
         if plan.how == "restart" and row["name"] == "etcd":
             etcdctl.hand_over(row)
+        if plan.how == "restart" and lock and lock.holder:
+            lock.holder.confirm()
         processes.restart(row["name"])
 
 

@@ -88,8 +88,8 @@ def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
         with restart_lock.held(rows[0]) if rows and rows[0]["neighbours"] else contextlib.nullcontext() as holder:
             for row in rows:
                 restart_lock.neighbours_ready(row)
-            if holder and not holder.runs():
-                raise FormulaError(f"the restart lock was lost while waiting; nothing was touched. {etcdctl.must_answer()}")
+            if holder:
+                holder.confirm()
             try:
                 _drain(config)
                 _schedule(_units(config))
