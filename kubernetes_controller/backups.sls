@@ -5,12 +5,13 @@
 {{ unready }}
 {% else %}
 {% set timer = "kubernetes-backup.timer" %}
-{% if cfg.backups.schedule %}
 {% set lacks_age = cfg.backups.recipients and not salt["cmd.which"]("age") %}
 {% set lacks_package = lacks_age or cfg.backups.destination and not salt["cmd.which"]("rclone") %}
-{% if lacks_package %}
 
 include:
+  - kubernetes_controller.flush
+{% if cfg.backups.schedule %}
+{% if lacks_package %}
   - kubernetes_controller.prepare
 {% endif %}
 {% for path, text in cfg.scheduled.items() %}

@@ -5,6 +5,9 @@
 {{ unready }}
 {% else %}
 
+include:
+  - kubernetes_controller.flush
+
 {% for key, rows in cfg.downloads | groupby("mirror_key") %}
 The mirror of {{ key }} answers:
   k8s_binary.reachable:

@@ -7,6 +7,9 @@
 {% else %}
 {% set live = cfg.conf_dir ~ "/live" %}
 
+include:
+  - kubernetes_controller.flush
+
 The certificates of a cluster without a master are as declared:
   k8s_pki.managed:
     - name: {{ quoted(cfg.pki.directory) }}

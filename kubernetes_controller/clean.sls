@@ -7,6 +7,9 @@
 {{ unready }}
 {% else %}
 {% set last = namespace(requisite="") %}
+
+include:
+  - kubernetes_controller.flush
 {% if "etcd" in cfg.components %}
 
 The cluster can do without the member of this node:

@@ -38,6 +38,9 @@ The address of the cluster answers:
 {% endif %}
 {% elif salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
 {% from "kubernetes_controller/macros.jinja" import no_endpoint %}
+
+include:
+  - kubernetes_controller.flush
 {{ no_endpoint(cfg.conf_dir) }}
 {% else %}
 

@@ -6,6 +6,9 @@
 {% if not cfg %}
 {{ unready }}
 {% elif salt["file.file_exists"]("/etc/systemd/system/kubernetes-keepalived.service") %}
+
+include:
+  - kubernetes_controller.flush
 {{ no_endpoint(cfg.conf_dir) }}
 {% else %}
 

@@ -7,6 +7,7 @@
 {% else %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.preflight
 
 {{ quoted(cfg.log_dir ~ " holds the logs of the components") }}:

@@ -61,6 +61,13 @@ The kubelet makes {{ made }} again:
     - require:
       - file: The kubelet makes *
 {% endfor %}
+
+The files of this worker are on disk:
+  cmd.run:
+    - name: sync --file-system /etc /var/lib
+    - order: last
+    - onchanges:
+      - file: /etc/*
 {# systemd calls a crashing kubelet running, and kube-proxy would time out waiting for its certificate. #}
 {% set certificate = "/var/lib/kubelet/pki/kubelet-client-current.pem" %}
 {% if "kubelet.service" in files and certificate in files.get("kube-proxy.service", "") %}

@@ -23,6 +23,7 @@ from k8s_core.master.transport import Transport
 from k8s_core.model.config.rows import Config
 from k8s_core.model.request import READ_ONLY, Request
 from k8s_core.model.result import Outcome, Result
+from k8s_core.system import files
 
 Steps = Callable[[Config, Request], Iterable[Step]]
 VALID_PILLAR = "The pillar of kubernetes_controller is valid"
@@ -68,13 +69,22 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
             return
         transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
         stack.callback(transport.close)
-        context = Run(request, config, declaration, transport, stop_requested, reporter.note)
+        context = Run(request, config, declaration, transport, stop_requested, reporter.note, lambda: flush(config))
         transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested(), bool(context.outage))
         stack.enter_context(context.cleanup)
         outcome = perform(workflow, context, reporter)
         with suppress(CommandExecutionError, OSError):  # the run has ended, and its result is to be shown
             survey.complete_health(context)
         reporter.finish(outcome, context)
+        if not request.test and request.workflow not in READ_ONLY:
+            with suppress(OSError):  # each step has flushed its own changes
+                flush(config)
+
+
+def flush(config: Mapping[str, Any]) -> None:
+    """Flush the directories in which the master keeps a cluster. ``config`` may lack some of them."""
+    keys = (("pki", "directory"), ("backups", "sets"), ("rollout", "record_dir"))
+    files.flush(path for section, key in keys if (path := config.get(section, {}).get(key)))
 
 
 def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:

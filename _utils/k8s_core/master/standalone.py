@@ -37,6 +37,7 @@ class Standalone:
         request = Request(Workflow.DEPLOY, test=bool(opts.get("test") if test is None else test))
         run = self._context.get(KEY) or Run(request, cast(Config, config), Declaration(opts), Transport(opts))
         self._context[KEY], run.request, run.config = run, request, cast(Config, config)
+        run.flush = lambda: engine.flush(config)
         with contextlib.closing(run.transport), run.cleanup:
             yield run
 

@@ -39,6 +39,7 @@ class Run:
     transport: Transport
     interrupted: Callable[[], bool] = lambda: False  # the operator has asked this run to stop
     say: Callable[[str], None] = lambda text: None  # prints the progress of a long step
+    flush: Callable[[], None] = lambda: None  # writes the master's changes to disk
     warnings: list[str] = field(default_factory=list)  # for the result of the present step, however it ends
     cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # closed when the run ends
     backup: Contents | None = None  # that is being restored
@@ -94,6 +95,8 @@ class Step:
     def attempt(self, run: Run) -> Result:
         try:
             result = self.execute(run)
+            if result.changes and not run.test:
+                run.flush()
         except Stopped:
             result = Result(STOPPED, Outcome.STOPPED)
         except (CommandExecutionError, SaltInvocationError, OSError) as exc:

@@ -2,9 +2,10 @@
 Write files that survive a crash and a loss of power.
 
 There is one way to write a file that something else relies on: set owner and mode before the first byte, write beside the
-final place, sync, rename, and sync the directory.
+final place, sync, rename, and sync the directory. Whatever else was changed is flushed before it is reported as done.
 """
 
+import ctypes
 import errno
 import glob
 import grp
@@ -86,6 +87,27 @@ def sync(path: str) -> None:
         os.fsync(handle)
     finally:
         os.close(handle)
+
+
+def flush(paths: Iterable[str]) -> None:
+    """
+    Flush all changes in the file systems of these paths, whoever made them. Paths that this process cannot open are left out.
+
+    sync(2) would also wait for network file systems, which may be gone.
+    """
+    devices = set()
+    for path in paths:
+        try:
+            handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC | os.O_NONBLOCK)
+        except OSError as exc:
+            log_ignored(exc)
+            continue
+        try:
+            if (device := os.fstat(handle).st_dev) not in devices and ctypes.CDLL(None, use_errno=True).syncfs(handle):
+                raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()), path)
+            devices.add(device)
+        finally:
+            os.close(handle)
 
 
 def orphans(pattern: str) -> list[str]:

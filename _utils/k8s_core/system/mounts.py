@@ -10,6 +10,8 @@ from k8s_core.system import files, run
 
 FSTAB, UNITS, MOUNTS = "/etc/fstab", "/etc/systemd/system/*.mount", "/proc/self/mounts"
 TIMEOUT_S = 30
+DISKS = ("ext2", "ext3", "ext4", "xfs", "btrfs", "zfs", "f2fs")
+VOLUMES = ("/var/lib/kubelet", "/run")  # of pods, which may be on a server that is gone
 
 
 def require(path: str, key: str) -> None:
@@ -22,6 +24,12 @@ def require(path: str, key: str) -> None:
         # Only a point above the path is looked at: another one may be on a server that is gone.
         if (holds(point, real) or holds(point, path)) and os.path.realpath(point) not in mounted:
             raise FormulaError(f"{key}: {point} is not mounted, so {path} would be on the disk below it. Run `mount {point}`.")
+
+
+def disks() -> list[str]:
+    """Return the mount points of this machine's own disks."""
+    points = [point for point, kind in _table(MOUNTS) if kind in DISKS and not any(holds(top, point) for top in VOLUMES)]
+    return [*dict.fromkeys(["/", *points])]
 
 
 def resolve(path: str, key: str) -> str:

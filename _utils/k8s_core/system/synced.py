@@ -12,6 +12,8 @@ import salt.fileclient
 import salt.utils.hashutils
 import salt.utils.stringutils
 
+from k8s_core.system import files
+
 KINDS = ("utils", "modules", "states")
 CORE = "utils/k8s_core"
 MASTER_ONLY = f"{CORE}/master/"
@@ -44,12 +46,16 @@ def install(root: str, kinds: Sequence[str], code: Mapping[str, bytes]) -> bool:
     removed = [path for path in present if path.startswith(f"{CORE}/") and path not in code]
     for path in removed:
         Path(root, path).unlink(missing_ok=True)
+    renames = {}
     for path in outdated:
         target = Path(root, path)
         target.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.NamedTemporaryFile(dir=target.parent, suffix=".part", delete=False) as file:
             file.write(code[path])
-        os.replace(file.name, target)  # another command may be importing it
+        renames[file.name] = target
+    files.flush([root] if renames else [])  # an empty runner could not replace itself
+    for scratch, target in renames.items():
+        os.replace(scratch, target)  # another command may be importing it
     return bool(outdated or removed)
 
 

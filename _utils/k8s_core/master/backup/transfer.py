@@ -117,7 +117,7 @@ def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
         with suppress(FileNotFoundError):
             os.unlink(partial)
         raise FormulaError(f"{node} did not send the file that it offered: {exc}. Run this again.") from exc
-    os.replace(partial, target)
+    files.move(partial, target)
 
 
 def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: int) -> Iterator[bytes]:

@@ -93,6 +93,7 @@ def prepare(row: Row, path: str, name: str, bump: int, token: str) -> None:
         snapshot.restore(row, path, flags, account)
         for place in places.values() if account == run.NOBODY else ():
             _take_over(files.aside(place, f"{READY}-{name}"))
+        files.flush(places.values())
     except (CommandExecutionError, OSError):  # no room, for instance
         discard(row, name)
         raise

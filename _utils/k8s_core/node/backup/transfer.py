@@ -110,7 +110,8 @@ def take(order: Order) -> dict[str, Any]:
 def received(path: str) -> str:
     """Return the path of a snapshot that was received, unpacked."""
     if os.path.exists(f"{path}.gz"):  # which goes when it is unpacked
-        run.output(run.program(["gzip", "--force", "--decompress", f"{path}.gz"], timeout_s=TIMEOUT_S, within="system.slice"))
+        command = ["gzip", "--force", "--synchronous", "--decompress", f"{path}.gz"]
+        run.output(run.program(command, timeout_s=TIMEOUT_S, within="system.slice"))
     if not os.path.exists(path):
         raise FormulaError("the snapshot is not on this node. Run this again.")
     return path

@@ -56,6 +56,7 @@ def install_unit(row: ApiRow) -> None:
             return
     os.chmod(path, UNIT_MODE)
     processes.systemctl("enable", "--quiet", f"{row['name']}.service")  # which reloads systemd, too
+    files.flush([UNITS])
 
 
 def retry(name: str) -> list[str]:

@@ -1,0 +1,71 @@
+"""What is reported as done is on disk. tests/soak/power proves it with real power cuts."""
+
+import errno
+import os
+from dataclasses import dataclass
+from unittest import mock
+
+import pytest
+
+from k8s_core.master.report import store
+from k8s_core.master.step import Run, Step
+from k8s_core.model.request import Request, Workflow
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import files, mounts, synced
+
+
+@pytest.fixture
+def syncfs(monkeypatch):
+    function = mock.Mock(return_value=0)
+    monkeypatch.setattr(files.ctypes, "CDLL", lambda *_, **__: mock.Mock(syncfs=function))
+    return function
+
+
+def test_each_file_system_is_flushed_once(tmp_path, syncfs):
+    (tmp_path / "directory").mkdir()
+    files.flush([str(tmp_path / "missing"), str(tmp_path), str(tmp_path / "directory"), "/proc"])
+    assert syncfs.call_count == 2
+
+
+def test_failed_flush_names_its_path(tmp_path, syncfs, monkeypatch):
+    syncfs.return_value = -1
+    monkeypatch.setattr(files.ctypes, "get_errno", lambda: errno.EIO)
+    with pytest.raises(OSError, match="Input/output") as error:
+        files.flush([str(tmp_path)])
+    assert error.value.filename == str(tmp_path)
+
+
+def test_disks_leave_out_servers_and_volumes_of_pods(tmp_path, monkeypatch):
+    lines = ["overlay / overlay", "/dev/sdb /var/lib/etcd xfs", "nas:/b /backups nfs4", "/dev/rbd0 /var/lib/kubelet/pods/1 ext4"]
+    (tmp_path / "mounts").write_text("\n".join(lines))
+    monkeypatch.setattr(mounts, "MOUNTS", str(tmp_path / "mounts"))
+    assert mounts.disks() == ["/", "/var/lib/etcd"]
+
+
+def test_code_is_flushed_before_it_replaces_other_code(tmp_path, syncfs):
+    synced.install(str(tmp_path), ["runners"], {"runners/k8s_rollout.py": b"old"})
+    runner, contents = tmp_path / "runners/k8s_rollout.py", []
+    syncfs.side_effect = lambda _: contents.append({path.read_bytes() for path in runner.parent.iterdir()})
+    synced.install(str(tmp_path), ["runners"], {"runners/k8s_rollout.py": b"new"})
+    assert contents == [{b"old", b"new"}]
+    assert runner.read_bytes() == b"new"
+
+
+def test_record_is_flushed_before_it_replaces_its_last_version(tmp_path, monkeypatch):
+    path, flushed = store.create(str(tmp_path), "2026-12-28T10:00:00Z"), []
+    monkeypatch.setattr(os, "fsync", lambda handle: flushed.append((os.fstat(handle).st_size, os.path.getsize(f"{path}.json"))))
+    store.save(path, {"retcode": 0})
+    assert flushed == [(os.path.getsize(f"{path}.json"), 0)]
+
+
+@dataclass(frozen=True)
+class Change(Step):
+    def execute(self, run):
+        return Result("Removed.", changes={"key": "removed"})
+
+
+@pytest.mark.parametrize(("test", "outcome"), [(False, Outcome.FAILED), (True, Outcome.OK)])
+def test_step_fails_unless_its_changes_are_flushed(test, outcome):
+    flush = mock.Mock(side_effect=OSError(errno.EIO, "Input/output error"))
+    run = Run(Request(Workflow.DEPLOY, test=test), {}, mock.Mock(), mock.Mock(), flush=flush)
+    assert Change("The key is gone").attempt(run).outcome is outcome
