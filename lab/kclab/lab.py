@@ -312,13 +312,14 @@ class Lab:
                 node.kill()
             for node in nodes:
                 node.wipe()
+                network.remove(node.netns)  # addresses, routes and firewall rules would outlive the node there
                 self._furnish(node, self._image(node), self.nodes)
-                node.connect()
-            self._start([*nodes, self.master])
-            if not names:
-                master.forget_cluster(self.master, self.minions)
+            if not names:  # before they boot: a minion ends when its key is rejected
+                self.master.create(self._image(self.master))
+                master.forget_cluster(self.master, self.directory / "keys", self.minions)
                 self.note(packages=False)
-            elif self.record.get("packages"):
+            self._start([*nodes, self.master])
+            if self.record.get("packages"):
                 packages.offer(self, [])
             master.wait_for_minions(self.master, nodes, timeout)
         say(f"lab {self.name}: {', '.join(node.name for node in nodes) if names else f'{len(nodes)} nodes'} bare again")

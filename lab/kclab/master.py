@@ -16,6 +16,7 @@ FORMULA = "/srv/formulas/kubernetes_controller"
 CHECKOUT = "/srv/checkout"
 HOME = "/srv/kubernetes_controller"
 PKI = f"{HOME}/pki"
+RECORDS = "/var/log/kubernetes_controller"
 KUBECONFIG = "/root/.kube/config"
 # What Salt looks for in a formula; a file root as wide as the checkout would make it walk .git and the lab too.
 FORMULA_PARTS = ("kubernetes_controller", "_modules", "_states", "_runners", "_utils", "_grains")
@@ -223,15 +224,20 @@ def lay_over(node, text, source="the overlay"):
     node.flush()
 
 
-def forget_cluster(node, minions):
-    """Remove from the master what it knows of clusters: PKI, backups, cached minion data, overlay, operator's kubeconfig."""
-    shutil.rmtree(node.root / HOME.lstrip("/"), ignore_errors=True)
+def forget_cluster(node, keys, minions):
+    """Remove from the master what it knows of clusters and their machines. It accepts exactly the keys of ``minions`` again."""
+    for directory in (HOME, RECORDS):
+        shutil.rmtree(node.root / directory.lstrip("/"), ignore_errors=True)
     make_pki(node)
-    for minion in minions:
-        shutil.rmtree(node.root / "var/cache/salt/master/minions" / minion.name, ignore_errors=True)
-        (node.root / f"var/cache/salt/master/pillar/{minion.name}.p").unlink(missing_ok=True)
+    for path in node.root.glob("var/cache/salt/master/minions/*"):
+        shutil.rmtree(path, ignore_errors=True)
+    for pattern in ("var/cache/salt/master/pillar/*.p", "etc/salt/pki/master/minions*/*"):
+        for path in node.root.glob(pattern):
+            path.unlink(missing_ok=True)
+    accept(node, keys, minions)
     (node.root / KUBECONFIG.lstrip("/")).unlink(missing_ok=True)
     node.write("/srv/pillar/overlay.sls", EMPTY_OVERLAY)
+    node.flush()
 
 
 def wait_for_minions(node, minions, timeout):

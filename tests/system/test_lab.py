@@ -3,6 +3,7 @@
 import contextlib
 import json
 import os
+import shutil
 import signal
 import subprocess
 import sys
@@ -156,6 +157,20 @@ def test_a_lab_is_changed_by_nobody_while_a_killed_command_still_runs_what_it_be
     assert not ended.exists()
     with alone._alone():
         assert ended.exists()
+
+
+def test_reset_keeps_no_operation_key_address_or_firewall_rule(alone):
+    (node,), keys = alone.nodes, alone.master.root / "etc/salt/pki/master"
+    alone.master.write("/var/log/kubernetes_controller/operation.json", "{}")
+    shutil.copy(keys / "minions" / node.name, keys / "minions/controller-9")
+    (keys / "minions" / node.name).rename(keys / "minions_rejected" / node.name)
+    node.exec(["bash", "-ec", "ip address add 10.8.0.100/24 dev tap0; nft add table inet leftover"])
+    alone.reset()
+    assert_all_answer(alone)
+    assert list(keys.glob("minions*/*")) == [keys / "minions" / node.name]
+    assert not (alone.master.root / "var/log/kubernetes_controller/operation.json").exists()
+    assert "10.8.0.100" not in node.exec(["ip", "address"]).stdout
+    assert node.exec(["nft", "list", "tables"]).stdout == ""
 
 
 def test_status_tells_what_runs(alone):
