@@ -66,8 +66,8 @@ def pytest_collection_modifyitems(config, items):
                 item.add_marker("long")
     if plugin := config.pluginmanager.get_plugin("results"):
         items[:] = plugin.select(items)
-    # What a rollout left in /run is gone once a saved copy boots.
-    items.sort(key=lambda item: (wipes_the_lab(item), item.path.name != "test_secrets.py"))
+    # What a rollout left in /run is gone once a saved copy boots. The first to dispose of the cluster needs no copy.
+    items.sort(key=lambda item: (wipes_the_lab(item), item.path.name != "test_secrets.py", not has_rollout(item)))
     if config.getoption("scenarios", False):
         select_scenarios(config, items)
 
@@ -75,7 +75,11 @@ def pytest_collection_modifyitems(config, items):
 def wipes_the_lab(item):
     fixtures = getattr(item, "fixturenames", ())
     own = any(name.startswith(("bare", "disposable")) for name in fixtures)
-    return own or ("lab" in fixtures and "watched_rollout" not in fixtures)
+    return own or ("lab" in fixtures and not has_rollout(item))
+
+
+def has_rollout(item):
+    return "watched_rollout" in getattr(item, "fixturenames", ())
 
 
 def select_scenarios(config, items):
@@ -467,12 +471,6 @@ def lab():
     yield from boot()
 
 
-@pytest.fixture(scope="module")
-def larger_lab():
-    """A lab of five controllers; who needs it has it in the place of ``lab``."""
-    yield from boot("-5", count=5)
-
-
 @pytest.fixture(scope="session")
 def smaller_lab():
     """A lab of one controller; who needs it has it in the place of ``lab``."""
@@ -481,7 +479,7 @@ def smaller_lab():
 
 @pytest.fixture(scope="session")
 def fresh_rollouts():
-    """A function that rolls out a lab once, saves it, and returns the finished command and what was recorded (``leaks``)."""
+    """A function that runs ``lab up`` once, saves the lab, and returns the finished command and what was recorded (``leaks``)."""
     rollouts = {}
 
     def roll_out(lab):
@@ -490,7 +488,7 @@ def fresh_rollouts():
             if lab.record.get("used"):
                 lab.reset()
             with leaks.watched(cluster) as watch:
-                rollouts[lab.name] = watch.said(cluster.orchestrate()), watch
+                rollouts[lab.name] = watch.said(cluster.lab_up()), watch
             if not rollouts[lab.name][0].returncode:
                 lab.save()
             INTACT.add(lab.name)

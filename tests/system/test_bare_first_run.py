@@ -152,24 +152,3 @@ def test_foreign_processes_stay_until_handed_over_and_a_killed_first_rollout_is_
     home = second.root / HOMES["kube-apiserver"]
     assert (home / "good").readlink() == (home / "live").readlink()
     assert_healthy(bare_shared)
-
-
-# -- bare nodes each --------------------------------------------------------------------------------------------------
-
-
-def test_the_command_of_the_readme_leads_there_shows_it_and_can_be_repeated(bare):
-    """``./lab/lab up``, whose first half, which boots nodes, is in test_lab.py."""
-    for count, end in ((1, "12 components changed"), (0, "Nothing to do")):
-        done = bare.lab_up()
-        assert done.returncode == 0, done.stdout + done.stderr
-        lines = done.stdout.splitlines()
-        for node in bare.nodes:
-            for component in HOMES:
-                told = [line for line in lines if line.startswith(f"{node.name} ") and line.split()[1:2] == [component]]
-                assert len(told) == count, told
-                assert all(line.endswith("new serving") for line in told)
-        assert end in done.stdout
-        assert done.stdout.count("ok  https://") == len(HOMES) * len(bare.nodes)
-        assert "Server Version: v" in done.stdout
-        words = [line.partition(f"--name {bare.lab.name} ")[2].split() for line in lines[lines.index("Try") + 1 :]]
-        assert [word[0] for word in words] == ["kubectl", "salt", "exec"]

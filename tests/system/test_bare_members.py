@@ -9,6 +9,7 @@ import json
 import re
 
 import pytest
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL
 
 QUOTA_BYTES = 40_000_000
 EVERYTHING = ["etcd", "members", "identity", "turn", "neighbours", "overlap", "plain-mirror"]
@@ -47,7 +48,8 @@ def controllers(cluster, *names):
 
 def declare(cluster, *names, **etcd):
     settings = {"quota-backend-bytes": QUOTA_BYTES, **etcd}
-    cluster.pillar({"controllers": controllers(cluster, *names), "etcd": {"settings": settings}})
+    declared = {"controllers": controllers(cluster, *names), "etcd": {"settings": settings}}
+    cluster.pillar(declared | SHORT_REHEARSAL | NO_SHUTDOWN_DELAY)
 
 
 def on_master(cluster, text):

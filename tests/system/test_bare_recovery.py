@@ -14,8 +14,9 @@ import pytest
 import s3
 from kclab import master as kclab_master
 from kclab import packages
-from stored import ACCESS, differing, last_set, objects, runner
-from test_bare_restore import KUBECONFIG, OPERATORS, PKI, SET, another_master, take_kubeconfig, trust_it
+from stored import ACCESS, differing, last_set, objects
+from test_bare_restore import KUBECONFIG, OPERATORS, PKI, SET, another_master, trust_it
+from variants import SHORT_REHEARSAL, variant
 
 KEY = "shared/encryption-key1"
 IDENTITY, SCHEDULED = "/root/backup.key", "/var/backups/kubernetes_controller/scheduled"
@@ -24,13 +25,12 @@ SERVICES = ["salt-minion", "kube-scheduler", "kube-controller-manager", "kube-ap
 
 
 @pytest.fixture(scope="module")
-def cluster(bare_shared):
-    bare_shared.pillar({"admin": {"kubeconfig": KUBECONFIG}})
-    runner(bare_shared, "k8s_rollout.deploy")
-    take_kubeconfig(bare_shared)
-    bare_shared.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
-    bare_shared.token()
-    return bare_shared
+def cluster(disposable_shared):
+    # A master that runs as the user salt cannot write to root's home.
+    cluster = variant(disposable_shared, SHORT_REHEARSAL, {"admin": {"kubeconfig": KUBECONFIG}})
+    cluster.kubectl("create", "secret", "generic", "kept", "--from-literal=key=value")
+    cluster.token()
+    return cluster
 
 
 def attempt(cluster, *words):
@@ -72,7 +72,7 @@ def scheduled(cluster):
     recipient = master.exec(["age-keygen", "-y", IDENTITY]).stdout.strip()
     with s3.serving(cluster.lab) as remote:
         backups = {"schedule": "2099-01-01", "recipients": [recipient], "keep": 2, "destination": DESTINATION}
-        cluster.pillar({"admin": {"kubeconfig": KUBECONFIG}, "backups": {**backups, "remotes": {"offsite": remote}}})
+        cluster.pillar({"backups": {**backups, "remotes": {"offsite": remote}}})
         done = attempt(cluster, "k8s_rollout.deploy")
         assert done.returncode == 0
         with open(master.root / IDENTITY[1:], "a") as identity:

@@ -7,6 +7,7 @@ import pytest
 import yaml
 from kclab import worker
 from signals import signalled
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 from watching import Watching
 
 ROTATE = ["k8s_rollout.rotate_ca", '["kubernetes", "service-account"]']
@@ -39,9 +40,10 @@ WHOAMI = (
 @pytest.fixture
 def cluster_with_worker(bare):
     bare.lab.boot_with_mirror(workers=1)
-    assert bare.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
+    cluster = variant(bare, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY, controllers=2)
+    assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
     worker.join(bare.lab)
-    yield bare
+    yield cluster
     bare.lab.boot(workers=0)
 
 

@@ -16,6 +16,7 @@ import pytest
 import s3
 from kclab import packages
 from stored import runner
+from variants import SHORT_REHEARSAL, UNREHEARSED, variant
 
 HOME = "/srv/kubernetes_controller"
 IDENTITY, TOOL = f"{HOME}/backup.key", "/srv/checkout/tools/configure-master"
@@ -25,9 +26,9 @@ RCLONE = ["rclone", "--config=/var/lib/kubernetes/backup-rclone.conf"]
 
 
 @pytest.fixture(scope="module")
-def site(bare_shared):
+def site(disposable_shared):
     """A cluster with a backup every minute. ``deploy`` rolls out other settings of backups."""
-    cluster, master = bare_shared, bare_shared.lab.master
+    cluster, master = variant(disposable_shared, UNREHEARSED, SHORT_REHEARSAL), disposable_shared.lab.master
     packages.offer(cluster.lab, ["age", "rclone"])
     new_master.run(master, "apt-get -qq update && apt-get -qqy --no-install-recommends install age rclone")
     master.exec(["bash", "-euc", f"mkdir -p {HOME} && rm -f {IDENTITY} && age-keygen -o {IDENTITY}"])

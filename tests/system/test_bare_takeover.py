@@ -20,15 +20,17 @@ import yaml
 from kclab import master as lab_master
 from kclab import packages
 from stored import last_set
+from variants import SHORT_REHEARSAL
 
 sys.path.append(str(Path(__file__).parents[1] / "contract"))
 import interface  # noqa: E402
 
 RELEASES = interface.releases()
-# With three controllers, old and new generations also serve side by side; that takes several times as long.
-CASES = [(version, size) for size in (1, 3) for version in RELEASES]
 # What the first rollout after the update may change of a component. The upgrade steps in CHANGELOG.md must announce it.
 ANNOUNCED = {"0.1.0": {"unit", "flags", "files"}, "0.2.0": {"unit"}}
+# Where the update restarts components, three controllers show that old and new generations serve side by side.
+# The newest comes first: pytest groups tests by a case's index, which has to be the same in each selection of ``since``.
+CASES = [(version, 3 if version in ANNOUNCED else 1) for version in reversed(RELEASES)]
 PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", "/srv/release"
 OLD_KUBECONFIG = "root/old-kubeconfig"
 HOME = "/var/lib/kubernetes"
@@ -107,7 +109,7 @@ def declare_backups(cluster):
     for node in (master, *cluster.nodes):
         node.exec(["mkdir", "-p", DESTINATION])
     schedule = time.strftime("%H:%M", time.gmtime(time.time() + 12 * 3600))  # not during the test
-    cluster.pillar({"backups": {"schedule": schedule, "recipients": [recipient], "destination": DESTINATION}})
+    cluster.pillar({"backups": {"schedule": schedule, "recipients": [recipient], "destination": DESTINATION}, **SHORT_REHEARSAL})
 
 
 def run_timer(cluster):
@@ -155,7 +157,17 @@ def interrupt_reboot(cluster):
     return boot_id(node)
 
 
-@pytest.fixture(scope="module", params=CASES, ids=lambda case: "{}-{}".format(*case))
+def case_id(case):
+    return "{}-{}".format(*case)
+
+
+def since(command):
+    """Run a test only for the releases that have this command."""
+    cases = [case for case in CASES if command in RELEASES[case[0]]["runners"]]
+    return pytest.mark.parametrize("old", cases, ids=case_id, indirect=True, scope="module")
+
+
+@pytest.fixture(scope="module", params=CASES, ids=case_id)
 def old(request, bare_shared):
     """What the release left behind. The master has the checkout again, and nothing of that has run yet."""
     (version, size), lab = request.param, bare_shared.lab
@@ -254,9 +266,8 @@ def test_backup_passes_its_trial(old, deploy):
     assert "confirm=" in output
 
 
+@since("k8s_rollout.backup")
 def test_objects_are_extracted_from_its_backup(old, deploy):
-    if not old.backup:
-        pytest.skip("the release has no backup command")
     path = old.cluster.lab.master.root / "root/extracted.yaml"
     path.unlink(missing_ok=True)
     words = [old.backup, "name=precious", f"output=/root/{path.name}", *[f"identity={IDENTITY}"] * old.is_encrypted]
@@ -264,9 +275,8 @@ def test_objects_are_extracted_from_its_backup(old, deploy):
     assert [document["data"] for document in yaml.safe_load_all(path.read_text())] == [{"word": "c2VzYW1l"}]
 
 
+@since("k8s_rollout.drill")
 def test_backups_are_listed_and_go_on(old, deploy):
-    if not old.is_encrypted:
-        pytest.skip("the release has no complete backups on a schedule")
     assert {(old.scheduled, "controller-1"), (old.scheduled, "destination")} <= set(old.copies)
     assert any(copy["proven"] for copy in old.copies.values())
     name = run_timer(old.cluster)
@@ -280,9 +290,8 @@ def test_backups_are_listed_and_go_on(old, deploy):
     assert list_backups(old.cluster)[old.scheduled, "destination"]["proven"]
 
 
+@since("k8s_rollout.reboot")
 def test_reboot_resumes(old, deploy):
-    if not old.boot_id:
-        pytest.skip("the release cannot reboot")
     node = old.cluster.nodes[0]
     salt_run(old.cluster, "k8s_rollout.reboot", f"nodes={node.name}", "confirm=True")
     assert boot_id(node) == old.boot_id

@@ -4,6 +4,7 @@ import json
 
 import pytest
 from kclab import binaries
+from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
 UPGRADES = [("1.36.3", "1.37.2"), ("1.35.4", "1.36.3")]  # 1.35 is the oldest release that the defaults are made for
 SNAPSHOTS = "/var/backups/kubernetes_controller"
@@ -19,14 +20,14 @@ def upgrade(request):
 
 @pytest.fixture
 def old_cluster(bare, upgrade):
-    """A cluster of the older release, with objects in it."""
+    """A cluster of the older release, with objects in it. Two controllers are enough for both releases to serve side by side."""
     binaries.ensure(kubernetes=upgrade)
-    bare.pillar({"release": upgrade[0]})
-    done = bare.orchestrate()
+    cluster = variant(bare, {"release": upgrade[0]}, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY, controllers=2)
+    done = cluster.orchestrate()
     assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-2000:]
-    bare.kubectl("create", "secret", "generic", "kept", "--from-literal=word=sesame")
-    bare.kubectl("create", "configmap", "kept", "--from-literal=word=sesame")
-    return bare
+    cluster.kubectl("create", "secret", "generic", "kept", "--from-literal=word=sesame")
+    cluster.kubectl("create", "configmap", "kept", "--from-literal=word=sesame")
+    return cluster
 
 
 def releases(cluster):

@@ -13,7 +13,8 @@ from pathlib import Path
 import pytest
 import vrrp
 from kclab import packages
-from variants import UNREHEARSED, merge
+from salt.exceptions import CommandExecutionError
+from variants import SHORT_REHEARSAL, UNREHEARSED, merge
 
 ADDRESS, PKI = "10.8.0.100", "srv/kubernetes_controller/pki/admin"
 DECLARED = {"managed": True, "address": ADDRESS}
@@ -26,7 +27,7 @@ UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 def endpoint(disposable_shared):
     """A cluster whose controllers share an address."""
     packages.offer(disposable_shared.lab, ["haproxy", "keepalived"])
-    disposable_shared.pillar({"endpoint": DECLARED})
+    disposable_shared.pillar({"endpoint": DECLARED, **UNREHEARSED})
     done = disposable_shared.orchestrate()
     assert done.returncode == 0, done.stdout[-3000:]
     return disposable_shared
@@ -94,9 +95,42 @@ def test_a_second_run_changes_nothing(endpoint):
         assert not answer.changes, minion
 
 
+@pytest.fixture
+def check(endpoint, node, disk, rows):
+    """Return a function: the result of a program's own check of the configuration that the core writes for it."""
+    api, controller = rows(binaries=False)["kube-apiserver"], endpoint.nodes[0]
+
+    def run(program, minion, interface="tap0", network="10.8.0."):
+        words = {"id": minion, "controllers": {minion: f"{network}1", "other": f"{network}2"}, "peers": [f"{network}2"]}
+        words |= {"interface": interface, "address": f"{network}100", "port": 8443, "api_port": 6443}
+        name = f"{program}.conf"
+        controller.write(f"/root/{name}", node.core["node.rollout.balancer.contents"](api, words)[name].text)
+        options = node.core.names("node.rollout.balancer")["CHECKS"][program]
+        return controller.exec([program, *options, f"/root/{name}"], check=False)
+
+    return run
+
+
+@pytest.mark.parametrize("program", ["haproxy", "keepalived"])
+@pytest.mark.parametrize(("minion", "network"), [("#1", "10.8.0."), ('!a"b', "fd00::"), ("{é}$a'", "10.8.0."), ("}", "10.8.0.")])
+def test_any_minion_id_is_accepted(check, program, minion, network):
+    result = check(program, minion, network=network)
+    assert result.returncode == 0, result.stderr
+
+
+@pytest.mark.parametrize("interface", ["a#b", "!a", "a{b}", "{a", "a'b", "a$b", "a\\b"])
+def test_keepalived_looks_for_the_whole_name_of_an_interface(check, interface):
+    assert f"interface {interface} " in check("keepalived", "controller-1", interface).stderr
+
+
+def test_an_interface_that_keepalived_cannot_read_is_refused(check):
+    with pytest.raises(CommandExecutionError, match="kubernetes_controller:interface: keepalived cannot read"):
+        check("haproxy", "controller-1", 'a"b')
+
+
 def test_a_rollout_fails_no_request_at_the_address_and_leaves_it_where_it_is(endpoint):
     (before,) = holders(endpoint)
-    endpoint.pillar({"endpoint": DECLARED, "apiserver": {"settings": {"v": 1}}})
+    endpoint.pillar({"endpoint": DECLARED, "apiserver": {"settings": {"v": 1}}, **SHORT_REHEARSAL})
     with asked(endpoint, timeout_s=10) as found:
         done = endpoint.orchestrate()
     assert done.returncode == 0, done.stdout[-3000:]

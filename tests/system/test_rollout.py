@@ -6,8 +6,22 @@ PORTS = {"etcd": {2379, 2380}, "kube-apiserver": {6443}, "kube-controller-manage
 COMPONENTS = list(PORTS)
 
 
-def test_one_orchestration_leads_from_bare_nodes_to_a_healthy_control_plane(cluster, rollout):
-    assert rollout.returncode == 0
+def test_lab_up_shows_what_it_did_and_can_be_repeated(cluster, rollout):
+    for process, count, summary in ((rollout, 1, "12 components changed"), (cluster.lab_up(), 0, "Nothing to do")):
+        assert process.returncode == 0, process.stdout + process.stderr
+        lines = process.stdout.splitlines()
+        for node in cluster.nodes:
+            for component in COMPONENTS:
+                rows = [line for line in lines if line.startswith(f"{node.name} ") and line.split()[1:2] == [component]]
+                assert [row.endswith("new serving") for row in rows] == [True] * count, rows
+        assert summary in process.stdout
+        assert process.stdout.count("ok  https://") == len(COMPONENTS) * len(cluster.nodes)
+        assert "Server Version: v" in process.stdout
+        commands = [line.partition(f"--name {cluster.lab.name} ")[2].split() for line in lines[lines.index("Try") + 1 :]]
+        assert [words[0] for words in commands] == ["kubectl", "salt", "exec"]
+
+
+def test_one_rollout_leads_from_bare_nodes_to_a_healthy_control_plane(cluster):
     assert cluster.health()[0] == 0
     table = cluster.salt("k8s_health.status")
     assert sorted(table) == [node.name for node in cluster.nodes]

@@ -8,15 +8,12 @@ operator lives through, up to the correct run afterwards, whose Outcome it retur
 import contextlib
 import time
 
-from k8s_core.node.rollout import promotion
-
 from .inject import AT, HAPPENED, ROOT, here, ready
 from .judge import etcdctl
 
 HOOKED = tuple(
     f"node/{name}" for name in ("component/process", "rehearsal/sandbox", "rehearsal/checks", "etcd/snapshot", "etcd/members")
 )
-STEPS = [step.value for step in promotion.Step]
 REHEARSAL = (  # what a rehearsal calls, in its order
     "sandbox.build", "snapshot.size_mib", "snapshot.save", "sandbox.bound", "sandbox.restore", "sandbox.adapt", "sandbox.start",
     "sandbox.leave_out", "sandbox.inside", "checks.apiserver", "checks.controllers", "sandbox.leave",
@@ -27,7 +24,6 @@ HOOK = """
 import functools as _functools
 import os as _os
 import signal as _signal
-import time as _time
 import types as _types
 
 
@@ -40,8 +36,6 @@ def _moment(name):
         _os.rename("/var/tmp/fault-at", "/var/tmp/fault-happened")
     except (OSError, ValueError):
         return
-    if how == "wait":
-        _time.sleep(100)
     if how != "die":
         return
     minions = []
@@ -109,7 +103,7 @@ def sync(world):
 
 
 def moment(world, how, name):
-    """At the moment ``name`` the node's minion shall ``die``, ``wait`` or only ``mark`` that it came there."""
+    """At the moment ``name`` the node's minion shall ``die``, or only ``mark`` that it came there."""
     (world.node.root / HAPPENED).unlink(missing_ok=True)
     world.node.write(AT, f"{how} {name}\n")
 

@@ -9,7 +9,6 @@ import contextlib
 import json
 import shutil
 import subprocess
-import threading
 from pathlib import Path
 
 from cryptography import x509
@@ -57,29 +56,6 @@ def deploy(world, *args):
     """Roll out over all nodes, as the operator does."""
     done = world.cluster.orchestrate(*args, sls=["k8s_rollout.deploy"])
     return Outcome(done.returncode == 0, done.stdout + done.stderr)
-
-
-def in_background(run, world):
-    """Start a run; return a function that waits for its Outcome."""
-    found = []
-
-    def call():
-        try:
-            found.append(run(world))
-        except BaseException as exc:  # noqa: BLE001 (raised again where it is asked for)
-            found.append(exc)
-
-    thread = threading.Thread(target=call, daemon=True)
-    thread.start()
-
-    def ended(timeout_s=600):
-        thread.join(timeout_s)
-        assert found, f"the run did not end within {timeout_s} s"
-        if isinstance(found[0], BaseException):
-            raise found[0]
-        return found[0]
-
-    return ended
 
 
 def ready(world, nodes, timeout_s=120):

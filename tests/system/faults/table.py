@@ -124,10 +124,6 @@ REFUSED = [
         ("kube-scheduler: /var/lib/kube-scheduler/live: No space left on device; it still leads to",),
         over(GOOD_FLAG, NO_ROOM_ASKED, NO_REHEARSAL), inject.full_while_promoting,
     ),
-]  # fmt: skip
-
-# After each of these, a correct run has to leave the cluster as it was.
-SURVIVED = [
     Fault(
         "unknown flag, on all nodes by a rollout", (2,), "preflight of all nodes",
         ("apiserver:settings:aduit-log-maxage: kube-apiserver 1.37.2 has no such flag (nearest: audit-log-maxage)",
@@ -138,10 +134,14 @@ SURVIVED = [
         "garbage in the audit policy", (2,), "rehearsal", ("The rehearsal failed: kube-apiserver", "audit"),
         file_of("apiserver", "audit-policy.yaml", yaml={"kind": "NoSuchKind"}),
     ),
+]  # fmt: skip
+
+# After each of these, a correct run has to leave the cluster as it was.
+SURVIVED = [
     Fault(
         "binary that dies only in earnest", (5,), "gate",
         ("kube-scheduler: generation", "did not pass its gate", "is back and serves"),
-        over(FAULTY, QUICK_GATE),
+        over(FAULTY, QUICK_GATE, NO_REHEARSAL),
         binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=0, condition=f"{inject.IN_EARNEST} || exit;")),
         part("scheduler"), touched=SCHEDULER,
     ),
