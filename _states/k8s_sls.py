@@ -1,5 +1,5 @@
 """
-Apply an SLS from within a run, so that it renders with the modules that this run has synced.
+Apply an SLS from within a run, so that it renders with the modules that this run has synced, and flush what a run has written.
 """
 
 from typing import Any
@@ -9,6 +9,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model import request, result
 from k8s_core.model.result import Tag
+from k8s_core.system import files, mounts
 from k8s_core.system.loader import __opts__, __pillar__, __salt__
 
 # The keys of the pillar that may have values for this run only. Other keys, with secrets, are not copied.
@@ -64,3 +65,26 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     # The name of a state says what should be, so a failure is headed by the last word of its SLS.
     errors = [f"{str(state.get('__sls__') or state['name']).rpartition('.')[2]}: {state['comment']}" for state in causes]
     return ret | ({"comment": "\n".join(errors)} if errors else {})
+
+
+def flushed(name: str) -> dict[str, Any]:
+    """
+    Ensure that what earlier states wrote to this machine's disks survives a power cut. It reports no changes.
+
+    name
+        Any text.
+
+    .. code-block:: yaml
+
+        All changes are on disk:
+          k8s_sls.flushed:
+            - order: last
+    """
+    ret = {"name": name, "result": True, "changes": {}, "comment": "A test run has nothing to flush."}
+    if __opts__["test"]:
+        return ret
+    try:
+        files.flush(mounts.disks())
+    except OSError as exc:
+        return ret | {"result": False, "comment": f"Cannot flush the file system of {exc.filename}: {exc.strerror}."}
+    return ret | {"comment": "Flushed."}

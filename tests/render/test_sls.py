@@ -19,7 +19,7 @@ SLS = {
 }
 SLS = sorted(str(name).replace("/", ".").removesuffix(".init") for name in SLS)
 ORCHESTRATE = [f"kubernetes_controller.orchestrate.{workflow.value}" for workflow in Workflow if workflow not in RUNNER_ONLY]
-CONFIGURED = [*(sls for sls in SLS if sls != "kubernetes_controller.worker"), *ORCHESTRATE]  # a worker has no configuration
+CONFIGURED = [*(sls for sls in SLS if not sls.endswith((".worker", ".flush"))), *ORCHESTRATE]  # these two read no configuration
 RESERVED = {"include", "extend"}
 
 
@@ -308,6 +308,14 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     assert ("The address of the cluster waits until the other controllers know this one" in high) is not known
 
 
+@pytest.mark.parametrize("name", ["binaries", "prepare", "scheduler", "links", "backups", "endpoint", "handover", "clean"])
+def test_changes_are_flushed_last(rendering, name):
+    minion = rendering({"rollout": {"ignore": ["declared"]}})
+    minion.fake("file.file_exists", lambda path: path.startswith("/etc/systemd/"))
+    chunks, errors = minion.low(f"kubernetes_controller.{name}")
+    assert (errors, chunks[-1]["state"], chunks[-1]["fun"]) == ([], "k8s_sls", "flushed")
+
+
 def test_packages_for_the_shared_address_are_there_before_anything_is_touched(rendering):
     one = rendering({"endpoint": {"managed": True, "address": "10.8.0.100"}})
     one.fake("cmd.which", return_value=None)
@@ -324,10 +332,10 @@ def test_without_a_master_the_certificates_are_made_once_and_never_for_a_cluster
 
     directory, conf_dir = tmp_path / "pki", tmp_path / "conf"
     one = rendering({"pki": {"directory": str(directory)}, "conf_dir": str(conf_dir)})
-    assert [(ret.result, bool(ret.changes)) for ret in apply()] == [(True, True)] * 2
+    assert [(ret.result, bool(ret.changes)) for ret in apply()] == [(True, True), (True, True), (True, False)]
     assert (directory / "hosts/controller-1/kubernetes_controller_pki/apiserver.key").exists()
     assert (directory / "admin/kubeconfig").exists()
-    assert [(ret.result, ret.changes) for ret in apply()] == [(True, {})] * 2
+    assert [(ret.result, ret.changes) for ret in apply()] == [(True, {})] * 3
     directory.rename(tmp_path / "lost")
     conf_dir.mkdir()
     (conf_dir / "live").symlink_to("generations/1")

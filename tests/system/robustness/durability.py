@@ -8,8 +8,8 @@ import stat
 # Where the product keeps what it needs again. etcd's data are judged by the clients' history instead.
 CONTROLLER = ("etc", "opt/kubernetes", "opt/etcd", "usr/local", "var/backups", "var/lib/kube*")
 MASTER = ("srv/kubernetes_controller", "root/.kube", "var/log/kubernetes_controller")
-# Logs and locks, which are written all the time, and files that are not finished yet.
-VOLATILE = re.compile(r"\.log$|/\.?lock$|/running$|\.new\b|\.link$")
+# Salt's own files, logs and locks, which are written all the time, and files that are not finished yet.
+VOLATILE = re.compile(r"/etc/salt\b|\.log$|[/.]lock$|/running$|\.new\b|\.link$")
 SAMPLE_BYTES = 1 << 20
 
 
