@@ -5,6 +5,7 @@ import json
 import re
 import shlex
 import shutil
+import signal
 import sys
 import time
 from collections import Counter
@@ -208,6 +209,8 @@ class World:
 def bare_world(name, filesystem, upgrades, keep=False):
     """Yield a new lab of three bare controllers. After a failure, its journals are in ``artifacts/NAME``."""
     host.check()
+    for number in (signal.SIGINT, signal.SIGTERM):  # a background job would pass on to the commands that it ignores Ctrl-C
+        signal.signal(number, signal.default_int_handler)
     lab, artifacts = Lab(name), CHECKOUT / "artifacts" / name
     shutil.rmtree(artifacts, ignore_errors=True)
     artifacts.mkdir(parents=True)
