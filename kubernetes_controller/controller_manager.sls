@@ -6,6 +6,7 @@
 {% elif "kube-controller-manager" in cfg.components %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.prepare
 
 kube-controller-manager runs as declared:

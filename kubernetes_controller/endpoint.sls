@@ -19,6 +19,7 @@ The address of the cluster waits until the other controllers know this one:
                      interface=cfg.interface) %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.apiserver
 
 HAProxy and keepalived run as declared:

@@ -6,6 +6,7 @@
 {% elif "etcd" in cfg.components %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.prepare
 
 etcd runs as declared:

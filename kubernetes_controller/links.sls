@@ -6,6 +6,7 @@
 {% else %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.binaries
 {% if "kube-apiserver" in cfg.components %}
   - kubernetes_controller.apiserver

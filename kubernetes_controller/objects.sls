@@ -6,6 +6,7 @@
 {% elif "kube-apiserver" in cfg.components %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.apiserver
 
 {% for name, document in cfg.objects.items() %}

@@ -6,6 +6,7 @@
 {% else %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.binaries
 
 This node passes the preflight:

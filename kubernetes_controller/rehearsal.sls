@@ -6,6 +6,7 @@
 {% else %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.prepare
 
 This node's generations passed their rehearsal:

@@ -6,6 +6,7 @@
 {% elif "kube-scheduler" in cfg.components %}
 
 include:
+  - kubernetes_controller.flush
   - kubernetes_controller.prepare
 
 kube-scheduler runs as declared:

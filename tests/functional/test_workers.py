@@ -162,7 +162,7 @@ def test_a_worker_that_is_served_is_not_led_to_where_nobody_answers(new_minion, 
     chunks, errors = worker.low("kubernetes_controller.worker")
     assert errors == []
     assert [chunk["state"] for chunk in chunks if chunk["state"] != "file"] == (
-        ["test"] if stays else ["service", "cmd", "service"]
+        ["test"] if stays else ["service", "cmd", "service", "cmd"]
     )
     if stays:
         (refusal,) = chunks

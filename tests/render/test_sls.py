@@ -308,11 +308,30 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     assert ("The address of the cluster waits until the other controllers know this one" in high) is not known
 
 
-@pytest.mark.parametrize("name", ["binaries", "prepare", "scheduler", "links", "backups", "endpoint", "handover", "clean"])
+@pytest.mark.parametrize(
+    "name",
+    [
+        "init",
+        "binaries",
+        "preflight",
+        "prepare",
+        "rehearsal",
+        "etcd",
+        "apiserver",
+        "controller_manager",
+        "scheduler",
+        "objects",
+        "links",
+        "backups",
+        "endpoint",
+        "handover",
+        "clean",
+    ],
+)
 def test_changes_are_flushed_last(rendering, name):
     minion = rendering({"rollout": {"ignore": ["declared"]}})
     minion.fake("file.file_exists", lambda path: path.startswith("/etc/systemd/"))
-    chunks, errors = minion.low(f"kubernetes_controller.{name}")
+    chunks, errors = minion.low(f"kubernetes_controller.{name}".removesuffix(".init"))
     assert (errors, chunks[-1]["state"], chunks[-1]["fun"]) == ([], "k8s_sls", "flushed")
 
 
