@@ -75,7 +75,8 @@ def test_single_state_rotates_no_key_during_a_restore(cluster):
 
 def test_silent_node_in_the_stop_leaves_the_others_serving(cluster):
     token = preview(cluster)
-    cluster.run("restore", Interruption("crash", "StopControlPlane", "c3"), source=OWN, token=token)
+    trace = cluster.run("restore", Interruption("crash", "StopControlPlane", "c3"), source=OWN, token=token)
+    assert "previous data: c1, c2. The control plane may be down on c3 until" in trace.text
     assert ([cluster.serving(node) for node in NODES], cluster.etcd.restore) == ([True, True, False], "")
     cluster.machines["c3"].responds = True
     for workflow in ("deploy", "renew", "reboot", "repair", "defragment"):

@@ -152,7 +152,10 @@ class Recovery(NodeStep):
 
     def start(self, run: Run, nodes: Sequence[str], data: str, **order: Any) -> Result:
         started, errors = self.ask(run, nodes, "start", **order)
-        message = f"Serving again, with {data}: {', '.join(started) or 'no controller'}."
+        sentences = [f"Serving again, with {data}: {', '.join(started)}."] if started else []
+        if others := [node for node in self.nodes if node not in started]:
+            sentences.append(f"The control plane may be down on {', '.join(others)} until the restore is finished or abandoned.")
+        message = " ".join(sentences)
         return Result(message, changes=dict.fromkeys(started, self.title), warnings=["\n".join([message, *errors])])
 
 
