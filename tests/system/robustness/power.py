@@ -70,3 +70,4 @@ def run(world, names, cuts_all):
         world.wait_for("a status without problems", lambda: not world.problems(), 90)
         if world.clients:
             world.check()
+            world.check_history()

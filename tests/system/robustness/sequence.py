@@ -159,5 +159,8 @@ def run(world, entries):
     for number, entry in entries:
         world.log(f"{number}: {entry}")
         is_settled = _execute(world, entry, is_settled)
+        if number % 10 == 0:  # each check reads the whole history
+            world.check_history()
     world.recover()
     world.check()
+    world.check_history()

@@ -182,7 +182,7 @@ class World:
             self.clients.history.add(kind, key, call, history.now())
 
     def check(self):
-        """Clients write and watch, each API server reads every key, and the history is linearizable."""
+        """Clients write and watch, and each API server reads every key."""
         clients = self.clients
         writes, events = clients.history.count("write"), clients.watch_events
         self.wait_for("a write", lambda: clients.history.count("write") > writes)
@@ -190,7 +190,9 @@ class World:
         for node in self.lab.nodes:
             self.wait_for(f"reads through {node.name}", lambda node=node: self._read_all(node))
         assert not clients.errors, clients.errors[0]
-        error = clients.history.error(self.checker, self.artifacts / "history.html")
+
+    def check_history(self):
+        error = self.clients.history.error(self.checker, self.artifacts / "history.html")
         assert not error, error
 
     def _read_all(self, node):
