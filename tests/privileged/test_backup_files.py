@@ -1,6 +1,7 @@
 """The files of backups: what is read and refused, whose keys count, and what the timer writes."""
 
 import bz2
+import contextlib
 import gzip
 import hashlib
 import io
@@ -10,6 +11,7 @@ import os
 import random
 import re
 import signal
+import ssl
 import struct
 import subprocess
 import tarfile
@@ -22,12 +24,15 @@ from unittest import mock
 
 import pytest
 import yaml
+from cryptography.hazmat.primitives.asymmetric.ed25519 import Ed25519PrivateKey
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat, PublicFormat
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, drill, keys, part, reading, signing
 from k8s_core.master.step import Run
 from k8s_core.model import backup
 from k8s_core.model.config import schedule
+from k8s_core.model.pki import pem
 from k8s_core.model.request import Request, Workflow
 from k8s_core.node.backup import part as node_part
 from k8s_core.node.backup import records, timer
@@ -295,6 +300,73 @@ def test_forged_keys_are_never_adopted(read, pack, master, new_master, empty_pki
     assert not (tmp_path / "out").exists()
 
 
+def claiming(other, authority):
+    """Return the private key of another CA, in a file that names the public key of this one."""
+    own, claimed = (
+        pair.private.public_key().public_bytes(Encoding.X962, PublicFormat.UncompressedPoint) for pair in (other, authority)
+    )
+    data = other.private.private_bytes(Encoding.DER, PrivateFormat.PKCS8, NoEncryption()).replace(own, claimed)
+    return ssl.DER_cert_to_PEM_cert(data).replace("CERTIFICATE", "PRIVATE KEY")
+
+
+@pytest.mark.parametrize(
+    "case", ["own key", "other key", "no certificate", "certificate as key", "key as certificate", "claimed key"]
+)
+def test_unknown_signer_is_vouched_for_only_by_the_private_key_of_the_ca(read, pack, new_master, authorities, case):
+    """Every controller has the CA's certificate."""
+    ca, other = authorities["kubernetes"], authorities["etcd"]
+    certificate, key = {
+        "own key": (ca.crt + other.crt, ca.key),
+        "other key": (ca.crt, other.key),
+        "no certificate": ("", ca.key),
+        "certificate as key": (ca.crt, ca.crt),
+        "key as certificate": (other.key + ca.crt, other.key),
+        "claimed key": (ca.crt, claiming(other, ca)),
+    }[case]
+    pki = {"authorities/kubernetes-ca.crt": certificate.encode(), "authorities/kubernetes-ca.key": key.encode()}
+    message = refusal(read, pack(new_master("unknown", pki).members))
+    assert (pem.fingerprint(ca.crt) in message) is (case == "own key")
+
+
+def test_signer_of_an_identity_file_stays_valid(tmp_path):
+    """Operators keep the fingerprint for years. The key is that of RFC 8032, 7.1, test 1."""
+    key = Ed25519PrivateKey.from_private_bytes(bytes.fromhex("9d61b19deffd5a60ba844af492ec2cc44449c5697b326919703bac031cae7f60"))
+    (tmp_path / signing.KEY).write_bytes(key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()))
+    assert signing.trusted(str(tmp_path), "", "") == {"sha256-21fe31dfa154a261626bf854046fd2271b7bed4b"}
+
+
+def test_signing_key_in_the_working_directory_is_not_trusted(tmp_path, monkeypatch):
+    signing.ensure_key(str(tmp_path))
+    monkeypatch.chdir(tmp_path)
+    assert signing.trusted("", "", "") == set()
+
+
+def test_damaged_signing_key_is_not_replaced(tmp_path):
+    (tmp_path / signing.KEY).write_text("secret")
+    assert signing.KEY in refusal(signing.ensure_key, str(tmp_path))
+    assert (tmp_path / signing.KEY).read_text() == "secret"
+
+
+@pytest.mark.parametrize("quorum", [True, False])
+def test_facts_of_the_snapshot_stay_beside_signed_ones(read, pack, master, quorum):
+    facts = {"made": "2026-12-27", "cluster": "aa", "quorum": quorum}
+    contents = read(pack({**master.members, "facts.json": json.dumps(facts).encode()}), signers=[master.signer])
+    assert contents.facts.items() >= facts.items()
+    assert (contents.facts["sealed"] in contents.taken, "QUORUM" in contents.taken) == (True, not quorum)
+
+
+@pytest.mark.parametrize("location", ["destination", "controller-1"])
+def test_fetched_backup_is_checked_against_own_signer(pack, master, identity, tmp_path, monkeypatch, location):
+    (tmp_path / "fetched").write_bytes(pack(master.members))
+    monkeypatch.setattr(catalog, "_fetched", lambda run, copy: contextlib.nullcontext(str(tmp_path / "fetched")))
+    config = {**master.config, "backups": {**master.config["backups"], "sets": str(tmp_path / "sets")}}
+    copy = {"location": location, "path": "/backups/kubernetes-20261217T020000Z.tar.age"}
+    assert "identity=FILE" in refusal(catalog.open_backup, Run(Request(Workflow.RESTORE), config, None, None), copy)
+    contents = catalog.open_backup(Run(Request(Workflow.RESTORE, identity=identity.path), config, None, None), copy)
+    assert (contents.pki, contents.distrust) == (master.part.pki, "")
+    assert contents.label == (copy["path"] if location == "destination" else f"controller-1:{copy['path']}")
+
+
 def test_unsigned_set_counts_only_from_the_operator(read, identity, tmp_path):
     for name in ("set.tar", "set.tar.age"):
         (tmp_path / name).write_bytes(OLD_SET)
@@ -353,8 +425,10 @@ def test_name_means_this_clusters_backup(resolve, identity, tmp_path):
 
 
 def test_snapshot_gives_no_keys(read, empty_pki):
-    for contents in (None, read(SNAPSHOT)):
-        with pytest.raises(FormulaError, match="k8s_rollout.deploy"):
+    snapshot = read(SNAPSHOT)
+    assert (snapshot.pki, snapshot.pillar) == ({}, b"")
+    for contents, source in ((None, ""), (snapshot, snapshot.label)):
+        with pytest.raises(FormulaError, match=f"{source}.*k8s_rollout.deploy"):
             keys.require_either(contents, empty_pki)
     assert not os.listdir(empty_pki["directory"])
 

@@ -251,7 +251,7 @@ def _unknown_signer(contents: Contents, signer: str) -> str:
     texts = contents.texts
     certificate, key = (texts.get(f"authorities/kubernetes-ca.{suffix}", "") for suffix in ("crt", "key"))
     proof = ""
-    if (keys := pem.public_keys(certificate)) and keys[:1] == pem.public_keys(key)[:1]:
+    if pem.is_pair(certificate, key):
         proof = (
             f" If you have no record of it: the file has the private key of the CA {pem.fingerprint(certificate)}, which the "
             'formula gives to no controller. Compare that with a kubeconfig from before (docs/restore.md, "Check the signer").'

@@ -8,6 +8,7 @@ from typing import Any
 from cryptography import x509
 from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.asymmetric.types import PublicKeyTypes
 from cryptography.x509.oid import ExtendedKeyUsageOID
 
@@ -210,6 +211,20 @@ def key_problem(text: str) -> str | None:
     except UNREADABLE as exc:
         return f"not a usable private key ({type(exc).__name__})"
     return None
+
+
+def is_pair(certificate: str, key: str) -> bool:
+    """Tell whether ``key`` is the private key of the first certificate. Both PEM texts may be forged."""
+    if key_problem(key) or not (chain := _if_any(certificate)):
+        return False
+    private = serialization.load_pem_private_key(key.encode(), password=None)
+    if isinstance(private, ec.EllipticCurvePrivateKey):  # cryptography 42 believes the public key that the file claims
+        try:
+            private = ec.derive_private_key(private.private_numbers().private_value, private.curve)
+        except ValueError as exc:
+            log_ignored(exc)
+            return False
+    return public_bytes(private.public_key()) == public_bytes(chain[0].public_key())
 
 
 def public_keys(text: str) -> list[str]:
