@@ -27,16 +27,38 @@ areas:
       model/backup.py: [expired, copies, usable, is_foreign, is_ours, _owner]
       system/backups.py: [scan, prune]
       node/generation/store.py: [prune]
-    tests: [tests/unit/test_backup_rules.py, tests/privileged/test_generation.py]
+      node/component/binaries.py: [stale]
+    tests:
+      - tests/unit/test_backup_rules.py
+      - tests/privileged/test_backup_files.py
+      - tests/privileged/test_generation.py
+      - tests/functional/test_states.py
+      - -k test_backup_rules or and_prunes or preparing or generations_are_pruned or oldest_releases or killed_fetch
   signatures:
     code:
       master/backup/signing.py: [own_signer, ensure_key, sign, signer, trusted, _load, _fingerprint]
       master/backup/reading.py: [_read_part, _unknown_signer]
+      model/pki/pem.py: [is_pair]
       master/backup/keys.py: [require, require_either]
       master/backup/catalog.py: [open_backup]
-    tests: [tests/privileged/test_backup_files.py]
+    tests:
+      - tests/privileged/test_backup_files.py
+      - -k sign or forged or unpack or gives_no_keys
   rotation:
     code:
       master/pki/rotation.py: [plan, differences, advance, signing, exchanged, unexchanged, exchange, chain, _refuse]
-      master/workflows/rotate.py: [steps, rewind]
-    tests: [tests/unit/test_rotation.py, tests/unit/test_rewind.py]
+      master/workflows/rotate.py: [rewind]
+    tests:
+      - tests/unit/test_rotation.py
+      - tests/unit/test_rewind.py
+      # The others take seconds for each mutant.
+      - >-
+        -k test_a_plan or each_step or left_out or one_that_is_ahead or cannot_be_rotated or expired_ca or cannot_be_made_is or
+        first_rollout or lost_in_the_middle or nobody_trusts and etcd or slowest_controller and front-proxy or
+        killed_anywhere
+  rotation-steps:
+    code:
+      master/workflows/rotate.py: [steps]
+    tests:
+      - tests/unit/test_workflows.py
+      - -k rotate_ca and not overlap

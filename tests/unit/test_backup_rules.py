@@ -8,6 +8,7 @@ from hypothesis import strategies as st
 
 from k8s_core.model import backup
 from k8s_core.model.backup import Member
+from k8s_core.system import backups
 
 KNOWN = {"kube_system": "aa", "etcd_cluster": "e1"}
 GOOD = {"cluster": "aa", "etcd_cluster": "e1", "quorum": True, "complete": True, "size": 9}
@@ -76,6 +77,7 @@ def expired(kinds, keep, newest=-1):
     [
         (["good", "good", "good", "good"], [0, 1]),
         (["proven", "proven", "good", "good", "good"], [0, 2]),
+        (["proven", "good", "good", "good"], [1]),
         (["good", "good", "good", "no quorum"], []),
         (["no quorum", "good", "no quorum", "no quorum", "good"], [0]),
         (["interrupted", "good", "interrupted", "good"], [0]),
@@ -110,3 +112,26 @@ def test_usable_backups_are_this_clusters_and_current():
     notes = {f"{name(position)}.json": json.dumps(KINDS[kind]) for position, kind in enumerate(kinds)}
     usable = backup.usable(backup.copies("master", "/", sizes, notes), "aa", now=backup.epoch(name(4)))
     assert [copy["name"] for copy in usable] == [*map(name, range(3))]
+
+
+@pytest.mark.parametrize(
+    ("note", "ahead_s", "usable"),
+    [(None, 0, True), ("{", 0, False), (json.dumps(GOOD), 60, True), (json.dumps(GOOD), 61, False)],
+    ids=["no note", "damaged note", "clocks differ", "future"],
+)
+def test_usable_backup(note, ahead_s, usable):
+    notes = {f"{name(0)}.json": note} if note else {}
+    copies = backup.copies("master", "/", {f"{name(0)}.tar.age": 9, **dict.fromkeys(notes, 1)}, notes)
+    assert backup.usable(copies, "aa", now=backup.epoch(name(0)) - ahead_s) == copies * usable
+
+
+def test_directory_is_listed_without_other_files(tmp_path):
+    own = {".tar.age": "encrypted", ".json": json.dumps({**GOOD, "release": "1.37.2"}), ".proven": "2020-02-02T00:00:00Z\n"}
+    for suffix, text in {**own, ".txt": "", ".copy.json": ""}.items():
+        (tmp_path / f"{name(0)}{suffix}").write_text(text)
+    listing = backups.scan(str(tmp_path))
+    assert {*listing["sizes"]} == {name(0) + suffix for suffix in own}
+    assert {*listing["notes"]} == {f"{name(0)}.json", f"{name(0)}.proven"}
+    (copy,) = backup.copies("master", str(tmp_path), **listing)
+    assert (copy["location"], copy["size"], copy["release"], copy["proven"]) == ("master", 9, "1.37.2", "2020-02-02T00:00:00Z")
+    assert backups.scan(str(tmp_path / "missing")) == {"sizes": {}, "notes": {}}

@@ -129,13 +129,17 @@ def test_a_member_whose_ipv6_address_is_written_in_another_way_is_where_etcd_lis
         ("9999", member(2, started=False), ": move them away, and it joins."),
         ("9999", member(2, started=False, learner=True), ": move them away, and it joins."),
         ("9999", member(2), "bring them back, or replace the member"),
+        ("9999", {**member(2), "peer_urls": ["https://etcd-2:2380"]}, "bring them back, or replace the member"),
     ],
-    ids=["its own", "not known", "it has joined just now", "another's", "another's, as a learner", "it had other data"],
-)
+    ids=[
+        "its own", "not known", "it has joined just now", "another's", "another's, as a learner", "it had other data",
+        "listed by name",
+    ],
+)  # fmt: skip
 def test_data_of_another_member_are_not_started_with(core, data, listed, words):
     me = {
-        "id": "controller-2", "data_dir": "/var/lib/etcd", "peers": ["https://10.8.0.102:2380"], "address": "10.8.0.102",
-        "controllers": CONTROLLERS, "known": {},
+        "id": "controller-2", "data_dir": "/var/lib/etcd", "peers": ["https://10.8.0.102:2380", "https://etcd-2:2380"],
+        "address": "10.8.0.102", "controllers": CONTROLLERS, "known": {},
     }  # fmt: skip
     said = core["node.etcd.membership.of_another"](me, data, [member(1), listed, member(3)])
     assert (said is None) is (words is None)
@@ -322,7 +326,7 @@ def test_where_members_answer_one_that_never_started_joins_them(start, mark):
 )
 def test_where_members_answer_others_change_first(start, found, more, before, mark):
     plan = start(found, mark, **more)
-    assert plan.refusal is None
+    assert (plan.refusal, plan.state) == (None, "existing")
     assert [f"{one.how} {one.minion}" for one in plan.before] == before
 
 

@@ -17,6 +17,7 @@ SHARED = {"managed": True, "address": "10.8.0.100"}
 EXTERNAL = {"managed": False, "servers": ["https://10.8.0.9:2379"]}
 REMOVE = {"how": "remove", "minion": "controller-2", "said": "member 2222 of controller-2 has to leave"}
 RELEASE = {"how": "release", "minion": "controller-3", "said": "member 3333 of controller-3 has to leave"}
+VOTE = {"how": "vote", "minion": "controller-1", "said": "learner 1111 of controller-1 has to be promoted"}
 
 
 @pytest.fixture
@@ -102,9 +103,15 @@ def test_api_servers_go_last_in_a_downgrade(planned, release, no_api, last):
         ({"no_etcd": NODES[1:], "unreachable": NODES[2:]}, True),
         ({"no_etcd": NODES, "etcd": EXTERNAL}, True),
         ({"no_etcd": NODES, "fields": {"live": {}}}, True),
+        ({"no_etcd": NODES[:1], "controllers": {"controller-3": None}}, False),
+        ({"no_etcd": NODES[1:], "blank": NODES[1:], "state": STATE}, False),
+        ({"no_etcd": NODES[1:], "blank": NODES[1:]}, True),
     ],
-    ids=["two stopped", "all stopped", "one stopped", "one stopped, one unknown", "external", "not adopted yet"],
-)
+    ids=[
+        "two stopped", "all stopped", "one stopped", "one stopped, one unknown", "external", "not adopted yet",
+        "one of two stopped", "two lost", "two new",
+    ],
+)  # fmt: skip
 def test_nothing_serves_without_quorum(planned, cluster, serving):
     rollout = planned(**cluster)
     assert (rollout.serving, rollout.installed) == (serving, True)
@@ -131,6 +138,10 @@ def test_full_etcd_changes_without_the_restart_lock(state_runs, full):
     assert ignored == {(True, "skew", *["turn"] * full), (False, "skew")}
 
 
+def test_full_external_etcd_keeps_the_restart_lock(planned):
+    assert not planned(members={"controller-2": {"full": True}}, etcd=EXTERNAL).etcd_full
+
+
 def test_all_rehearse_first_and_then_one_changes_at_a_time(state_runs):
     rehearsal, *changes, health = state_runs()
     assert (rehearsal.sls, rehearsal.nodes, health.sls, health.nodes) == (["rehearsal"], NODES, ["health"], NODES)
@@ -141,12 +152,27 @@ def test_component_that_is_not_due_gets_no_state_run(state_runs):
     names = {name for step in state_runs(fields={"due": ["kube-scheduler"]}) for name in step.sls}
     assert "scheduler" in names
     assert "etcd" not in names
+    assert not plan.needs({"due": ["kube-scheduler"]}, ["kubernetes_controller.etcd"])
 
 
 def test_converged_cluster_gets_no_state_run(state_runs):
     converged = {"state": STATE, "fields": {"due": [], "converged": True}}
     assert state_runs(**converged) == []
     assert state_runs(**converged, controllers={"controller-3": None}) != []
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        {"controllers": {"controller-4": "10.8.0.104"}},
+        {"changes": [REMOVE]},
+        {"controllers": {"controller-3": None}, "unreachable": NODES[2:]},
+        {"controllers": {"controller-3": None}, "reinstalled": NODES[2:], "etcd": EXTERNAL},
+    ],
+    ids=["newcomer", "member leaves", "silent former controller", "vacated address"],
+)
+def test_no_node_is_converged_while_machines_come_or_go(planned, change):
+    assert planned(state=STATE, fields={"due": [], "converged": True}, **change).converged == []
 
 
 def test_new_cluster_is_set_up_at_once(planned, state_runs):
@@ -164,6 +190,38 @@ def test_scheduled_run_in_manual_mode_only_renews(planned, declared_mode, schedu
     assert (rollout.mode, bool(rollout.membership.leaving)) == (mode, mode == "automatic")
 
 
+def test_only_the_operator_removes_members_in_manual_mode(surveyed):
+    cluster = surveyed(rollout={"mode": "manual"}, state=STATE, controllers={"controller-3": None}, changes=[REMOVE, RELEASE])
+    manual, scheduled = plan.rollout(*cluster).membership, plan.rollout(*cluster, scheduled=True).membership
+    assert (manual.remove_first, manual.remove_last) == (True, True)
+    assert (scheduled.remove_first, scheduled.remove_last, scheduled.vacated, scheduled.refusal) == (False, False, [], "")
+
+
+@pytest.mark.parametrize(
+    ("live", "unsaid", "changes"),
+    [
+        ({"kube-apiserver": "1.37.2", "etcd": "3.7.3"}, [], False),
+        ({"kube-apiserver": "1.36.4", "etcd": "3.7.3"}, [], True),
+        ({"kube-apiserver": "1.37.2", "etcd": "3.6.5"}, ["release"], True),
+        ({"kube-apiserver": "1.36.4", "etcd": "3.6.5"}, ["release", "etcd:release"], False),
+        ({}, [], False),
+    ],
+    ids=["as declared", "upgrade", "upgrade of etcd", "none declared", "new cluster"],
+)
+def test_change_of_release(surveyed, live, unsaid, changes):
+    config, status = surveyed(fields={"live": live}, etcd={"release": "3.7.3"})
+    assert plan.changes_release({**config, "unsaid": unsaid}, status) is changes
+
+
+@pytest.mark.parametrize(
+    ("cluster", "healthy"),
+    [({}, True), ({"no_etcd": NODES[:1]}, False), ({"fields": {"health": {"serving": False}}}, False)],
+    ids=["serving", "stopped", "not ready"],
+)
+def test_health_before_a_rollout(surveyed, cluster, healthy):
+    assert plan.is_healthy(surveyed(**cluster)[1]) is healthy
+
+
 # -- the controllers change -------------------------------------------------------------------------------------------
 
 
@@ -179,6 +237,33 @@ def test_blank_machine_goes_first_and_its_member_is_replaced(planned, minions):
     assert (membership.replace, membership.remove_first, membership.notes) == (lost, True, [REMOVE["said"]])
     assert membership.keeper != "controller-2"
     assert minions.jobs[-1].keywords["lost"] == lost
+
+
+@pytest.mark.parametrize(
+    "cluster",
+    [
+        {"state": STATE, "no_data": NODES[:1]},
+        {"state": STATE, "fields": {"live": {"kube-apiserver": "1.37.2"}}},
+        {"blank": NODES[:1]},
+    ],
+    ids=["missing mount", "data without a generation", "members unknown"],
+)
+def test_member_is_not_replaced_on_suspicion(planned, cluster):
+    assert planned(no_etcd=NODES[:1], **cluster).membership.replace == []
+
+
+def test_no_member_changes_without_quorum(planned):
+    assert planned(state=STATE, no_etcd=NODES[1:], changes=[REMOVE]).membership == plan.Membership(keeper="controller-1")
+
+
+@pytest.mark.parametrize(("change", "keeper"), [(VOTE, "controller-2"), (RELEASE, "controller-1")])
+def test_unaffected_controller_finishes_a_change_of_members(planned, change, keeper):
+    membership = planned(state=STATE, changes=[change]).membership
+    assert (membership.keeper, membership.remove_last) == (keeper, True)
+
+
+def test_external_etcd_has_no_member_to_keep(planned):
+    assert planned(state=STATE, etcd=EXTERNAL, rollout={"replace": NODES[:1]}).membership.notes == []
 
 
 def test_member_declared_as_lost_is_replaced(planned):

@@ -3,7 +3,7 @@
 import pytest
 
 ALL = {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3, 4, 5)}
-SILENT, REFUSES = "is silent", "refuses"
+SILENT, REFUSES, MUTE = "is silent", "refuses", "does not answer"
 
 
 def controllers(*numbers, **moved):
@@ -30,7 +30,7 @@ def heard(*members):
                 "started": started,
             }
         )
-        if state in (SILENT, REFUSES, "added"):
+        if state in (SILENT, REFUSES, MUTE, "added"):
             asked[url] = {"state": REFUSES if state == "added" else state, "said": "timed out"}
         else:
             asked[url] = {
@@ -81,12 +81,16 @@ WELL = [(1, "well"), (2, "leads"), (3, "well")]
             ["another"],
             ["remove another 3333", "add another"],
         ),
+        (controllers(2, 3), [(1, SILENT), *WELL[1:]], (), ["remove controller-1 1111"]),
+        (controllers(1, 2, 3), [(9, "well"), *WELL], (), []),
+        (controllers(1), [*WELL[:2], (3, MUTE)], (), ["release controller-3 3333", "release controller-2 2222"]),
     ],
     ids=[
         "as declared", "one becomes three", "one was added half", "a learner was left", "one restarts", "one has lost its data",
         "one that answers has lost nothing", "a dead one is exchanged", "one that lives is exchanged", "three become one",
         "five become three, one of them dead", "one moves", "one has moved, and is away", "a lost one comes at another address",
-        "another minion id", "another minion id on an empty machine",
+        "another minion id", "another minion id on an empty machine", "the first one is dead", "a stranger is listed first",
+        "a slow one leaves before the leader",
     ],
 )  # fmt: skip
 def test_the_way_from_the_members_to_the_controllers(core, declared, found, lost, expected):
@@ -97,6 +101,26 @@ def test_the_way_from_the_members_to_the_controllers(core, declared, found, lost
 def test_a_member_that_the_cluster_never_had_as_a_controller_is_left_alone(core):
     assert core["model.etcd.transition.changes"](controllers(1, 2), heard(*WELL), known(1, 2)) == []
     assert core["model.etcd.transition.changes"](controllers(1, 2), heard(*WELL), {"controller-3": ["3333"]})[0].how == "release"
+
+
+def test_member_does_not_move_from_an_address_that_the_cluster_never_had(core):
+    declared = controllers(1, 2, 3, c3="10.8.0.113")
+    assert core["model.etcd.transition.changes"](declared, heard(*WELL), {"controller-3": ["3333"]}) == []
+
+
+def test_member_is_recognized_by_its_id_at_any_url(core):
+    survey = heard((1, "well"))
+    (response,) = survey["asked"].values()
+    assert core["model.etcd.transition.heard_of"](survey["members"][0], {"https://127.0.0.1:2379": response}) == response
+
+
+def test_hindrance_names_each_unhealthy_voter(core):
+    survey = heard((1, "leads"), (2, SILENT), (3, "ill"), (4, SILENT))
+    del survey["asked"]["https://10.8.0.104:2379"]
+    survey["members"][3]["name"] = ""
+    change = core["model.etcd.transition.changes"](controllers(1, 2, 3), survey, known(4))[0]
+    reason = core["model.etcd.transition.hindrance"](change, survey)
+    assert "(controller-2: timed out; controller-3: answers; 4444: no answer)" in reason
 
 
 def test_the_operator_reads_what_happens_and_why(core):
@@ -121,11 +145,12 @@ def test_the_operator_reads_what_happens_and_why(core):
         (controllers(1, 2, 3, c3="10.8.0.113"), [*WELL[:2], (3, SILENT)], (), None),
         (controllers(1, 2, 3, c3="10.8.0.113"), [(1, "leads"), (2, SILENT), (3, "well")], (), "not all other voting members"),
         (controllers(1, 2, 3, 4), [*WELL, (4, "learner")], (), None),
+        (controllers(1), [(1, "leads"), (2, SILENT)], (), "1 of 2 voting members are healthy, 2 are needed"),
     ],
     ids=[
         "add to one", "remove one that lives", "remove a dead one", "add beside a dead one", "add beside an ill one",
         "remove one that lives beside a dead one", "no quorum", "move one that is away", "move one beside a dead one",
-        "a learner beside well ones",
+        "a learner beside well ones", "one of two is dead",
     ],
 )  # fmt: skip
 def test_a_change_waits_while_it_could_cost_the_quorum(core, declared, found, lost, words):
