@@ -23,6 +23,7 @@ from pathlib import Path
 from types import SimpleNamespace
 from unittest import mock
 
+import jinja2
 import pytest
 import salt._logging
 import salt.config
@@ -96,6 +97,28 @@ def tmp_path_factory(tmp_path_factory, pytestconfig):
         base.parent.chmod(0o711)
     tmp_path_factory.mktemp = mktemp
     return tmp_path_factory
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _no_flushes():
+    """No test here cuts the power, and each flush of this process would wait for the disk."""
+    with mock.patch("os.fsync", lambda handle: None), mock.patch("k8s_core.master.engine.flush", lambda config: None):
+        yield
+
+
+@pytest.fixture(scope="session", autouse=True)
+def _compiled_templates():
+    """Salt compiles an SLS and its imports anew for each rendering, which takes longer than the rendering itself."""
+    compile_template, templates = jinja2.Environment.compile, {}
+
+    def compile_once(environment, source, *arguments, **keywords):
+        key = (source, repr((arguments, keywords)), environment.lexer, environment.autoescape, *environment.extensions)
+        if key not in templates:
+            templates[key] = compile_template(environment, source, *arguments, **keywords)
+        return templates[key]
+
+    with mock.patch.object(jinja2.Environment, "compile", compile_once):
+        yield
 
 
 # -- Salt -------------------------------------------------------------------------------------------------------------

@@ -69,7 +69,11 @@ def address(node):
 @contextlib.contextmanager
 def _fast():
     """Without flushes, and without a debug message for each file that does not exist yet."""
-    with mock.patch("os.fsync", lambda descriptor: None), mock.patch.object(errors.log, "disabled", True):
+    with (
+        mock.patch("os.fsync", lambda descriptor: None),
+        mock.patch.object(engine, "flush", lambda config: None),
+        mock.patch.object(errors.log, "disabled", True),
+    ):
         yield
 
 
