@@ -130,7 +130,9 @@ def journal(name: str, since: float | None = None, pattern: str = "") -> list[st
     if since:
         command.append(f"--since=@{int(time.time() - time.monotonic() + since)}")
     answer = run.program([*command, f"--grep={pattern}"] if pattern else command)
-    if pattern and (answer.returncode != 1 or answer.stderr.strip()):  # 1 alone: no line matches
+    # A power cut leaves damaged files, which journalctl skips with a warning until they are rotated away.
+    errors = [line for line in answer.stderr.splitlines() if line.strip() and not line.endswith(", ignoring file.")]
+    if pattern and (answer.returncode != 1 or errors):  # 1 alone: no line matches
         run.output(answer)
     return [line for line in reversed(answer.stdout.splitlines()) if line[:1].strip()]  # help texts are indented
 
