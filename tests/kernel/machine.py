@@ -114,7 +114,8 @@ class Machine:
             ARTIFACTS.mkdir(parents=True, exist_ok=True)
             run([
                 "qemu-system-x86_64", "-nodefaults", "-display", "none", "-daemonize", "-pidfile", self.pid_file,
-                "-machine", "q35", "-accel", "tcg,thread=multi", "-cpu", "max,la57=off", "-smp", "2", "-m", "4096",
+                # With ERMS the guest copies and clears memory a byte at a time. A second CPU mostly spins on a busy host.
+                "-machine", "q35", "-accel", "tcg", "-cpu", "max,la57=off,erms=off", "-smp", "1", "-m", "4096",
                 "-kernel", DIRECTORY / "vmlinuz", "-initrd", DIRECTORY / "initrd.img",
                 # On a busy host the kernel would give up the TSC for a clock that is much slower to emulate.
                 "-append", "root=/dev/vda ro console=ttyS0 net.ifnames=0 tsc=reliable no_timer_check",
@@ -166,11 +167,12 @@ class Machine:
         return self._request("guest-exec", arguments)["pid"]
 
     def wait(self, pid: int, timeout_s: float) -> subprocess.CompletedProcess:
-        deadline = time.monotonic() + timeout_s
+        deadline, interval_s = time.monotonic() + timeout_s, 0.2
         while not (status := self._request("guest-exec-status", {"pid": pid}))["exited"]:
             if time.monotonic() > deadline:
                 raise LabError(f"Process {pid} of the machine still runs after {timeout_s} s.")
-            time.sleep(0.3)
+            time.sleep(interval_s)
+            interval_s = min(interval_s * 1.5, 5)  # the guest logs each request, which is costly under emulation
         stdout, stderr = (base64.b64decode(status.get(key, "")).decode(errors="replace") for key in ("out-data", "err-data"))
         returncode = status["exitcode"] if "exitcode" in status else -status["signal"]
         return subprocess.CompletedProcess(pid, returncode, stdout.removesuffix("\n"), stderr)

@@ -66,6 +66,7 @@ def assert_back_without_salt(controller, secret):
 def assert_healthy(machine):
     status = json.loads(machine.run("salt-call --local --out=json k8s_health.status").stdout)["local"]
     assert set(HOMES) <= set(status)
+    assert {name: row for name, row in status.items() if not row.startswith("ok")} == {}
 
 
 def test_machine_boots_with_usual_services(machine):
@@ -129,7 +130,7 @@ def test_flag_change_is_rehearsed_within_limits(controller, machine):
 
 def test_rehearsal_hits_memory_limit(controller, machine):
     days = running_flag(machine, "kube-apiserver", "audit-log-maxage")
-    pids = {unit: main_pid(machine, unit) for unit in ("etcd", "kube-apiserver")}
+    pids = {unit: main_pid(machine, unit) for unit in HOMES}
     before = generations(machine)
     kills = "journalctl --dmesg | grep -c 'CONSTRAINT_MEMCG.*oom_memcg=/kubernetes_rehearsal.slice' || true"
     earlier_kills = int(machine.run(kills).stdout)
@@ -148,8 +149,9 @@ def test_rehearsal_hits_memory_limit(controller, machine):
 
 
 def test_reboot(controller, machine):
-    secret, before = create_secret(controller), generations(machine)
+    secret, before, boot_id = create_secret(controller), generations(machine), machine.boot_id()
     machine.reboot()
+    assert machine.boot_id() != boot_id
     assert_back_without_salt(controller, secret)
     assert generations(machine) == before
     assert_healthy(machine)
