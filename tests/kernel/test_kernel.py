@@ -8,6 +8,8 @@ import uuid
 import pytest
 from machine import ADDRESS
 
+pytestmark = pytest.mark.system
+
 HOMES = {
     "etcd": "/var/lib/kubernetes-etcd",
     "kube-apiserver": "/var/lib/kubernetes",
