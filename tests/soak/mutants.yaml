@@ -55,7 +55,7 @@ areas:
       - >-
         -k test_a_plan or each_step or left_out or one_that_is_ahead or cannot_be_rotated or expired_ca or cannot_be_made_is or
         first_rollout or lost_in_the_middle or nobody_trusts and etcd or slowest_controller and front-proxy or
-        killed_anywhere
+        killed_anywhere or pair_that_is_lost_is or half_a_next or stolen_pair
   rotation-steps:
     code:
       master/workflows/rotate.py: [steps]

@@ -300,7 +300,31 @@ def test_a_plan_goes_on_with_the_rollout_of_the_step_at_which_it_stands(master, 
     for step in STEPS[: STEPS.index(stands) + 1]:
         master.advance(["kubernetes"], step)
     plan = master.plan("kubernetes", until=until)
-    assert (plan["steps"], plan["begins"]) == (steps, False)
+    assert (plan["steps"], plan["begins"], plan["waited"]) == (steps, False, stands == "drop")
+    assert rotation.signing(str(master.root)) == ({} if stands == "trust" else {"kubernetes": stands})
+
+
+def test_a_plan_remembers_the_wait_and_follows_a_rewind(master):
+    for step in STEPS[:2]:
+        master.advance(["signer"], step)
+    master.wait(["signer"])
+    assert master.plan("signer")["waited"] is True
+    assert master.plan("signer", rewound={"signer": "trust"})["steps"] == list(STEPS)
+    assert master.plan("signer", rewound={"etcd": "trust"})["steps"] == list(STEPS[1:])
+
+
+def test_a_plan_without_overlap_has_one_step(master):
+    expected = {"names": ["signer"], "steps": ["drop", "end"], "fault": ""}
+    assert master.plan("signer", overlap=False) == {**expected, "begins": True}
+    master.exchange(["signer"])
+    assert master.plan("signer", overlap=False) == {**expected, "begins": False}
+    assert rotation.signing(str(master.root)) == {}
+
+
+def test_a_plan_names_a_damaged_mark_of_another_rotation(master):
+    (master.root / "authorities/etcd-ca.rotation").write_text("step: none")
+    plan = master.plan("signer")
+    assert ("etcd-ca.rotation" in plan["fault"], plan["steps"], plan["begins"]) == (True, [], False)
 
 
 @pytest.mark.parametrize(
@@ -358,13 +382,17 @@ def test_what_is_lost_in_the_middle_is_an_error(master, step, lost, says):
 
 
 @pytest.mark.parametrize("name", ["signer", "kubernetes"])
-def test_an_expired_ca_is_rotated_without_its_word_for_the_next(master, new_authority, name):
+def test_an_expired_ca_is_rotated_without_its_word_for_the_next(master, new_authority, kill, name):
     old = new_authority("old", days=(-20, -10))
     for kind in ("crt", "key"):
         (master.root / f"authorities/{name}-ca.{kind}").write_text(getattr(old, kind))
     master.advance([name], "trust")
     assert not (master.root / f"authorities/{name}-ca.cross.crt").exists()
-    master.advance([name], "sign")
+    kill(2)  # after the mark is written
+    with pytest.raises(Killed):
+        master.advance([name], "sign")
+    assert master.chain(name) is None
+    master.settle(name)
     for step in ("sign", "drop", "end"):
         master.advance([name], step)
         master.make()
@@ -385,11 +413,21 @@ def test_a_ca_keeps_its_name_whatever_the_pillar_says_so_that_the_former_one_can
     assert "CN=kubernetes-ca" in core["model.pki.pem.describe"](master.text("authorities/kubernetes-ca.crt"))
 
 
-def test_what_cannot_be_made_is_told_before_a_rotation_begins(master):
-    (master.root / "authorities/signer-ca.key").write_text("no key")
-    with pytest.raises(CommandExecutionError, match="signer-ca.key: not a usable private key"):
+@pytest.mark.parametrize(("file", "error"), [("signer-ca.key", "not a usable private key"), ("signer-ca.crt", "")])
+def test_what_cannot_be_made_is_told_before_a_rotation_begins(master, file, error):
+    (master.root / "authorities" / file).write_text("damaged")
+    with pytest.raises(CommandExecutionError, match=f"{file}: {error}"):
         master.advance(["signer"], "trust")
     assert not (master.root / "authorities/signer-ca.rotation").exists()
+
+
+@pytest.mark.parametrize("file", ["signer-ca.next.key", "signer-ca.next.crt"])
+def test_half_a_next_pair_never_signs(master, file):
+    master.advance(["signer"], "trust")
+    (master.root / "authorities" / file).unlink()
+    with pytest.raises(CommandExecutionError, match=file):
+        master.advance(["signer"], "sign")
+    assert rotation.marks(str(master.root))["signer"]["step"] == "trust"
 
 
 def test_a_next_pair_that_is_lost_before_it_signs_is_made_once_more(master):
@@ -466,6 +504,16 @@ def test_a_pair_that_is_lost_is_exchanged_without_overlap(master, name, lost):
     master.exchange([name])
     master.make()
     assert_exchanged(master, name, old)
+
+
+def test_a_stolen_pair_of_an_unfinished_exchange_is_replaced_once_more(master):
+    file = "authorities/signer-ca.key"
+    first = master.text(file)
+    master.exchange(["signer"], stolen=["signer"])
+    second = master.text(file)
+    assert kept(master, file) == [first]
+    assert master.exchange(["signer"], stolen=["signer"]) == {"signer": {"old": "drop", "new": "drop"}}
+    assert master.text(file) not in (first, second)
 
 
 def test_an_exchange_without_overlap_that_is_killed_anywhere_goes_on(master, kill, monkeypatch):

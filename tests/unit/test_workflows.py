@@ -12,7 +12,9 @@ from simulation import Cluster, Interruption, Machine, address
 
 from k8s_core.master.steps import backup
 from k8s_core.master.steps.nodes import Apply
-from k8s_core.model.request import Reboot, Worker
+from k8s_core.master.steps.workers import WaitForWorkers
+from k8s_core.master.workflows import rotate
+from k8s_core.model.request import Reboot, Request, Worker, Workflow
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system.pki import kubeconfig
 
@@ -134,6 +136,19 @@ def test_failed_backup_only_warns(name, tmp_path, authorities):
     trace = cluster.run(workflow, **case.get("arguments", {}))
     assert (trace.outcome, [describe(step, cluster.config) for step in trace.steps]) == (Outcome.OK, flat(case["steps"]))
     assert len([warning for result in trace.results for warning in result.warnings if "disk full" in warning]) == 1
+
+
+@pytest.mark.parametrize(("stages", "names_workers"), [(["sign"], True), (["sign", "drop", "end"], False)])
+def test_rotate_ca_names_workers_again_if_it_stops_at_sign(resolve, stages, names_workers):
+    todo = rotate.Rotation(["signer"], stages, waited=True, other_workers=["w2"])
+    steps = rotate.steps(resolve(node=None), Request(Workflow.ROTATE_CA), todo)
+    assert any(isinstance(step, WaitForWorkers) for step in steps) is names_workers
+
+
+def test_rotate_ca_reports_the_status_if_no_step_is_left(resolve):
+    todo = rotate.Rotation(["signer"], [], status={"signer": "First.", "etcd": "Second."})
+    (report,) = rotate.steps(resolve(node=None), Request(Workflow.ROTATE_CA), todo)
+    assert report.result.message == "First. Second."
 
 
 @pytest.fixture
