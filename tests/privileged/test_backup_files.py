@@ -367,6 +367,14 @@ def test_fetched_backup_is_checked_against_own_signer(pack, master, identity, tm
     assert contents.label == (copy["path"] if location == "destination" else f"controller-1:{copy['path']}")
 
 
+def test_state_that_knows_only_the_pki_opens_a_signed_backup(pack, master, identity, tmp_path, monkeypatch):
+    (tmp_path / "file").write_bytes(pack(master.members))
+    monkeypatch.chdir(tmp_path)
+    before = os.listdir()
+    run = Run(Request(Workflow.RESTORE, identity=identity.path), {"pki": master.config["pki"]}, None, None)
+    assert (catalog.open_backup(run, str(tmp_path / "file")).pki, os.listdir()) == (master.part.pki, before)
+
+
 def test_unsigned_set_counts_only_from_the_operator(read, identity, tmp_path):
     for name in ("set.tar", "set.tar.age"):
         (tmp_path / name).write_bytes(OLD_SET)

@@ -1,4 +1,5 @@
 # What tests/soak/mutants changes, and which tests have to notice. Each mutant runs those tests that call its function.
+# -k leaves out tests that would add seconds to every mutant. Check that it selects a test that you add.
 requirements: [mutmut==3.10.0, libcst==1.10.0, coverage==7.18.0]
 
 mutmut:
@@ -43,7 +44,7 @@ areas:
       master/backup/catalog.py: [open_backup]
     tests:
       - tests/privileged/test_backup_files.py
-      - -k sign or forged or unpack or gives_no_keys
+      - -k sign or forged or unpack or gives_no_keys or reports_digest
   rotation:
     code:
       master/pki/rotation.py: [plan, differences, advance, signing, exchanged, unexchanged, exchange, chain, _refuse]
@@ -51,7 +52,6 @@ areas:
     tests:
       - tests/unit/test_rotation.py
       - tests/unit/test_rewind.py
-      # The others take seconds for each mutant.
       - >-
         -k test_a_plan or each_step or left_out or one_that_is_ahead or cannot_be_rotated or expired_ca or cannot_be_made_is or
         first_rollout or lost_in_the_middle or nobody_trusts and etcd or slowest_controller and front-proxy or

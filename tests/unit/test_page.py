@@ -159,10 +159,11 @@ def test_a_record_of_an_older_release_is_a_page_too(data):
 
 @pytest.mark.parametrize("strange", [7, None, ["x"], {"x": {"y": 1}}, "text"])
 def test_facts_of_an_unexpected_type_do_not_prevent_the_page(data, strange):
-    for name in ("process", "seconds", "away_s", "result", "step", "changes", "component"):
-        page.build({**data, "rows": [row(**{name: strange})]}, "")
-    page.build({**data, "certificates": {"controller-1": strange}}, "")
-    page.build({**data, "certificates": {"controller-1": {"etcd": {"a.crt": strange}}}}, "")
+    names = ("process", "seconds", "away_s", "result", "step", "changes", "component")
+    variants = [{"rows": [row(**{name: strange})]} for name in names]
+    variants += [{"certificates": {"controller-1": value}} for value in (strange, {"etcd": {"a.crt": strange}})]
+    for variant in variants:
+        assert "its journal: unknown flag" in page.build(data | variant, "")
 
 
 @pytest.mark.parametrize(

@@ -215,16 +215,14 @@ def key_problem(text: str) -> str | None:
 
 def is_pair(certificate: str, key: str) -> bool:
     """Tell whether ``key`` is the private key of the first certificate. Both PEM texts may be forged."""
-    if key_problem(key) or not (chain := _if_any(certificate)):
-        return False
-    private = serialization.load_pem_private_key(key.encode(), password=None)
-    if isinstance(private, ec.EllipticCurvePrivateKey):  # cryptography 42 believes the public key that the file claims
-        try:
+    try:
+        private = serialization.load_pem_private_key(key.encode(), password=None)
+        if isinstance(private, ec.EllipticCurvePrivateKey):  # cryptography 42 believes the public key that the file claims
             private = ec.derive_private_key(private.private_numbers().private_value, private.curve)
-        except ValueError as exc:
-            log_ignored(exc)
-            return False
-    return public_bytes(private.public_key()) == public_bytes(chain[0].public_key())
+        return public_bytes(private.public_key()) == public_bytes(certificates(certificate)[0].public_key())
+    except (FormulaError, *UNREADABLE) as exc:
+        log_ignored(exc)
+        return False
 
 
 def public_keys(text: str) -> list[str]:
