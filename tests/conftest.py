@@ -102,7 +102,7 @@ def tmp_path_factory(tmp_path_factory, pytestconfig):
 @pytest.fixture(scope="session", autouse=True)
 def _no_flushes():
     """No test here cuts the power, and each flush of this process would wait for the disk."""
-    with mock.patch("os.fsync", lambda handle: None), mock.patch("k8s_core.master.engine.flush", lambda config: None):
+    with mock.patch("os.fsync", lambda handle: None), mock.patch("k8s_core.system.files.flush", lambda paths: None):
         yield
 
 

@@ -11,12 +11,16 @@ from k8s_core.master.report import store
 from k8s_core.master.step import Run, Step
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Outcome, Result
+from k8s_core.node.backup import node
 from k8s_core.system import files, mounts, synced
+
+FLUSH = files.flush  # conftest.py replaces it while tests run
 
 
 @pytest.fixture
 def syncfs(monkeypatch):
     function = mock.Mock(return_value=0)
+    monkeypatch.setattr(files, "flush", FLUSH)
     monkeypatch.setattr(files.ctypes, "CDLL", lambda *_, **__: mock.Mock(syncfs=function))
     return function
 
@@ -69,3 +73,14 @@ def test_step_fails_unless_its_changes_are_flushed(test, outcome):
     flush = mock.Mock(side_effect=OSError(errno.EIO, "Input/output error"))
     run = Run(Request(Workflow.DEPLOY, test=test), {}, mock.Mock(), mock.Mock(), flush=flush)
     assert Change("The key is gone").attempt(run).outcome is outcome
+
+
+def test_snapshot_stays_removed_after_a_step_of_a_restore(tmp_path, syncfs, monkeypatch):
+    snapshot, exists = tmp_path / "restore-20261228T100000Z.db", []
+    snapshot.write_text("secrets")
+    monkeypatch.setattr(node, "LOCK", str(tmp_path / "lock"))
+    monkeypatch.setattr(mounts, "disks", lambda: [str(tmp_path)])
+    monkeypatch.setattr(node.pillar, "valid", lambda fresh: {"components": {"etcd": {"snapshots": {"directory": str(tmp_path)}}}})
+    syncfs.side_effect = lambda _: exists.append(snapshot.exists())
+    assert node.step("clear", {"name": "20261228T100000Z"}) == {}
+    assert exists == [False]

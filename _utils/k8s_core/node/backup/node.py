@@ -30,11 +30,12 @@ from k8s_core.node.preflight import published
 from k8s_core.node.rehearsal import sandbox, stamps, steps
 from k8s_core.node.rehearsal.checks import Failed
 from k8s_core.node.rollout import keys
-from k8s_core.system import backups, files, pillar, processes, run
+from k8s_core.system import backups, files, mounts, pillar, processes, run
 
 NAME = re.compile(r"\d{8}T\d{6}Z")
 LOCK = "/run/kubernetes-backup.lock"
 RESULT = "restored"
+READ_ONLY = ("known", "offer")
 ENCRYPTION = ".encryption"  # after the path of the snapshot of a drill
 UNREADABLE = (
     "the data are encrypted with {keys}, which the API servers would not have. Name that in kubernetes_controller:encryption, "
@@ -59,7 +60,10 @@ def step(what: str, order: Order) -> dict[str, Any]:
             return {"fault": f"{order['name']} is no name of a backup"}
         with open(LOCK, "w", encoding="ascii") as lock:  # one that the master no longer waits for goes to its end first
             fcntl.flock(lock, fcntl.LOCK_EX)
-            return WITH_CONFIG[what](cfg, order) if what in WITH_CONFIG else STEPS[what](cfg["components"], order)
+            result = WITH_CONFIG[what](cfg, order) if what in WITH_CONFIG else STEPS[what](cfg["components"], order)
+            if what not in READ_ONLY:
+                files.flush(mounts.disks())
+            return result
     except OSError as exc:
         return {"fault": f"{exc.filename or what}: {exc.strerror or exc}"}
     except (CommandExecutionError, ValueError, KeyError) as exc:
