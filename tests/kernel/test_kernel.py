@@ -130,7 +130,10 @@ def test_flag_change_is_rehearsed_within_limits(controller, machine):
     assert not machine.succeeds(f"test -e {SLICE}")
 
 
-def test_rehearsal_hits_memory_limit(controller, machine):
+@pytest.mark.parametrize(
+    ("limit_mib", "victim"), [(100, "etcdutl"), (200, r"kubernetes-rehearsal-\S+\.service")], ids=["restore", "component"]
+)
+def test_rehearsal_hits_memory_limit(controller, machine, limit_mib, victim):
     days = running_flag(machine, "kube-apiserver", "audit-log-maxage")
     pids = {unit: main_pid(machine, unit) for unit in HOMES}
     before = generations(machine)
@@ -138,11 +141,12 @@ def test_rehearsal_hits_memory_limit(controller, machine):
     earlier_kills = int(machine.run(kills).stdout)
     controller.declare_flag("apiserver", "audit-log-maxage", days + 1)
     try:
-        result = controller.apply(rehearsal={"memory_max_mib": 100})
+        result = controller.apply(rehearsal={"memory_max_mib": limit_mib})
     finally:
         controller.declare_flag("apiserver", "audit-log-maxage", days)
     assert result.returncode != 0
-    assert "was killed, as there was no memory left: the rehearsal may use 100 MiB" in result.errors[REHEARSAL]
+    message = f"{victim} was killed, as there was no memory left: the rehearsal may use {limit_mib} MiB"
+    assert re.search(message, result.errors[REHEARSAL])
     assert int(machine.run(kills).stdout) > earlier_kills
     assert {unit: main_pid(machine, unit) for unit in pids} == pids
     assert generations(machine) == before
@@ -164,9 +168,10 @@ def test_power_cut_keeps_what_was_done(controller, machine):
     controller.declare_flag("scheduler", "v", verbosity)
     # Otherwise the kernel writes everything back within 30 s, long before an emulated rollout ends, and hides a missing flush.
     machine.run("sync; sysctl vm.dirty_writeback_centisecs=0 vm.dirty_expire_centisecs=360000")
+    controller.apply(rehearsal={"enabled": False}).check()
+    # Not earlier: the rollout flushes the whole file system.
     control = f"/var/lib/unflushed-{uuid.uuid4().hex[:8]}"
     machine.run(f"echo unflushed >{control}")
-    controller.apply(rehearsal={"enabled": False}).check()
     before = generations(machine)
     secret = create_secret(controller)
     machine.cut_power()
