@@ -198,14 +198,14 @@ def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_ha
 
 def test_frozen_holder_notices_that_its_lock_has_expired(node, small):
     holder = node.core["node.component.restart_lock.acquire"](small)
-    holder.confirm()
+    node.modules.run(holder.confirm)
     os.kill(holder.pid, signal.SIGSTOP)
     try:
         access = node.core["node.etcd.etcdctl.environment"](small)
         subprocess.run([small["etcdctl"], "lease", "revoke", holder.key.rpartition("/")[2]], env=access, check=True)
         assert holder.runs()
         with pytest.raises(CommandExecutionError, match="the restart lock was lost"):
-            holder.confirm()
+            node.modules.run(holder.confirm)
     finally:
         os.kill(holder.pid, signal.SIGCONT)
         holder.end()
