@@ -153,7 +153,7 @@ def test_gate_gives_up_when_waiting_cannot_help(world, node, cause, since, gives
 @pytest.mark.parametrize(("age_s", "limited"), [(1, False), (60, True)])
 def test_complaints_of_earlier_processes_expire(node, age_s, limited):
     node.fake("system.processes.of_unit", return_value=Process("active", pid=7, started=time.monotonic() - age_s))
-    program = node.fake("system.run.program", return_value=SimpleNamespace(stdout=""))
+    program = node.fake("system.run.program", return_value=SimpleNamespace(stdout="", stderr=""))
     node.core["system.processes.complaint"]("etcd")
     assert any(word.startswith("--since=") for word in program.call_args.args[0]) is limited
 
@@ -243,7 +243,7 @@ def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichev
 
 def test_of_the_line_in_the_journal_the_reason_is_told_and_not_where_it_is_in_the_source(node):
     reason = '{"level":"fatal","msg":"failed to repair WAL","error":"unexpected EOF"'
-    said = SimpleNamespace(stdout=f'started\n{reason},"stacktrace":"go.etcd.io/etcd"}}\nFailed to start\n')
+    said = SimpleNamespace(stdout=f'started\n{reason},"stacktrace":"go.etcd.io/etcd"}}\nFailed to start\n', stderr="")
     node.fake("system.run.program", return_value=said)
     assert node.core["system.processes.complaint"]("etcd", since=1) == reason
 
@@ -280,5 +280,5 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     ],
 )
 def test_the_same_complaint_is_the_same_sentence_on_each_controller(node, line, said):
-    node.fake("system.run.program", return_value=SimpleNamespace(stdout=f"{line}\n    a help text\n"))
+    node.fake("system.run.program", return_value=SimpleNamespace(stdout=f"{line}\n    a help text\n", stderr=""))
     assert node.core["system.processes.complaint"]("kube-apiserver", since=1) == said

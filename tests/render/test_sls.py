@@ -105,8 +105,8 @@ def test_all_of_a_node_compiles_with_requisites_that_are_there(rendering, cluste
     assert errors == []
     ids = [chunk["__id__"] for chunk in chunks if chunk["state"] == "k8s_component"]
     assert [state_id.removesuffix(" runs as declared") for state_id in ids] == CLUSTERS[cluster]["components"]
-    assert chunks[-1]["state"] == "k8s_health"
-    assert chunks[-1]["mended_before"] is True
+    health, flush = chunks[-2:]
+    assert (health["state"], health["mended_before"], flush["fun"]) == ("k8s_health", True, "flushed")
     for chunk in chunks:
         for requisite in chunk.get("require", []):
             ((kind, name),) = requisite.items()
