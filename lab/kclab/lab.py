@@ -279,11 +279,7 @@ class Lab:
             self._remove()
             for directory in STATE.glob(f"{self.saved.name}*"):
                 shutil.rmtree(directory)
-            lock.unlink()
-        with contextlib.suppress(OSError):
-            LOCKS.rmdir()
-        with contextlib.suppress(OSError):
-            STATE.rmdir()
+            lock.unlink()  # STATE and LOCKS stay: another lab may be about to use them
 
     def _remove(self):
         """Remove whatever there is, found by what the kernel shows: a record may be missing after a kill."""
