@@ -66,7 +66,7 @@ def pytest_collection_modifyitems(config, items):
                 item.add_marker("long")
     if plugin := config.pluginmanager.get_plugin("results"):
         items[:] = plugin.select(items)
-    # What a rollout left in /run is gone once a saved copy boots. The first to dispose of the cluster needs no copy.
+    # What a rollout left in /run is gone once a saved copy boots.
     items.sort(key=lambda item: (wipes_the_lab(item), item.path.name != "test_secrets.py", not has_rollout(item)))
     if config.getoption("scenarios", False):
         select_scenarios(config, items)
@@ -536,6 +536,7 @@ def cluster(lab, rollout):
 @pytest.fixture
 def disposable(lab, rollout):
     """A running cluster that the test may leave in any state."""
+    INTACT.discard(lab.name)  # what earlier tests left, such as backups, would depend on the order of files
     intact(lab, rollout)
     yield from dispose(lab)
 
@@ -543,6 +544,7 @@ def disposable(lab, rollout):
 @pytest.fixture(scope="module")
 def disposable_shared(lab, rollout):
     """A running cluster that the tests of a module may leave in any state."""
+    INTACT.discard(lab.name)
     intact(lab, rollout)
     yield from dispose(lab)
 
