@@ -32,6 +32,7 @@ PROBES = {
     "kube-scheduler": (10259, "/healthz"),
 }
 PRINTED_COMMAND = re.compile(r"Next: (salt.*)|`(salt-run k8s_rollout\.[^`]*)`")
+FORMULA_TRACEBACK = re.compile(r"Traceback .*\n(?:  .*\n)*  File .*k8s_")
 ATTEMPTS = 8
 
 
@@ -79,7 +80,9 @@ class World:
         status = process.wait()
         self.log(f"    {process.output_path.name}: {shlex.join(process.words)}: exit status {status}")
         is_killed = status < 0 or status > 128
-        assert is_killed or "Traceback" not in process.output, f"{process.output_path} has a traceback"
+        is_full = "No space left on device" in process.output  # Salt then prints tracebacks of its own
+        has_traceback = FORMULA_TRACEBACK.search(process.output) if is_full else "Traceback" in process.output
+        assert is_killed or not has_traceback, f"{process.output_path} has a traceback"
 
     def problems(self):
         output = self.run(["salt-run", f"{RUNNER}status", "timeout_s=60", "--out=json"]).output
