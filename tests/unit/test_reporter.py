@@ -1,9 +1,11 @@
 """What is printed and logged while a run lasts."""
 
+import errno
 import json
 import stat
 import time
 from types import SimpleNamespace
+from unittest import mock
 
 import pytest
 
@@ -125,6 +127,13 @@ def test_run_goes_on_without_a_record(reporter, lines, tmp_path):
         report(reporter, Step("busy"), Result("made", changes={"a": "b"}))
     assert len(lines) == 2
     assert all(fact in reporter.location for fact in ("rollout:record_dir", str(tmp_path / "records"), "install -d -m 0700"))
+
+
+def test_full_disk_is_not_taken_for_a_missing_directory(reporter, tmp_path):
+    error = OSError(errno.ENOSPC, "No space left on device")
+    with mock.patch.object(reporters.store, "save", side_effect=error), reporter.recording(str(tmp_path)):
+        report(reporter, Step("busy"), Result("made"))
+    assert reporter.location.endswith(f"{tmp_path}: No space left on device. Free some space on its disk.")
 
 
 @pytest.mark.parametrize(

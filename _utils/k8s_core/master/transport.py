@@ -23,7 +23,7 @@ BUSY_S = 20  # for one that has; the master's ``timeout`` plus ``gather_job_time
 PROBE_S = 5  # without a sign of a job, until its minion is asked whether it still runs
 POLL_S = 0.2
 QUEUE = 9  # state runs of a minion, such as a scheduled highstate, for which ours waits. With True, Salt would not wait.
-NO_MASTER = "Cannot reach the salt-master. Check that it runs."
+NO_MASTER = "Cannot reach the salt-master. Check that it runs, and that its disk is not full."
 
 
 @dataclass

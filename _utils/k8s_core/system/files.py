@@ -212,6 +212,13 @@ def access_advice(denied: str, directory: str) -> str:
     return f"As root, run `{command} {directory}`"
 
 
+def directory_advice(directory: str, error: OSError) -> str:
+    """Return what to do about a private directory of this account that could not be created or written to."""
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return "Free some space on its disk."
+    return f"As root: install -d -m 0700 -o {account()} {directory}"
+
+
 def _name(look_up: Callable[[int], pwd.struct_passwd | grp.struct_group], number: int) -> str:
     try:
         return str(look_up(number)[0])

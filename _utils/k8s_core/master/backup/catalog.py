@@ -31,10 +31,8 @@ def provide(directory: str) -> None:
         os.makedirs(directory, mode=0o700, exist_ok=True)
         os.chmod(directory, 0o700)
     except OSError as exc:
-        raise FormulaError(
-            f"kubernetes_controller:backups:sets: {directory}: {exc.strerror}. As root: install -d -m 0700 -o "
-            f"{files.account()} {directory}"
-        ) from exc
+        advice = files.directory_advice(directory, exc)
+        raise FormulaError(f"kubernetes_controller:backups:sets: {directory}: {exc.strerror}. {advice}") from exc
 
 
 def destination(run: Run, timeout_s: float = math.inf) -> Destination:

@@ -192,7 +192,7 @@ class Reporter:
         self._path = None
         self.location = (
             f"kubernetes_controller:rollout:record_dir: no record of this rollout can be kept in {directory}: {error.strerror}. "
-            f"As root: install -d -m 0700 -o {files.account()} {directory}"
+            f"{files.directory_advice(directory, error)}"
         )
 
 
