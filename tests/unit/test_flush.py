@@ -55,11 +55,12 @@ def test_code_is_flushed_before_it_replaces_other_code(tmp_path, syncfs):
     assert runner.read_bytes() == b"new"
 
 
-def test_record_is_flushed_before_it_replaces_its_last_version(tmp_path, monkeypatch):
+def test_record_is_flushed_before_its_rename_and_the_directory_after(tmp_path, monkeypatch):
     path, flushed = store.create(str(tmp_path), "2026-12-28T10:00:00Z"), []
-    monkeypatch.setattr(os, "fsync", lambda handle: flushed.append((os.fstat(handle).st_size, os.path.getsize(f"{path}.json"))))
+    monkeypatch.setattr(os, "fsync", lambda handle: flushed.append((os.fstat(handle).st_ino, os.path.getsize(f"{path}.json"))))
     store.save(path, {"retcode": 0})
-    assert flushed == [(os.path.getsize(f"{path}.json"), 0)]
+    record = os.stat(f"{path}.json")
+    assert flushed == [(record.st_ino, 0), (tmp_path.stat().st_ino, record.st_size)]
 
 
 @dataclass(frozen=True)

@@ -36,8 +36,7 @@ def save(path: str, record: Record) -> None:
     """Write a record. ``last.json`` leads to it, unless it waits for the run lock. Raises OSError."""
     with open(f"{path}.json.new", "w", encoding="utf-8", opener=files.private) as handle:
         handle.write(json.dumps(record, indent=1, default=str) + "\n")
-    files.sync(f"{path}.json.new")  # or a power cut leaves an empty record, when it is needed most
-    os.replace(f"{path}.json.new", f"{path}.json")
+    files.move(f"{path}.json.new", f"{path}.json")  # or a power cut leaves an empty or old record, when it is needed most
     if not record.get("turn"):
         os.symlink(f"{os.path.basename(path)}.json", f"{path}.json.link")
         os.replace(f"{path}.json.link", os.path.join(os.path.dirname(path), "last.json"))
