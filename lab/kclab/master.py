@@ -99,11 +99,14 @@ import os, sys, time
 import salt.client, salt.config, salt.exceptions
 names, deadline = set(sys.argv[2:]), time.monotonic() + float(sys.argv[1])
 config = salt.config.client_config("/etc/salt/master")
-missing = names
+missing, began = names, time.monotonic()
 while missing and time.monotonic() < deadline:
+    # A slow master publishes each ping that timed out later on, and a backlog of them makes a minion look dead.
+    timeout = min(15, 1 + int(time.monotonic() - began) // 3)
     try:
         client = salt.client.LocalClient(mopts=dict(config))
-        missing -= set(client.cmd(sorted(missing), "test.ping", tgt_type="list", timeout=1, gather_job_timeout=1))
+        responses = client.cmd(sorted(missing), "test.ping", tgt_type="list", timeout=timeout, gather_job_timeout=1)
+        missing -= {name for name, response in responses.items() if response is True}  # False stands for no response
     except (salt.exceptions.SaltException, OSError):
         time.sleep(0.1)
 print(" ".join(sorted(missing)), flush=True)
