@@ -57,10 +57,11 @@ def test_code_is_flushed_before_it_replaces_other_code(tmp_path, syncfs):
 
 def test_record_is_flushed_before_its_rename_and_the_directory_after(tmp_path, monkeypatch):
     path, flushed = store.create(str(tmp_path), "2026-12-28T10:00:00Z"), []
-    monkeypatch.setattr(os, "fsync", lambda handle: flushed.append((os.fstat(handle).st_ino, os.path.getsize(f"{path}.json"))))
+    monkeypatch.setattr(os, "fsync", lambda handle: flushed.append((os.fstat(handle), os.path.getsize(f"{path}.json"))))
     store.save(path, {"retcode": 0})
     record = os.stat(f"{path}.json")
-    assert flushed == [(record.st_ino, 0), (tmp_path.stat().st_ino, record.st_size)]
+    assert [(status.st_ino, size) for status, size in flushed] == [(record.st_ino, 0), (tmp_path.stat().st_ino, record.st_size)]
+    assert flushed[0][0].st_size == record.st_size
 
 
 @dataclass(frozen=True)
