@@ -97,6 +97,7 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     etcdctl.write_text(f"#!/bin/sh\necho $$ >{holder}\necho /the/key/lease\nexec sleep 60\n")
     etcdctl.chmod(0o755)
     node.fake("node.etcd.etcdctl.put", side_effect=CommandExecutionError("etcdserver: no leader"))
+    node.fake("node.etcd.quota.ask", return_value=[])  # it would run the same program, and replace the holder's pid
     with pytest.raises(
         CommandExecutionError, match="no leader; nothing was touched. This step needs an answer from etcd"
     ) as told:

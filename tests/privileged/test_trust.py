@@ -470,7 +470,8 @@ def test_the_others_of_a_cluster_that_is_taken_over_accept_its_tokens(taken_over
     assert taken_over(keys("key1", kind="aescbc"), **unreadable) == [], "what cannot be told is not refused"
 
 
-def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster):
+def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster, node, monkeypatch):
+    monkeypatch.setitem(node.core.names("node.preflight.published"), "TIMEOUT_S", 0)
     first, *_ = cluster.refusals()
     assert "has not published what it accepts" in first
     assert first.endswith("""run this with pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'.""")
