@@ -1,4 +1,8 @@
-"""Builds what the scenarios need and the lab's cache does not have yet: the nodes' image, the workers' layer, programs."""
+"""
+Builds what the scenarios need and the lab's cache does not have yet: the nodes' image, the workers' layer, programs.
+
+With ``--long``, it also builds the releases that only long tests use.
+"""
 
 import sys
 from concurrent.futures import ThreadPoolExecutor
@@ -11,6 +15,7 @@ from kclab import binaries, host, image, master, worker  # noqa: E402
 from kclab.shell import LabError  # noqa: E402
 
 PREVIOUS_RELEASE = "1.36.3"  # the upgrade starts from it
+OLDEST_RELEASE, OLDEST_ETCD = "1.35.4", "3.6.16"  # of the oldest minor releases that the defaults are made for
 
 
 def main() -> None:
@@ -18,6 +23,8 @@ def main() -> None:
     with ThreadPoolExecutor() as pool:  # the image mostly waits for downloads, while binaries may have to be compiled
         layer = pool.submit(lambda: worker.layer(image.ensure()))
         binaries.ensure(kubernetes=[master.RELEASE, PREVIOUS_RELEASE], etcd=[master.ETCD_RELEASE], workers=[master.RELEASE])
+        if "--long" in sys.argv[1:]:
+            binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD], kubeadm=[master.RELEASE])
         s3.ensure()
         layer.result()
 

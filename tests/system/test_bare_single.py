@@ -5,9 +5,9 @@ import json
 import new_master
 import pytest
 from kclab import binaries, master
+from prepare import OLDEST_ETCD
 
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
-ETCD_36 = "3.6.16"
 
 
 @pytest.fixture
@@ -17,7 +17,7 @@ def only(bare_shared):
     def declare(name):
         chosen = bare_shared.lab.node(name)
         others = {node.name: None for node in bare_shared.nodes}
-        bare_shared.pillar({"controllers": {**others, name: chosen.address}, "etcd": {"release": ETCD_36}})
+        bare_shared.pillar({"controllers": {**others, name: chosen.address}, "etcd": {"release": OLDEST_ETCD}})
         return chosen
 
     return declare
@@ -43,7 +43,7 @@ def assert_never_touched(node):
 
 
 def test_a_minion_that_was_never_synced_becomes_a_control_plane_by_one_state_apply_on_etcd_3_6(bare_shared, only):
-    binaries.ensure(etcd=[ETCD_36])
+    binaries.ensure(etcd=[OLDEST_ETCD])
     node = only("controller-2")
     bare_shared.make_pki()  # which brings the modules to it
     node.exec(["rm", "-r", "/var/cache/salt/minion/extmods"])
@@ -51,8 +51,8 @@ def test_a_minion_that_was_never_synced_becomes_a_control_plane_by_one_state_app
     answer = bare_shared.apply(target=node.name)[node.name]
     assert answer.ok, answer.failures
     assert_healthy_alone(bare_shared, node)
-    binary = f"/opt/etcd/{ETCD_36}/bin/etcd"
-    assert f"etcd Version: {ETCD_36}" in node.exec([binary, "--version"]).stdout
+    binary = f"/opt/etcd/{OLDEST_ETCD}/bin/etcd"
+    assert f"etcd Version: {OLDEST_ETCD}" in node.exec([binary, "--version"]).stdout
     assert node.exec(["pgrep", "-f", f"^{binary} "]).stdout.split() == [main_pid(node, "etcd")]
     again = bare_shared.apply(target=node.name)[node.name]
     assert again.ok and not again.changes, again.failures

@@ -4,9 +4,10 @@ import json
 
 import pytest
 from kclab import binaries
+from prepare import OLDEST_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
-UPGRADES = [("1.36.3", "1.37.2"), ("1.35.4", "1.36.3")]  # 1.35 is the oldest release that the defaults are made for
+UPGRADES = [("1.36.3", "1.37.2"), (OLDEST_RELEASE, "1.36.3")]
 SNAPSHOTS = "/var/backups/kubernetes_controller"
 ETCDUTL = "/opt/etcd/3.7.3/bin/etcdutl"
 BACK = {"rollout": {"ignore": ["downgrade"]}}
