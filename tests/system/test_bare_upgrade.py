@@ -4,10 +4,10 @@ import json
 
 import pytest
 from kclab import binaries
-from prepare import OLDEST_RELEASE
+from prepare import OLDEST_RELEASE, PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
-UPGRADES = [("1.36.3", "1.37.2"), (OLDEST_RELEASE, "1.36.3")]
+UPGRADES = [(PREVIOUS_RELEASE, "1.37.2"), (OLDEST_RELEASE, PREVIOUS_RELEASE)]
 SNAPSHOTS = "/var/backups/kubernetes_controller"
 ETCDUTL = "/opt/etcd/3.7.3/bin/etcdutl"
 BACK = {"rollout": {"ignore": ["downgrade"]}}

@@ -6,9 +6,10 @@ import pytest
 import stored
 import yaml
 from kclab import binaries
+from prepare import PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
-OLD, NEW = "1.36.3", "1.37.2"
+OLD, NEW = PREVIOUS_RELEASE, "1.37.2"
 OBJECTS = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

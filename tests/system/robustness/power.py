@@ -3,10 +3,10 @@
 import shlex
 
 from kclab import master
+from prepare import PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, merge
 
 from . import commands
-from .world import PREVIOUS_RELEASE
 
 # Of a controller's change: in the rehearsal, while it holds the restart lock, and when it has reported success.
 PHASES = ("rehearsal", "promote", "done")

@@ -5,10 +5,11 @@ import shlex
 import time
 from dataclasses import dataclass
 
+from prepare import PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, merge
 
 from . import commands, faults
-from .world import HOMES, PREVIOUS_RELEASE
+from .world import HOMES
 
 CONTROLLERS, MASTER = ("controller-1", "controller-2", "controller-3"), "salt-master"
 BUSY = "busy"  # stands for the controller that the command works on when the fault begins

@@ -13,12 +13,12 @@ from functools import partial
 
 from kclab import binaries, host, master
 from kclab.lab import CHECKOUT, Lab
+from prepare import PREVIOUS_RELEASE
 
 from . import durability, history
 from .clients import KEYS, Clients, Connector
 from .process import Process
 
-PREVIOUS_RELEASE = "1.36.3"
 RUNNER = "k8s_rollout."
 HOMES = {
     "etcd": "var/lib/kubernetes-etcd",
