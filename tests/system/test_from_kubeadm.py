@@ -84,6 +84,7 @@ def test_a_cluster_of_kubeadm_is_taken_over_and_given_back_as_the_document_says(
             run(node, back)
             node.exec(["bash", "-c", "until kubectl --kubeconfig=/etc/kubernetes/admin.conf get --raw=/readyz; do sleep 1; done"])
             assert_works(lab, token, "back")
+    assert ": 0 components changed." in run(master, "salt-run k8s_rollout.deploy")  # it only writes the operator's kubeconfig
     assert "Nothing to do" in run(master, "salt-run k8s_rollout.deploy")
     run(master, "salt 'controller-*' k8s_health.status")
     kubeadm.join(lab.workers[0])
