@@ -88,5 +88,6 @@ def test_downgrade_names_the_kinds_that_it_leaves_behind(controller):
     controller.kubectl("create", "-f", "-", input=json.dumps({**migration, "spec": {"resource": {"resource": "configmaps"}}}))
     controller.pillar({"release": OLD, "rollout": {"ignore": ["downgrade", "plain-mirror"]}})
     output = controller.orchestrate(sls=["k8s_rollout.deploy"]).stdout
-    assert f"{OLD} does not serve storageversionmigrations.storagemigration.k8s.io" in output
+    kinds = output.partition(f"{OLD} does not serve ")[2].partition(", so ")[0].split(", ")
+    assert "storageversionmigrations.storagemigration.k8s.io" in kinds  # beside those that the new release created by itself
     assert f"v{OLD}" in controller.kubectl("get", "--raw", "/version").stdout
