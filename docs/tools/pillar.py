@@ -36,7 +36,8 @@ def with_defaults(kind: Kind, default: Any) -> Json:
     """Return the schema of a kind with its defaults. Those of flags and options are properties, which an editor completes."""
     schema = kinds.described(kind)
     if isinstance(kind, Section):
-        return schema | {"properties": {key: with_defaults(own, default.get(key, {})) for key, own in kind.keys.items()}}
+        own = {name: with_defaults(kind.keys[key], default.get(key, {})) for name, key in kind.names.items()}
+        return schema | {"properties": schema["properties"] | own}
     if isinstance(kind, Table) and (isinstance(kind, Flags) or kind.keeps_null):
         entry = schema["additionalProperties"]
         return schema | {"properties": {name: {"default": value, "type": entry["type"]} for name, value in default.items()}}
@@ -58,15 +59,17 @@ def json_schema() -> str:
 
 def rows(keys: Mapping[str, Kind], defaults: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
     for key, kind in keys.items():
+        name = prefix + kinds.RENAMED.get(key, key)
+        doc = kind.doc + f" Its earlier name `{key}` works, too." * (key in kinds.RENAMED)
         if isinstance(kind, Section) and kind.keys is not table.UNIT.keys:
-            yield f"| `{prefix}{key}` | | {kind.doc} |"
-            yield from rows(kind.keys, defaults[key], f"{prefix}{key}:")
+            yield f"| `{name}` | | {doc} |"
+            yield from rows(kind.keys, defaults[key], f"{name}:")
             continue
         text = json.dumps(defaults[key])
         is_word = isinstance(defaults[key], str) and defaults[key] and "{" not in text
         shown = LINK if len(text) > 90 else f"`{defaults[key] if is_word else text}`"
         unit = kind.words.partition("number of ")[2]
-        yield f"| `{prefix}{key}` | {f'{shown} {unit}'.strip()} | {kind.doc} |"
+        yield f"| `{name}` | {f'{shown} {unit}'.strip()} | {doc} |"
 
 
 def section(title: str, text: str, lines: Iterator[str], column: str = "Default") -> str:

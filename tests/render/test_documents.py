@@ -10,7 +10,7 @@ from typing import get_args
 import pytest
 import yaml
 
-from k8s_core.model.config import sections
+from k8s_core.model.config import kinds, normalise, sections
 from k8s_core.node.rollout import promotion
 
 ROOT = Path(__file__).parents[2]
@@ -111,6 +111,11 @@ def test_each_command_names_a_function_an_option_a_part_or_a_verb_that_exists(do
     assert wrong == []
 
 
+def renamed(pillar):
+    """Return a pillar with the keys of ``rollout`` as the configuration has them."""
+    return pillar | normalise.form({key: pillar[key] for key in pillar.keys() & {"rollout"}})
+
+
 def values_without_effect(declared, resolved, path=()):
     """Yield the path of each declared value that the resolved configuration does not have."""
     for key, value in declared.items():
@@ -129,7 +134,7 @@ def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve
         declared = (pillar or {}).get("kubernetes_controller")
         if declared:
             layer = {key: value for key, value in declared.items() if key not in ("controllers", "interface")}
-            lost = values_without_effect(layer, resolve(layer))  # resolve raises if it refuses the pillar
+            lost = values_without_effect(renamed(layer), resolve(layer))  # resolve raises if it refuses the pillar
             # The configuration leaves out the options of remotes, which have credentials.
             assert [path for path in lost if path[:2] != ("backups", "remotes")] == []
 
@@ -137,7 +142,7 @@ def test_each_pillar_of_the_docs_is_one_that_the_formula_takes(document, resolve
 def test_the_reference_has_each_override_and_no_other():
     rows = re.findall(r"^\| (`ignore: .*?) \|", (ROOT / "docs/overrides.md").read_text(), re.M)
     documented = [name for row in rows for name in re.findall(r"\[([\w-]+)\]", row)]
-    assert sorted(documented) == sorted(get_args(sections.Override))
+    assert sorted(documented) == sorted(kinds.RENAMED.get(name, name) for name in get_args(sections.Override))
 
 
 def test_the_reference_has_each_area_of_the_pillar(defaults):

@@ -248,3 +248,14 @@
   note: ["has no effect"]
 - typed: "apiserver: {certSANs: [k8s.example.com]}"
   error: ["pki:certificates:apiserver:extra_sans"]
+# Keys with two names.
+- {typed: "rollout: {lock: {ttl_s: 20}, turn: {settle_s: 2}}", same: "rollout: {turn: {ttl_s: 20, settle_s: 2}}"}
+- {typed: "rollout: {lock: {timeout_s: 5m}, turn: {timeout_s: 300}}", same: "rollout: {turn: {timeout_s: 300}}"}
+- {typed: "rollout: {lock: null, turn: {ttl_s: 20}}", same: "rollout: {turn: {ttl_s: 20}}"}
+- {typed: "rollout: {bootstrap: 'yes', found: true}", same: "rollout: {found: true}", note: ["rollout: bootstrap: for one run"]}
+- {typed: "rollout: {bootstrap: true, found: false}", error: ["rollout:bootstrap: its earlier name found sets it to another value"]}
+- {typed: "rollout: {lock: {ttl_s: 1, key: a, settle_s: 1}, turn: {ttl_s: 2, key: b}}", error: ["rollout:lock: ", "turn sets ttl_s, key to"]}
+- {typed: "rollout: {lock: {ttl_s: 0}, turn: {ttl_s: 2}}", error: ["rollout:lock:ttl_s: 0, expected"]}
+- {typed: "rollout: {lock: {ttl_s: 2}, turn: 5}", error: ["rollout:turn: expected a dictionary"]}
+- {typed: "rollout: {lokc: {ttl_s: 2}}", error: ["(nearest: lock)"]}
+- {typed: "rollout: {ignore: [lokc]}", error: ["(nearest: lock)"]}

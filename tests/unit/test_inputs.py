@@ -122,6 +122,27 @@ def test_overrides_merge_with_any_spelling():
     assert declared == {"pki": {"directory": "/srv/own"}, "worker": {"files": {"a": "1", "b": "2"}}}
 
 
+@pytest.mark.parametrize("cluster", [None, "eu"])
+@pytest.mark.parametrize(("stored", "override"), [("turn", "lock"), ("lock", "turn"), ("lock", "lock")])
+def test_override_replaces_a_value_under_either_name(cluster, stored, override):
+    declaration, pillar = Declaration({}), {"kubernetes_controller": {"rollout": {stored: {"ttl_s": 20, "timeout_s": 30}}}}
+    declaration.stored = {"kubernetes_controller_clusters": {cluster: pillar}} if cluster else pillar
+    declared = declaration.declared(cluster, {"kubernetes_controller": {"rollout": {override: {"timeout_s": 5}}}})
+    assert declared["rollout"]["turn"] == {"ttl_s": 20, "timeout_s": 5}
+    assert "lock" not in declared["rollout"]
+
+
+@pytest.mark.parametrize(
+    "rollout",
+    [{"turn": {"ttl_s": 5}, "found": True, "ignore": ["turn"]}, {"lock": {"ttl_s": 5}, "bootstrap": True, "ignore": ["lock"]}],
+)
+def test_both_names_pass_the_schema_and_resolve_to_the_released_ones(rollout):
+    SCHEMA.validate({"kubernetes_controller": {"rollout": rollout}})
+    resolved = load(json.dumps({"rollout": rollout}))["rollout"]
+    assert (resolved["turn"]["ttl_s"], resolved["found"], resolved["ignore"]) == (5, True, ["turn"])
+    assert resolved.keys() == DEFAULTS["rollout"].keys()
+
+
 def test_all_errors_come_at_once_and_none_that_follows_from_another():
     errors = errors_of("""
         relase: 1.37.2
@@ -195,7 +216,7 @@ def places(kind, default, path=()):
     """Yield the path of each key that the table or the defaults have, and of a new entry in each open table."""
     yield path
     default = default if isinstance(default, dict) else {}
-    names = [*kind.keys] if isinstance(kind, kinds.Section) else [*default, *["new"] * isinstance(kind, kinds.Table)]
+    names = [*kind.keys | kind.names] if isinstance(kind, kinds.Section) else [*default, *["new"] * isinstance(kind, kinds.Table)]
     for name in names:
         yield from places(kind.child(name), default.get(name), (*path, name))
 

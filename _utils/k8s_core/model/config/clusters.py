@@ -126,7 +126,7 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
             yield (
                 f"{PILLAR}:etcd:servers: {name} and {other} have the same {server}, and there the same prefix {prefix}, so each "
                 f"would serve and delete the objects of the other. Give the new one its own {PILLAR}:apiserver:settings:"
-                f"etcd-prefix and its own {PILLAR}:rollout:turn:key. One that runs must keep its prefix."
+                f"etcd-prefix and its own {PILLAR}:rollout:lock:key. One that runs must keep its prefix."
             )
 
 

@@ -5,6 +5,7 @@ A value with an error is returned as it was, so reading twice gives the same val
 """
 
 import datetime
+import functools
 import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
@@ -24,6 +25,8 @@ EXPECTED = "expected {words}, found {found}"
 OUTSIDE = "{found}, expected {words}"
 IS_NOT = "{found} is not {words}"
 COMMA = "Between braces a comma ends a value: write a list, such as [a, b], or quote the value"
+# Released keys and choices, and what the manual calls them. The pillar may have either; the configuration has the released one.
+RENAMED = {"found": "bootstrap", "turn": "lock"}
 # Keys of other installers.
 FOREIGN = {"extraArgs": "settings", "extra_args": "settings", "args": "settings", "flags": "settings", "version": "release"}
 ELSEWHERE = {
@@ -240,32 +243,56 @@ class Section(Kind):
     keys: Mapping[str, Kind]
     advice: str = field(default="", kw_only=True)  # for an unknown key
 
+    @functools.cached_property
+    def names(self) -> dict[str, str]:
+        """The keys by their names in the manual."""
+        return {RENAMED.get(key, key): key for key in self.keys}
+
     @property
     def words(self) -> str:
         return "a dictionary"
 
     def child(self, key: str) -> Kind:
-        return self.keys[key]
+        return self.keys[self.names.get(key, key)]
 
     def parse(self, value: Any, place: Place) -> Any:
         if not isinstance(value, (Mapping, type(None))):
             raise self.mismatch(value)
-        return {key: self._entry(key, item, place) for key, item in pairs((value or {}).items()).items()}
+        section = {key: self._entry(key, item, place) for key, item in pairs((value or {}).items()).items()}
+        for name in [name for name in section if self.names.get(name, name) != name]:
+            _rename(section, name, self.names[name], place)
+        return section
 
     def _entry(self, key: str, value: Any, place: Place) -> Any:
-        if key in self.keys:
-            return self.keys[key].read(value, place / key)
+        if key in self.keys or key in self.names:
+            return self.child(key).read(value, place / key)
         if key in ELSEWHERE:
             (place / key).fail(f"no such key. {ELSEWHERE[key]}")
             return value
         spelling = FOREIGN[key] if FOREIGN.get(key) in self.keys else key
-        meant = (*place.path, closest) if (closest := messages.closest(spelling, self.keys)) else ()
-        (place / key).fail(f"no such key{messages.nearest(spelling, self.keys)}. {self.advice}".strip(), meant)
+        meant = (*place.path, closest) if (closest := messages.closest(spelling, self.names)) else ()
+        (place / key).fail(f"no such key{messages.nearest(spelling, self.names)}. {self.advice}".strip(), meant)
         return value
 
     def json(self) -> Json:
-        properties = {key: described(kind) for key, kind in self.keys.items()}
+        properties = {name: described(self.child(name)) for name in self.names}
+        for key in (key for key in self.keys if key in RENAMED):
+            properties[key] = described(self.keys[key].about(f"The earlier name of `{RENAMED[key]}`."))
         return {"type": ["object", "null"], "properties": properties, "additionalProperties": False}
+
+
+def _rename(section: dict[str, Any], name: str, key: str, place: Place) -> None:
+    """Move a value from its name in the manual to its key. With an error it stays, so that the error names what was written."""
+    if any(error.path[: len(place.path) + 1] in ((place / name).path, (place / key).path) for error in place.errors):
+        return
+    new, old = section[name], section.get(key, section[name])
+    joined = new | old if isinstance(new, dict) else old
+    if joined == (old | new if isinstance(new, dict) else new):
+        section[key] = joined
+        del section[name]
+        return
+    what = ", ".join(part for part in new if new[part] != joined[part]) if isinstance(new, dict) else "it"
+    (place / name).fail(f"its earlier name {key} sets {what} to another value. Rename {key} to {name}, and keep one value")
 
 
 @dataclass(frozen=True)

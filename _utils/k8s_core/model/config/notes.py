@@ -8,6 +8,7 @@ from typing import Any
 
 from k8s_core.model import digests, messages, net
 from k8s_core.model.config import certificates, documents, election, flags, oncalendar, placeholders, recipients, remotes
+from k8s_core.model.config.kinds import RENAMED
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
@@ -203,7 +204,7 @@ def _pins(cfg: Shared) -> Iterator[str]:
 
 def _for_one_run(cfg: Shared) -> list[str]:
     """Return a sentence, as a list, if there are overrides: each switches a check off for as long as it is there."""
-    given = [key for key in ONE_RUN if cfg["rollout"].get(key) not in (False, [], LASTING)]
+    given = [RENAMED.get(key, key) for key in ONE_RUN if cfg["rollout"].get(key) not in (False, [], LASTING)]
     return [
         f"{PILLAR}:rollout: {', '.join(given)}: for one run only. If you wrote this into the pillar, remove it again."
     ] * bool(given)

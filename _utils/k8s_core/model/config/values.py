@@ -11,7 +11,7 @@ from typing import Any
 
 from k8s_core.model import messages, net
 from k8s_core.model.config import oncalendar
-from k8s_core.model.config.kinds import EXPECTED, IS_NOT, OUTSIDE, Invalid, Json, Scalar, outline
+from k8s_core.model.config.kinds import EXPECTED, IS_NOT, OUTSIDE, RENAMED, Invalid, Json, Scalar, outline
 
 BOOLEANS = {"true": True, "yes": True, "on": True, "1": True, "false": False, "no": False, "off": False, "0": False}
 SUFFIXES: Mapping[str, Mapping[str, float]] = {  # that a number of this unit may have
@@ -52,18 +52,20 @@ def optional(kind: Scalar) -> Scalar:
     return replace(kind, optional=True)
 
 
-def choice(*names: str, noun: str = "") -> Scalar:
-    """One of ``names``, in any case. With a ``noun`` for them, the error has the nearest name and not all."""
+def choice(*options: str, noun: str = "") -> Scalar:
+    """One of ``options``, in any case. With a ``noun`` for them, the error has the nearest name and not all."""
+    names = [RENAMED.get(option, option) for option in options]  # as the manual has them
+    known = {spelling: option for option, name in zip(options, names, strict=True) for spelling in (name, option)}
+    known |= {synonym: option for synonym, option in SYNONYMS.items() if option in options}
 
     def parse(value: Any) -> str:
-        name = {name.lower(): name for name in names}.get(SYNONYMS.get(word := _word(value).lower(), word))
+        name = {spelling.lower(): option for spelling, option in known.items()}.get(_word(value).lower())
         if not name and noun:
             raise Invalid(f"no such {noun} as {outline(value)}{messages.nearest(value, names)}")
         return _text(name)
 
     words = f"the name of an {noun}" if noun else f"one of {', '.join(names)}" if len(names) > 2 else " or ".join(names)
-    spellings = [*names, *(synonym for synonym, name in SYNONYMS.items() if name in names)]
-    pattern = re.sub("[A-Za-z]", lambda letter: f"[{letter[0].lower()}{letter[0].upper()}]", "|".join(spellings))
+    pattern = re.sub("[A-Za-z]", lambda letter: f"[{letter[0].lower()}{letter[0].upper()}]", "|".join(known))
     # An editor completes the enum.
     return Scalar(words, parse, {"type": "string", "anyOf": [{"enum": [*names]}, {"pattern": f"^({pattern})$"}]}, OUTSIDE)
 
