@@ -9,7 +9,7 @@ from kclab import master as salt_master
 
 CLONE = "/root/clone"
 # What differs from the documents, as the lab has no internet: where the formula comes from, and the binaries.
-GIT, COPY = "git clone REPOSITORY ", f"mkdir -p /srv/formulas && cp -rT {CLONE} "
+GIT, COPY = 'git clone "$url" ', f"mkdir -p /srv/formulas && cp -rT {CLONE} "
 RELEASE = f"    release: {salt_master.ETCD_RELEASE}\n"
 MIRROR = salt_master.MIRROR
 MIRRORS = f"    mirror: {MIRROR}/etcd\n  binaries:\n    mirror: {MIRROR}\n  rollout: {{ignore: [plain-mirror]}}\n"

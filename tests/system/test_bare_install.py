@@ -75,7 +75,7 @@ def site(bare, code_blocks):
     blocks = {words.partition(" ")[2]: text for page in pages for words, text in code_blocks(page)}
 
     def run(text, release="first"):
-        output = new_master.run(master, "umask 077\n" + text.replace("REPOSITORY", URL).replace("RELEASE", release))
+        output = new_master.run(master, f"umask 077\nurl={URL}\n" + text.replace("RELEASE", release))
         print(f"$ {text}{output}")
         if "restart salt-master" in text:
             new_master.wait_for_minions(lab)
