@@ -1,0 +1,41 @@
+"""The manual's figures, examples and advice agree with their sources."""
+
+import re
+from pathlib import Path
+
+import pytest
+
+ROOT = Path(__file__).parents[2]
+NUMBER = re.compile(r"\d+(?:[.,]\d+)*(?: s\b)?")
+
+
+def sections(page):
+    """Return the text below each second-level heading, by its anchor."""
+    parts = [part.partition("\n") for part in re.split(r"^## ", (ROOT / page).read_text(), flags=re.M)[1:]]
+    return {heading.lower().replace(" ", "-"): text for heading, _, text in parts}
+
+
+@pytest.mark.parametrize("row", re.findall(r"^\| .*", sections("README.md")["figures"], re.M)[1:])
+def test_readme_figure_is_in_the_section_that_it_links_to(row):
+    (anchor,) = re.findall(r"\(docs/performance\.md#([\w-]+)\)", row)
+    figures = set(NUMBER.findall(row.split("|")[2]))
+    assert figures
+    assert figures <= set(NUMBER.findall(sections("docs/performance.md")[anchor]))
+
+
+def test_examples_name_nothing_of_the_lab():
+    pages = [ROOT / "README.md", ROOT / "pillar.example", *ROOT.glob("docs/*.md")]
+    pages.remove(ROOT / "docs/pillar-keys.md")  # tap0 is also the released default of `interface`
+    lab_names = re.compile(r"\btap0\b|\b10\.8\.0\.10\b|/srv/checkout|kubernetes-controller-lab")
+    assert [(page.name, name) for page in pages for name in lab_names.findall(page.read_text())] == []
+
+
+def test_bug_report_asks_for_the_support_archive():
+    assert "salt-run k8s_rollout.support" in sections("CONTRIBUTING.md")["report-a-problem"]
+
+
+def test_changelog_opens_with_few_upgrade_steps():
+    """Steps that only some installations need belong in the table at the end of the release."""
+    newest = next(iter(sections("CHANGELOG.md").values()))
+    steps = newest.partition("### Upgrade steps")[2].partition("\n### ")[0]
+    assert len(re.findall(r"^(?:-|\d+\.) ", steps, re.M)) <= 5
