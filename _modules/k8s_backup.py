@@ -7,9 +7,9 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.backup import node
+from k8s_core.node.operations import orders
 
 
 def step(what: str, order: dict[str, Any]) -> dict[str, Any]:
-    """One step of a backup or restore; see ``k8s_core.node.backup.node.step``."""
-    return node.step(what, order)
+    """One step of a backup or restore; see ``k8s_core.node.operations.orders.step``."""
+    return orders.step(what, order)

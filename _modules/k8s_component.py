@@ -7,9 +7,9 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.backup import data
 from k8s_core.node.compat import functions
-from k8s_core.node.component import process as component_process
+from k8s_core.node.etcd import exchange
+from k8s_core.node.generation import service as component_process
 from k8s_core.node.rollout import together
 from k8s_core.system import pillar, processes
 
@@ -88,7 +88,7 @@ def restart(name: str) -> bool:
         salt 'controller-1' k8s_component.restart kube-scheduler
     """
     if name in (components := pillar.components()):
-        data.refuse_if_held(components)
+        exchange.refuse_if_held(components)
     processes.restart(name)
     return True
 

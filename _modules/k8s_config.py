@@ -10,8 +10,8 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config import election
 from k8s_core.model.config import resolve as resolver
-from k8s_core.model.config.rows import Config, NodeConfig
-from k8s_core.node.component import shared
+from k8s_core.model.config.types import Config, NodeConfig
+from k8s_core.node.probe import vip
 from k8s_core.system import pillar
 from k8s_core.system.loader import __opts__
 
@@ -85,7 +85,7 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
         salt 'controller-1' k8s_config.endpoint
     """
     row = pillar.api_server()
-    return {"peers": shared.peers(row, left), "unknown": shared.is_unknown(row), "port": shared.live(row).get("port")}
+    return {"peers": vip.peers(row, left), "unknown": vip.is_unknown(row), "port": vip.live(row).get("port")}
 
 
 # Aliases that keep callers of release 0.1.0 working.

@@ -11,11 +11,11 @@ k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
 from k8s_core.model.config import schema
 from k8s_core.model.status import Diagnosis, Health, NodeStatus, TrustReport
-from k8s_core.node.component import pods as running
-from k8s_core.node.diagnosis import report as diagnosis
+from k8s_core.node.cluster import pods as running
 from k8s_core.node.generation import disk
 from k8s_core.node.preflight import trust as trusted
-from k8s_core.node.rollout import status
+from k8s_core.node.report import inspection
+from k8s_core.node.report import status as diagnosis
 from k8s_core.system import pillar
 from k8s_core.system.loader import __salt__
 
@@ -57,8 +57,8 @@ def survey(
         salt 'controller-1' k8s_controller.survey compare='{}'
     """
     if wait and not test:
-        status.wait_for_state_runs()
-    return status.survey(known, lost, compare, test, pending)
+        inspection.wait_for_state_runs()
+    return inspection.survey(known, lost, compare, test, pending)
 
 
 def call(
@@ -89,12 +89,12 @@ def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -
 
 def report() -> dict[str, Any]:
     """The ids of etcd's members and cluster, and the UID of kube-system."""
-    return status.cluster(pillar.components(fresh=True))
+    return inspection.cluster(pillar.components(fresh=True))
 
 
 def health() -> Health:
     """Whether the API server is ready, and how long the certificates last."""
-    return status.health(pillar.components(fresh=True))
+    return inspection.health(pillar.components(fresh=True))
 
 
 def diagnose(timeout_s: float | None = None) -> Diagnosis:
@@ -115,7 +115,7 @@ def pods(signed: dict[str, str | None]) -> dict[str, Any]:
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
     """The certificates that kubelets serve. ``places`` has address and port by worker."""
-    return status.kubelets(places)
+    return inspection.kubelets(places)
 
 
 def issuers(home: str) -> list[str]:

@@ -7,7 +7,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.component import csr
+from k8s_core.node.cluster import csr
 from k8s_core.system import pillar
 
 
@@ -27,5 +27,5 @@ def waiting() -> list[Any]:
 
 
 def answer(name: str, certificate: str, refusal: str) -> None:
-    """Store the certificate of a request, or why it gets none; see ``k8s_core.node.component.csr.answer``."""
+    """Store the certificate of a request, or why it gets none; see ``k8s_core.node.cluster.csr.answer``."""
     csr.answer(pillar.api_server(), name, certificate, refusal)

@@ -8,10 +8,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Config, Row
+from k8s_core.model.config.types import Component, Config
 from k8s_core.model.encryption import configuration
+from k8s_core.node.cluster import stored
 from k8s_core.node.compat import functions
-from k8s_core.node.encryption import stored
 from k8s_core.system.loader import __salt__
 
 
@@ -32,7 +32,7 @@ def live() -> dict[str, Any]:
     return stored.live()
 
 
-def left(row: Row | None = None) -> dict[str, int]:
+def left(row: Component | None = None) -> dict[str, int]:
     """
     Count the stored objects that are not encrypted with the current write key, as {resource: count}.
 
@@ -76,7 +76,7 @@ def plan(
 # Aliases that keep callers of release 0.1.0 working.
 
 
-def resources(row: Row | None = None) -> list[str]:
+def resources(row: Component | None = None) -> list[str]:
     """
     Return the resources that the live encryption configuration names. ``row`` is as for ``left``.
 
@@ -89,7 +89,7 @@ def resources(row: Row | None = None) -> list[str]:
     return stored.resources(functions.component(row or "kube-apiserver"))
 
 
-def rewrite(row: Row | None = None) -> dict[str, int]:
+def rewrite(row: Component | None = None) -> dict[str, int]:
     """
     Rewrite the objects that ``left`` counts, and return how many by resource. ``row`` is as for ``left``.
 

@@ -8,7 +8,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.node.etcd import members as etcd_members
-from k8s_core.node.rollout import quarantine as objects
+from k8s_core.node.operations import quarantine as objects
 from k8s_core.system import pillar
 from k8s_core.system.loader import __context__
 

@@ -19,7 +19,7 @@ from k8s_core.master.steps import workers as worker_steps
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.master.workflows import apiserver
 from k8s_core.master.workflows import evict as eviction
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.system import pillar
 from k8s_core.system.loader import __context__, __opts__
 

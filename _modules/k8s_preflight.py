@@ -5,7 +5,7 @@ What a controller tells the others.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Components
+from k8s_core.model.config.types import Components
 from k8s_core.node.preflight import published
 
 

@@ -9,8 +9,8 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.schema import API
 from k8s_core.model.status import BootStatus
-from k8s_core.node.component import admission
-from k8s_core.node.rollout import reboot
+from k8s_core.node.cluster import admission
+from k8s_core.node.operations import reboot
 from k8s_core.system import pillar
 
 

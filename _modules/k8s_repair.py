@@ -5,7 +5,7 @@ What ``k8s_rollout.repair`` asks of a controller.
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.rollout import repair
+from k8s_core.node.operations import repair
 from k8s_core.system import pillar
 
 

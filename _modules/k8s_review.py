@@ -6,7 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model import arguments
-from k8s_core.node.component import review
+from k8s_core.node.cluster import review
 from k8s_core.system import pillar
 
 

@@ -6,7 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.master.pki import rotation
-from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.types import Pki
 
 
 def status(directory: str) -> dict[str, str]:

@@ -5,11 +5,11 @@ The checks of a rehearsal by hand (``k8s_stage``). Aliases that keep callers of 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.config.types import Component, Components
 from k8s_core.node.compat import stage
 
 
-def apiserver(api: Row, resources: list[str]) -> stage.Failure:
+def apiserver(api: Component, resources: list[str]) -> stage.Failure:
     """
     Check that ``api`` (from ``k8s_stage.dress``) reads all stored ``resources`` and accepts writes. Returns None, or the failure:
     component and said.
@@ -23,7 +23,7 @@ def apiserver(api: Row, resources: list[str]) -> stage.Failure:
     return stage.check_apiserver(api, resources)
 
 
-def unreadable(api: Row, resources: list[str]) -> str | None:
+def unreadable(api: Component, resources: list[str]) -> str | None:
     """
     Return why ``api`` (from ``k8s_stage.dress``) cannot decrypt stored ``resources``, or None.
 
@@ -36,7 +36,7 @@ def unreadable(api: Row, resources: list[str]) -> str | None:
     return stage.unreadable(api, resources)
 
 
-def controllers(api: Row, rows: Components, timeout_s: float) -> stage.Failure:
+def controllers(api: Component, rows: Components, timeout_s: float) -> stage.Failure:
     """
     Check that controller manager and scheduler (``rows``, by name) do their work at ``api`` within ``timeout_s``. Returns what
     ``apiserver`` does.

@@ -5,12 +5,12 @@ Snapshots of etcd on a controller. Aliases that keep callers of release 0.1.0 wo
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.node.compat import functions
 from k8s_core.node.etcd import snapshot
 
 
-def save(row: Row | str, target: str, max_mib: int | None = None) -> str:
+def save(row: Component | str, target: str, max_mib: int | None = None) -> str:
     """
     Save a snapshot to the file ``target`` and return its path. Fails if the data exceed ``max_mib``. ``row`` is the component
     whose credentials are used: its name, or its entry in the components of ``k8s_config.load``.
@@ -24,7 +24,7 @@ def save(row: Row | str, target: str, max_mib: int | None = None) -> str:
     return snapshot.save(functions.component(row), target, max_mib)
 
 
-def keep(row: Row | str, label: str) -> str | None:
+def keep(row: Component | str, label: str) -> str | None:
     """
     Save a verified snapshot with ``label`` in its name to rollout:snapshots:directory, and remove the oldest ones. Returns its
     path, or None if none are kept. ``row`` is as for ``save``.

@@ -8,7 +8,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.node.compat import functions, stage
 from k8s_core.node.rehearsal import sandbox
 from k8s_core.system.loader import __salt__
@@ -27,7 +27,7 @@ def build(addresses: list[str]) -> str:
     return stage.build(addresses)
 
 
-def restore(row: Row | str, snapshot: str | None, member: str, peer_url: str = "http://127.0.0.1:12380") -> str:
+def restore(row: Component | str, snapshot: str | None, member: str, peer_url: str = "http://127.0.0.1:12380") -> str:
     """
     Restore the file ``snapshot`` (None: no data) for the single etcd ``member`` at ``peer_url``, owned by the user of ``row``.
     Returns the data directory.
@@ -41,7 +41,7 @@ def restore(row: Row | str, snapshot: str | None, member: str, peer_url: str = "
     return stage.restore(functions.component(row), snapshot, member, peer_url)
 
 
-def start_plain_etcd(row: Row | str, data: str) -> str:
+def start_plain_etcd(row: Component | str, data: str) -> str:
     """
     Start an etcd without TLS on ``data`` (from ``restore``) as the user of ``row``. Returns its unit.
 
@@ -69,7 +69,7 @@ def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: li
     return True
 
 
-def dress(row: Row | str, generation: str, exchanged: dict[str, str | None]) -> Row:
+def dress(row: Component | str, generation: str, exchanged: dict[str, str | None]) -> Component:
     """
     Copy ``generation`` of ``row`` into the sandbox with the flags ``exchanged``. Returns the row for ``start``.
 
@@ -82,7 +82,7 @@ def dress(row: Row | str, generation: str, exchanged: dict[str, str | None]) -> 
     return sandbox.adapt(functions.component(row), generation, exchanged)
 
 
-def start(row: Row, data: str | None = None) -> str:
+def start(row: Component, data: str | None = None) -> str:
     """
     Start ``row`` (from ``dress``) without waiting for it; etcd on ``data`` (from ``restore``). Returns its unit.
 

@@ -7,7 +7,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node import support
+from k8s_core.node.report import support
 
 
 def collect(homes: dict[str, str]) -> dict[str, Any]:

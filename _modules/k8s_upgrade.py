@@ -7,8 +7,8 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model.upgrade import Migration, Usage
-from k8s_core.node.upgrade import migration
-from k8s_core.node.upgrade import usage as clients
+from k8s_core.node.cluster import migration
+from k8s_core.node.cluster import usage as clients
 from k8s_core.system import pillar
 
 

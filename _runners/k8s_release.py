@@ -26,7 +26,7 @@ from k8s_core.master.runner import Runner
 from k8s_core.master.transport import Transport
 from k8s_core.model.arguments import KnownName, OptionalName, Switch, output_file
 from k8s_core.model.config import schema, values
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.record import Record
 from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__

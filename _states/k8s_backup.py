@@ -16,7 +16,7 @@ from k8s_core.master.steps.restore import AdoptKeys, CheckConfirmation
 from k8s_core.master.steps.restore_preview import TrySnapshot, UnpackCertificates
 from k8s_core.master.workflows import restore
 from k8s_core.model.config import clusters
-from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.config.types import Config, Pki
 from k8s_core.system.loader import __context__, __opts__, __pillar__
 
 STANDALONE = Standalone(__opts__, __context__)

@@ -10,8 +10,8 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import log_ignored
-from k8s_core.model.config.rows import Download, Releases
-from k8s_core.node.component import binaries
+from k8s_core.model.config.types import Download, Releases
+from k8s_core.node.generation import binaries
 from k8s_core.system import mirror
 from k8s_core.system.loader import __opts__
 

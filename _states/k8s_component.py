@@ -9,13 +9,14 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.node.generation import difference
-from k8s_core.node.rollout import departure, promotion, together
+from k8s_core.node.operations import departure
+from k8s_core.node.rollout import promotion, together
 from k8s_core.system.loader import __opts__
 
 
-def running(name: str, component: Row) -> dict[str, Any]:
+def running(name: str, component: Component) -> dict[str, Any]:
     """
     Ensure that a component runs the generation that the pillar declares, and serves.
 
@@ -39,7 +40,7 @@ def running(name: str, component: Row) -> dict[str, Any]:
     return {"name": name, "result": True, "changes": {}, "comment": "", **promotion.run(component, __opts__["test"])}
 
 
-def switched(name: str, component: Row) -> dict[str, Any]:
+def switched(name: str, component: Component) -> dict[str, Any]:
     """
     Ensure that the declared generation of a component is live. If another one was live, the component is stopped and stays
     stopped.
@@ -72,7 +73,7 @@ def switched(name: str, component: Row) -> dict[str, Any]:
     return ret | {"result": None if __opts__["test"] else True, "changes": changes, "comment": f"{name} {done}."}
 
 
-def removed(name: str, component: Row) -> dict[str, Any]:
+def removed(name: str, component: Component) -> dict[str, Any]:
     """
     Ensure that a component is stopped, and that everything the formula made of it is removed.
 

@@ -9,12 +9,12 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Row
-from k8s_core.node.encryption import stored
+from k8s_core.model.config.types import Component
+from k8s_core.node.cluster import stored
 from k8s_core.system.loader import __opts__
 
 
-def rewritten(name: str, api: Row) -> dict[str, Any]:
+def rewritten(name: str, api: Component) -> dict[str, Any]:
     """
     Ensure that every stored object of the encrypted resources is under the key that the API server writes with.
 

@@ -9,12 +9,12 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.node.rollout import balancer
 from k8s_core.system.loader import __opts__
 
 
-def running(name: str, api: Row, words: dict[str, Any]) -> dict[str, Any]:
+def running(name: str, api: Component, words: dict[str, Any]) -> dict[str, Any]:
     """
     Ensure that HAProxy and keepalived run the generation that the pillar declares.
 

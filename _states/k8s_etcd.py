@@ -10,17 +10,17 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.formats import rclone
 from k8s_core.node.backup import program
-from k8s_core.node.component import process
 from k8s_core.node.etcd import quota
-from k8s_core.node.rollout import defragmentation, departure
+from k8s_core.node.generation import service
+from k8s_core.node.operations import defragmentation, departure
 from k8s_core.system import pillar, processes
 from k8s_core.system.loader import __opts__
 
 
-def settled(name: str, component: Row, release: bool = False) -> dict[str, Any]:
+def settled(name: str, component: Component, release: bool = False) -> dict[str, Any]:
     """
     Ensure that no controller that left, or lost its data, is a member of etcd.
 
@@ -52,7 +52,7 @@ def settled(name: str, component: Row, release: bool = False) -> dict[str, Any]:
     return ret | {"result": None if __opts__["test"] else True, "changes": lines, "comment": "; ".join(lines.values())}
 
 
-def writable(name: str, component: Row) -> dict[str, Any]:
+def writable(name: str, component: Component) -> dict[str, Any]:
     """
     Ensure that etcd accepts writes. A full etcd takes them again as soon as all its members have room.
 
@@ -78,14 +78,14 @@ def writable(name: str, component: Row) -> dict[str, Any]:
     if __opts__["test"]:
         return ret | {"result": None, "comment": message}
     if way == "wait":
-        process.tell(component["name"], "room", message)
+        service.tell(component["name"], "room", message)
     try:
         return ret | {"comment": defragmentation.relieve(component) or message}
     except CommandExecutionError as exc:
         return ret | {"result": False, "changes": {}, "comment": f"etcd accepts no writes: {exc}"}
 
 
-def defragmented(name: str, component: Row) -> dict[str, Any]:
+def defragmented(name: str, component: Component) -> dict[str, Any]:
     """
     Ensure that this node's member of etcd gives back the room that its data do not use.
 
@@ -116,7 +116,7 @@ def defragmented(name: str, component: Row) -> dict[str, Any]:
         return ret | {"result": False, "comment": f"etcd: {exc}"}
 
 
-def dispensable(name: str, component: Row) -> dict[str, Any]:
+def dispensable(name: str, component: Component) -> dict[str, Any]:
     """
     Check that the cluster can do without this node's member of etcd, before anything is stopped here.
 
@@ -141,7 +141,7 @@ def dispensable(name: str, component: Row) -> dict[str, Any]:
     return ret | {"comment": "The other members have a quorum." if change else "No other node counts on a member here."}
 
 
-def left(name: str, component: Row) -> dict[str, Any]:
+def left(name: str, component: Component) -> dict[str, Any]:
     """
     Ensure that this node's member has left etcd, before the node is cleaned.
 

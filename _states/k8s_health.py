@@ -9,9 +9,10 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model.config.rows import Components
 from k8s_core.model.config.sections import Endpoint
-from k8s_core.node.component import gate, health, shared
+from k8s_core.model.config.types import Components
+from k8s_core.node.probe import gate, vip
+from k8s_core.node.report import health
 from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import expiry
 
@@ -59,7 +60,7 @@ def ready(
         waited = {key: gate.wait(row, timeout_s=wait_s, consecutive=1) for key, row in components.items()}
         answers = {key: health.with_room(components[key], answer) for key, answer in waited.items()}
         if endpoint and endpoint["managed"]:
-            answers["endpoint"] = shared.check(endpoint, components["kube-apiserver"], wait_s)
+            answers["endpoint"] = vip.check(endpoint, components["kube-apiserver"], wait_s)
         faults = health.member_faults(components, wait_s)
     except CommandExecutionError as exc:
         return ret | {"result": unwell, "comment": str(exc)}

@@ -10,14 +10,15 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import suppress
-from k8s_core.model.config.rows import ApiRow
-from k8s_core.node.component import discovery, objects
+from k8s_core.model.config.types import Instance
+from k8s_core.node.cluster import cluster_info as discovery
+from k8s_core.node.cluster import objects
 from k8s_core.node.generation import difference
 from k8s_core.system import pillar
 from k8s_core.system.loader import __opts__
 
 
-def applied(name: str, api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
+def applied(name: str, api: Instance, document: dict[str, Any]) -> dict[str, Any]:
     """
     Ensure that the cluster has ``document``, through this node's own API server.
 
@@ -53,7 +54,7 @@ def applied(name: str, api: ApiRow, document: dict[str, Any]) -> dict[str, Any]:
     return ret | {"comment": f"{what} was applied."}
 
 
-def cluster_info(name: str, api: ApiRow) -> dict[str, Any]:
+def cluster_info(name: str, api: Instance) -> dict[str, Any]:
     """
     Ensure that the ConfigMap ``kube-public/cluster-info`` has the CAs of this node's API server, if it exists.
 

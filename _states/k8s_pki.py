@@ -12,10 +12,10 @@ from k8s_core.master.standalone import Standalone
 from k8s_core.master.steps import certificates, rotation
 from k8s_core.master.steps import workers as worker_steps
 from k8s_core.model.bootstrap import Mark
-from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.request import Worker
 from k8s_core.model.result import Result
-from k8s_core.node.rollout import keys
+from k8s_core.node.generation import keys
 from k8s_core.system import pillar
 from k8s_core.system.loader import __context__, __opts__
 

@@ -11,10 +11,10 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model import restore
-from k8s_core.model.config.rows import Components
-from k8s_core.node.backup import data
+from k8s_core.model.config.types import Components
+from k8s_core.node.etcd import exchange
 from k8s_core.node.generation import build
-from k8s_core.node.preflight import address, check
+from k8s_core.node.preflight import address, suite
 from k8s_core.system.loader import __opts__
 
 
@@ -45,15 +45,15 @@ def passed(
             - components: {{ cfg.components | json }}
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    if error := restore.refusal(data.last_note(components)):
+    if error := restore.refusal(exchange.last_note(components)):
         return ret | {"result": False, "comment": error}
     if not __opts__["test"]:
         build.sweep_drafts()
-    changing, errors, unknowable = check.compare(components, __opts__["test"])
-    answer: check.Findings = {"errors": [], "warnings": [], "notes": []}
+    changing, errors, unknowable = suite.compare(components, __opts__["test"])
+    answer: suite.Findings = {"errors": [], "warnings": [], "notes": []}
     if changing or errors or unknowable:
         try:
-            answer = check.check(changing, components, __opts__["test"])
+            answer = suite.check(changing, components, __opts__["test"])
         except (CommandExecutionError, OSError) as exc:
             errors.append(str(exc))
     errors += answer["errors"] + (address.refusals(**shared) if shared else [])

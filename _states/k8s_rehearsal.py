@@ -10,9 +10,9 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import NotYetAvailable
-from k8s_core.model.config.rows import Components
+from k8s_core.model.config.types import Components
 from k8s_core.node.rehearsal import sandbox, stamps, steps
-from k8s_core.node.rehearsal.checks import Failed
+from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.node.rollout import decision
 from k8s_core.system.loader import __opts__
 

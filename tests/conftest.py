@@ -143,7 +143,7 @@ class Core:
         except CommandExecutionError as exc:
             return {"errors": [str(exc)], "warnings": []}
         try:
-            return self["node.preflight.check.problems"](row, directory)
+            return self["node.preflight.suite.problems"](row, directory)
         finally:
             shutil.rmtree(directory)
 
@@ -477,7 +477,7 @@ for flag in $known; do echo "      $flag string   What it does."; done
 @pytest.fixture
 def disk(tmp_path, monkeypatch):
     """The part of a pillar that puts everything of a node below tmp_path, owned by a group that every Debian has."""
-    monkeypatch.setitem(Core.names("node.preflight.host"), "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
+    monkeypatch.setitem(Core.names("node.probe.host"), "_out_of_reach", lambda _: [])  # pytest's directories are root's alone
     owner = {"user": "daemon", "group": "daemon"}
     return {
         "conf_dir": str(tmp_path / "lib/kubernetes"),

@@ -19,8 +19,8 @@ import salt.utils.yaml
 from k8s_core.errors import ConfigError
 from k8s_core.model.config import clusters, consistency, predictions, resolve
 from k8s_core.model.config.clusters import CLUSTERS
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
+from k8s_core.model.config.types import Config
 from k8s_core.system import mirror, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
 

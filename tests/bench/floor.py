@@ -38,8 +38,13 @@ from kclab.shell import LabError  # noqa: E402
 from k8s_core.model import bootstrap  # noqa: E402
 from k8s_core.model.config import components, resolve  # noqa: E402
 from k8s_core.model.pki import pem  # noqa: E402
-from k8s_core.node.component import endpoint  # noqa: E402
-from k8s_core.node.generation import build, coming, owners, script  # noqa: E402
+from k8s_core.node.clients import readiness  # noqa: E402
+from k8s_core.node.generation import (
+    build,
+    forecast,  # noqa: E402
+    owners,
+    script,
+)
 from k8s_core.system import checksums  # noqa: E402
 from k8s_core.system.pki import kubeconfig  # noqa: E402
 
@@ -81,7 +86,7 @@ class Formula:
         """Return the files of the generation of a component, with marks for what is not known."""
         with (
             mock.patch.object(build, "__pillar__", {row["pki"]["pillar"]: Marks()}),
-            mock.patch.object(coming, "__opts__", {}),
+            mock.patch.object(forecast, "__opts__", {}),
             mock.patch.object(pem, "fitting", lambda certificates, key: certificates),  # pki.sh makes pairs that fit
             mock.patch.object(checksums, "checksum", lambda path: f"MARK-{os.path.basename(path)}.sha256-MARK"),
         ):
@@ -268,7 +273,7 @@ def _ask(row, *words, pair=None):
 
 
 def _ask_as_formula(formula, row, *words):
-    headers = [word for key, value in endpoint.FORMULA_USER.items() for word in ("-H", f"{key}: {value}")]
+    headers = [word for key, value in readiness.FORMULA_USER.items() for word in ("-H", f"{key}: {value}")]
     return _ask(row, *headers, *words, pair="front-proxy-client")
 
 

@@ -12,10 +12,10 @@ import salt.payload
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.etcd.types import FirstStart
-from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.generation import build, store
-from k8s_core.node.rehearsal.checks import Failed
-from k8s_core.node.rollout import housekeeping
+from k8s_core.node.operations import housekeeping
+from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import https
 from k8s_core.system.processes import Process
 
@@ -32,12 +32,12 @@ class Systemd:
         for name in ("of_unit", "of_another_account", "restart"):
             minion.fake(f"system.processes.{name}", getattr(self, name))
         for name in ("unit_differs", "unit_exposed", "replaced", "install_unit"):
-            minion.fake(f"node.component.process.{name}", getattr(self, name))
-        minion.fake("node.component.adoption.foreign", self.foreign)
-        self.wait = minion.fake("node.component.gate.wait", self.gate)
-        minion.fake("node.component.gate.probe", self.gate)
-        minion.fake("node.component.endpoint.serves", return_value=False)
-        self.tell = minion.fake("node.component.process.tell", lambda name, step, said, **facts: self.steps.append(step))
+            minion.fake(f"node.generation.service.{name}", getattr(self, name))
+        minion.fake("node.generation.adoption.foreign", self.foreign)
+        self.wait = minion.fake("node.probe.gate.wait", self.gate)
+        minion.fake("node.probe.gate.probe", self.gate)
+        minion.fake("node.clients.readiness.serves", return_value=False)
+        self.tell = minion.fake("node.generation.service.tell", lambda name, step, said, **facts: self.steps.append(step))
         self.rehearsal = minion.fake("node.rehearsal.steps.alone", return_value={})
         self.published = minion.fake("node.preflight.published.publish", return_value=True)
         self.snapshot = minion.fake("node.etcd.snapshot.keep", return_value="/a/snapshot.db")
@@ -111,12 +111,12 @@ class Component:
 
     def gets_turn(self, confirmations=None):
         """Let it have the lock, as all neighbours are ready. The lock is lost after so many ``confirmations``."""
-        self.minion.fake("node.component.restart_lock.neighbours_ready")
-        names = self.minion.core.names("node.component.restart_lock")
+        self.minion.fake("node.etcd.restart_lock.neighbours_ready")
+        names = self.minion.core.names("node.etcd.restart_lock")
         holder = mock.create_autospec(names["Holder"], instance=True)
         if confirmations is not None:
             holder.confirm.side_effect = [None] * confirmations + [names["LockLost"]("the restart lock was lost")]
-        return self.minion.fake("node.component.restart_lock.acquire", return_value=holder)
+        return self.minion.fake("node.etcd.restart_lock.acquire", return_value=holder)
 
     def links(self):
         return self.minion.core["node.generation.disk.links"](str(self.home))
@@ -246,7 +246,7 @@ def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in
     scheduler.minion.fake("system.pillar.load", return_value={**resolve(), "components": {scheduler.name: scheduler.row}})
     scheduler.minion.fake("system.pillar.refresh", hear)
     scheduler.minion.fake("k8s_salt.errors", return_value=[])
-    assert scheduler.minion.core["node.rollout.status.survey"](None, (), None, test=True)["due"] == [scheduler.name]
+    assert scheduler.minion.core["node.report.inspection.survey"](None, (), None, test=True)["due"] == [scheduler.name]
 
 
 def test_nothing_declared_anew_is_no_change_and_a_look_whether_it_serves(scheduler, testmode):
@@ -264,8 +264,8 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
     orphan.mkdir()
     apiserver.systemd.sick = None if serves else "down"
     apiserver.systemd.published.reset_mock()
-    apiserver.minion.fake("node.component.endpoint.serves", return_value=serves)
-    apiserver.minion.fake("node.component.identity.served", return_value={"kube_system": "uid"})
+    apiserver.minion.fake("node.clients.readiness.serves", return_value=serves)
+    apiserver.minion.fake("node.cluster.identity.served", return_value={"kube_system": "uid"})
     apiserver.minion.fake("node.rehearsal.sandbox.sweep", side_effect=RuntimeError)
     apiserver.minion.modules.run(housekeeping.run, {apiserver.name: apiserver.row})
     assert not orphan.exists()
@@ -276,7 +276,7 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
 def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
-    scheduler.minion.fake("node.component.endpoint.api", return_value={"status": 200, "body": "ok"})
+    scheduler.minion.fake("node.clients.readiness.api", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
@@ -286,8 +286,8 @@ def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
 def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
     scheduler.run()
     stall_s = 2 * https.TIMEOUT_S
-    scheduler.minion.fake("node.component.gate.wait", lambda row, timeout_s, **_: Answer(timeout_s > stall_s, "stalled"))
-    scheduler.minion.fake("node.component.endpoint.api", return_value={"status": 200, "body": "ok"})
+    scheduler.minion.fake("node.probe.gate.wait", lambda row, timeout_s, **_: Answer(timeout_s > stall_s, "stalled"))
+    scheduler.minion.fake("node.clients.readiness.api", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (True, {})
 
@@ -295,7 +295,7 @@ def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
 def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
-    scheduler.minion.fake("node.component.endpoint.api", side_effect=ConnectionRefusedError("refused"))
+    scheduler.minion.fake("node.clients.readiness.api", side_effect=ConnectionRefusedError("refused"))
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
@@ -311,11 +311,11 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
     for name, answer in (
         *(
             ("node.etcd.datadir.unclaimed", None),
-            ("node.component.identity.differs", None),
-            ("node.component.identity.remember", {}),
+            ("node.cluster.identity.differs", None),
+            ("node.cluster.identity.remember", {}),
         ),
         *(("node.rehearsal.stamps.needed", False), ("node.generation.owners.fix_ownership", {})),
-        ("node.etcd.membership.first_start", FirstStart(state="new", initial_cluster="ALL")),
+        ("model.etcd.faults.first_start", FirstStart(state="new", initial_cluster="ALL")),
     ):
         node.fake(name, return_value=answer)
     module = node.core.names("node.etcd.members")
@@ -333,7 +333,7 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
 
 @pytest.mark.parametrize("stopped", [[], ["https://10.8.0.103:2379"]], ids=["others serve", "another one is stopped"])
 def test_a_member_of_etcd_waits_only_for_one_that_does_not_run(node, rows, stopped):
-    node.fake("node.etcd.etcdctl.closed", side_effect=stopped.__contains__)
+    node.fake("node.clients.etcdctl.closed", side_effect=stopped.__contains__)
     assert node.core["node.rollout.promotion._dependency_is_down"](rows()["etcd"]) is bool(stopped)
 
 
@@ -508,7 +508,7 @@ def test_the_steps_are_told_in_their_order(apiserver):
     apiserver.run()
     assert apiserver.systemd.steps == ["prepare", "promote", "take_up", "gate", "remember", "done"]
     apiserver.systemd.steps.clear()
-    apiserver.minion.fake("node.component.endpoint.serves", return_value=True)
+    apiserver.minion.fake("node.clients.readiness.serves", return_value=True)
     take = apiserver.gets_turn()
     changed = apiserver.rows({"release": "1.37.3", "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     assert apiserver.run(changed).result is True
@@ -551,7 +551,7 @@ def test_an_answer_that_hangs_is_not_all_the_patience_with_what_runs(scheduler):
     """Else an API server that is only busy is restarted without the restart lock and whatever its neighbours are."""
     scheduler.run()
     hangs_s = scheduler.minion.core.names("system.https")["TIMEOUT_S"]
-    asked = scheduler.minion.fake("node.component.endpoint.serves", return_value=False)
+    asked = scheduler.minion.fake("node.clients.readiness.serves", return_value=False)
     scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert asked.call_args.kwargs["timeout_s"] > 2 * hangs_s
 
@@ -561,24 +561,24 @@ def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
     done = []
     for name in (
         "node.generation.store.promote",
-        "node.component.process.install_unit",
+        "node.generation.service.install_unit",
         "node.generation.owners.fix_ownership",
-        "node.etcd.etcdctl.hand_over",
+        "node.clients.etcdctl.hand_over",
     ):
         node.fake(name, lambda *args, _name=name, **kw: done.append(_name))
     node.fake("system.processes.restart", lambda name: done.append("restart"))
     put_back = node.core["node.rollout.promotion._restore_good"]
     put_back(rows()["etcd"], "0123", time.monotonic())
-    assert done[-2:] == ["node.etcd.etcdctl.hand_over", "restart"]
+    assert done[-2:] == ["node.clients.etcdctl.hand_over", "restart"]
     done.clear()
     put_back(rows()["kube-apiserver"], "0123", time.monotonic())
-    assert "node.etcd.etcdctl.hand_over" not in done
+    assert "node.clients.etcdctl.hand_over" not in done
 
 
 def test_a_turn_that_was_lost_is_not_used(scheduler):
     scheduler.run()
     good = scheduler.digest()
-    scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
+    scheduler.minion.fake("node.clients.readiness.serves", return_value=True)
     take = scheduler.gets_turn(confirmations=0)
     ret = scheduler.run(scheduler.declare({"settings": {"v": 4}}))
     assert (ret.result, ret.changes) == (False, {})
@@ -590,7 +590,7 @@ def test_a_turn_that_was_lost_is_not_used(scheduler):
 def test_lock_lost_after_the_promotion_prevents_the_restart(scheduler):
     scheduler.run()
     good, changed = scheduler.digest(), scheduler.declare({"settings": {"v": 4}})
-    scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
+    scheduler.minion.fake("node.clients.readiness.serves", return_value=True)
     scheduler.gets_turn(confirmations=1)
     scheduler.systemd.log.clear()
     ret = scheduler.run(changed)
@@ -741,7 +741,7 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
         return real(home, name, *rest, **named)
 
     answer = Answer(True, "fine", 1.0)
-    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     fake = scheduler.minion.fake(f"node.generation.store.{step}", side_effect=full)
     ret = scheduler.run(changed)
     assert (ret.result, "did not pass its gate in 1.0 s: no answer." in ret.comment) == (False, True), ret.comment
@@ -752,7 +752,7 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     else:
         assert f"Generation {good} is back and serves: fine. The next run tries the failed one again" in ret.comment
     fake.side_effect = real
-    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     assert f"Generation {good} is back and serves: fine" in scheduler.run(changed).comment
     assert scheduler.links() == {"live": good, "good": good}
 
@@ -761,10 +761,10 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
 def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, held):
     scheduler.run()
     changed = scheduler.declare({"settings": {"v": 4}})
-    scheduler.minion.fake("node.component.endpoint.serves", return_value=True)
+    scheduler.minion.fake("node.clients.readiness.serves", return_value=True)
     scheduler.gets_turn().return_value.runs.return_value = held
     answer = Answer(True, "fine", 1.0, 0.5)
-    scheduler.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     ret = scheduler.run(changed)
     assert ret.result is False
     assert "is back and serves: fine" in ret.comment
@@ -776,10 +776,10 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
 
 def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again(apiserver):
     apiserver.run()
-    apiserver.minion.fake("node.component.endpoint.serves", return_value=True)
+    apiserver.minion.fake("node.clients.readiness.serves", return_value=True)
     apiserver.gets_turn().return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
     answer = Answer(True, "fine", 1.0)
-    apiserver.minion.fake("node.component.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    apiserver.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     apiserver.systemd.steps.clear()
     assert "is back and serves: fine" in apiserver.run(changed).comment
@@ -818,7 +818,7 @@ def test_a_gate_that_breaks_is_no_pass_and_no_reason_to_stay(apiserver):
     apiserver.run()
     good, changed = apiserver.links()["good"], apiserver.rows({"apiserver": {"settings": {"v": 4}}})["kube-apiserver"]
     answer = Answer(True, "fine", 1.0)
-    apiserver.minion.fake("node.component.gate.wait", side_effect=[TypeError("no number"), answer])
+    apiserver.minion.fake("node.probe.gate.wait", side_effect=[TypeError("no number"), answer])
     ret = apiserver.run(changed)
     assert ret.result is False
     assert "no number" in ret.comment
@@ -841,10 +841,10 @@ def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(schedul
     scheduler.systemd.restart("kube-scheduler")  # whatever it is, it was not the formula
     adopted = scheduler.rows({"rollout": {"adopt": True}})["kube-scheduler"]
     staged = f"{scheduler.home}/generations/{scheduler.digest(adopted)}"
-    asked = scheduler.minion.fake("node.component.endpoint.foreign_serves", return_value=serves)
+    asked = scheduler.minion.fake("node.clients.readiness.foreign_serves", return_value=serves)
     take = scheduler.gets_turn()
     neighbours = scheduler.minion.fake(
-        "node.component.restart_lock.neighbours_ready", side_effect=CommandExecutionError("controller-2 is not ready")
+        "node.etcd.restart_lock.neighbours_ready", side_effect=CommandExecutionError("controller-2 is not ready")
     )
     ret = scheduler.run(adopted)
     asked.assert_called_once_with(adopted, staged)
@@ -1018,7 +1018,7 @@ def test_they_go_back_with_a_failed_gate(logging):
         given.append(log.owner())
         return Answer(len(given) > 1, "no answer", 1.0)
 
-    apiserver.minion.fake("node.component.gate.wait", gate)
+    apiserver.minion.fake("node.probe.gate.wait", gate)
     ret = apiserver.run(apiserver.declare(BIN))
     assert f"Generation {good} is back and serves" in ret.comment
     assert given == ["bin", "daemon"]
@@ -1121,5 +1121,5 @@ def test_a_component_tells_in_which_job_it_is(minion, jobs, told, process):
     for name, pid in {"20261124205419274371": os.getpid() + os.getppid(), **dict.fromkeys(jobs, process())}.items():
         (noted / name).write_bytes(salt.payload.dumps({"jid": name, "pid": pid}))
     (noted / "20261124205419274374").touch()
-    one.core["node.component.process.tell"]("etcd", "gate", "waits")
+    one.core["node.generation.service.tell"]("etcd", "gate", "waits")
     assert sent.call_args.args[1]["job"] == told

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.clients.readiness import Answer
 from k8s_core.system.processes import Process
 
 STATE, NAME = "k8s_rehearsal.passed", "generations passed"
@@ -22,10 +22,10 @@ class Stage:
         for name in ("build", "bound", "out_of_memory", "leave", "restore", "leave_out", "adapt", "start", "inside"):
             minion.fake(f"node.rehearsal.sandbox.{name}", getattr(self, name))
         for name in ("apiserver", "controllers", "tokens"):
-            minion.fake(f"node.rehearsal.checks.{name}", return_value=None)
+            minion.fake(f"node.rehearsal.exercises.{name}", return_value=None)
         minion.fake("system.processes.of_unit", return_value=Process(pid=1))
         minion.fake("system.processes.complaint", return_value="its last words")
-        minion.fake("node.component.process.tell", return_value=None)
+        minion.fake("node.generation.service.tell", return_value=None)
 
     def build(self, addresses, timeout_s, directory):
         self.up, self.addresses = True, addresses
@@ -187,14 +187,14 @@ def test_a_member_gives_the_copy_where_the_api_servers_identity_does_not(node, s
 def test_data_that_are_too_large_are_told_with_the_way_without_a_copy(node, stage, live, declare):
     complaint = "etcd holds 4711 MiB"
     node.fake("node.etcd.snapshot.save", side_effect=CommandExecutionError(complaint))
-    node.fake("node.component.endpoint.serves", return_value=True)
+    node.fake("node.clients.readiness.serves", return_value=True)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     empty = ONCE + '{"rehearsal": {"data": "empty"}}}}\''
     assert (ret.result, ret.comment) == (False, f"The rehearsal failed: {complaint}. {empty}. Nothing was touched.")
 
 
 def test_an_etcd_that_gives_no_copy_has_to_answer_first(node, stage, live, declare):
-    node.fake("node.component.endpoint.serves", return_value=True)
+    node.fake("node.clients.readiness.serves", return_value=True)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     assert ret.result is False
     assert ret.comment.startswith("The rehearsal failed: etcd gives no copy of its data: ")

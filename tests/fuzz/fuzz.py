@@ -25,7 +25,7 @@ with atheris.instrument_imports(include=["k8s_core"]):
     from k8s_core.model import backup
     from k8s_core.model.config import certificates
     from k8s_core.model.pki import contents, pem
-    from k8s_core.node.encryption import kms
+    from k8s_core.node.cluster import kms
     from k8s_core.node.etcd import datadir
     from k8s_core.node.preflight import accepted
     from k8s_core.system import confined, mirror

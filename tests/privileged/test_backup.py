@@ -15,8 +15,9 @@ from k8s_core.master.backup import restoring
 from k8s_core.model.causes import Cause
 from k8s_core.model.config import schedule
 from k8s_core.model.request import Request, Workflow
-from k8s_core.node.backup import objects, records, scheduled
-from k8s_core.node.component import metrics
+from k8s_core.node.backup import records, scheduled
+from k8s_core.node.operations import preview
+from k8s_core.node.report import metrics
 
 NAME, HOUR = "20261217T201500Z", 3600
 RECIPIENT = "age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"
@@ -206,8 +207,8 @@ def test_backup_metrics(node, controller, recipients, proven, expected):
     controller.values[records.MASTER] = '{"renewal": {"schedule": "daily", "succeeded": 5, "due": 9, "failed": 7}}'
     node.fake("system.pillar.refresh")
     node.fake("system.pillar.valid", return_value=controller.config(recipients=recipients))
-    node.fake("node.component.health.answers", return_value={})
-    node.fake("node.component.metrics._of_generations", return_value=[])
+    node.fake("node.report.health.answers", return_value={})
+    node.fake("node.report.metrics._of_generations", return_value=[])
     node.fake("system.pki.expiry.expiry", return_value={})
     values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected()}
     assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
@@ -230,7 +231,7 @@ def test_the_question_says_what_would_be_lost():
     root = "/registry/"
     stored = {f"{root}namespaces/gone": 5, f"{root}configmaps/a/b": 3, f"{root}secrets/a/same": 4, f"{root}leases/a/b": 1}
     present = {f"{root}configmaps/a/b": 9, f"{root}secrets/a/same": 4, f"{root}pods/a/new": 8, f"{root}leases/a/b": 7, "/x": 1}
-    differing = objects.compared(present, stored, "/registry")
+    differing = preview.compared(present, stored, "/registry")
     assert differing == {"lost": {"pods": 1}, "back": {"namespaces": 1}, "former": {"configmaps": 1}, "names": ["pods/a/new"]}
     made = {"name": NAME, "source": {"from": "controller-1"}, "taken": "what it has", "revision": 9, "totalKey": 4}
     said = restoring.question({**made, "differing": differing}, Request(Workflow.RESTORE), {"controller-1": "10.8.0.101"}, [])
@@ -246,7 +247,7 @@ def test_the_question_says_what_would_be_lost():
 def test_the_question_names_what_controllers_cannot_make_again():
     present = {f"/registry/pods/shop/web-{number}": 1 for number in range(20)}
     present |= dict.fromkeys(["/registry/example.com/orders/shop/one", "/registry/services/specs/shop/web"], 1)
-    said = restoring.describe_differences(objects.compared({**present, "/registry/namespaces/shop": 1}, {}, "/registry"))
+    said = restoring.describe_differences(preview.compared({**present, "/registry/namespaces/shop": 1}, {}, "/registry"))
     assert "Lost would be: namespaces/shop, orders/shop/one, services/shop/web, pods/shop/web-0, " in said
     assert said.endswith(" and 15 more.")
 
@@ -289,9 +290,9 @@ def member(node, rows, tmp_path):
 @pytest.mark.parametrize("killed_at", [None, 1, 2, 3, 4])
 def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(node, member, monkeypatch, killed_at):
     core, data = node.core, Path(member["settings"]["data-dir"])
-    core["node.backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
+    core["node.etcd.exchange.prepare"](member, "/snapshot.db", NAME, 5, "new")
     assert (data / "member/snap/db").read_text() == "present", "touched before anything was stopped"
-    names, calls = core.names("node.backup.data"), []
+    names, calls = core.names("node.etcd.exchange"), []
 
     def dying(real):
         def step(*args, **kw):
@@ -307,25 +308,25 @@ def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(
         patch.setitem(names, "note", dying(names["note"]))
         if killed_at:
             with pytest.raises(KeyboardInterrupt):
-                core["node.backup.data.exchange"](member, NAME)
-    core["node.backup.data.exchange"](member, NAME)
+                core["node.etcd.exchange.exchange"](member, NAME)
+    core["node.etcd.exchange.exchange"](member, NAME)
     assert (data / "member/snap/db").read_text() == "new"
-    assert (Path(core["node.backup.data.former"](member, NAME)) / "snap/db").read_text() == "present"
-    assert not core["node.backup.data.exchange"](member, NAME), "what has ended does nothing"
+    assert (Path(core["node.etcd.exchange.former"](member, NAME)) / "snap/db").read_text() == "present"
+    assert not core["node.etcd.exchange.exchange"](member, NAME), "what has ended does nothing"
     assert not list(data.parent.glob("*restored-*"))
 
 
 @pytest.mark.parametrize("step", ["ready", "aside"])
 def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(node, member, step):
     core, data = node.core, Path(member["settings"]["data-dir"])
-    core["node.backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
-    kept = Path(core["node.backup.data.kept"](member, NAME))
+    core["node.etcd.exchange.prepare"](member, "/snapshot.db", NAME, 5, "new")
+    kept = Path(core["node.etcd.exchange.kept"](member, NAME))
     kept.mkdir()
     (data / "member").rename(kept / "member")
-    core["node.backup.data.note"](member, NAME, step=step)
+    core["node.etcd.exchange.note"](member, NAME, step=step)
     (data / "member/snap").mkdir(parents=True)
     (data / "member/snap/db").write_text("of an etcd that found no data, and ended")
-    core["node.backup.data.exchange"](member, NAME)
+    core["node.etcd.exchange.exchange"](member, NAME)
     assert (data / "member/snap/db").read_text() == "new"
     assert (kept / "member/snap/db").read_text() == "present"
 
@@ -333,21 +334,21 @@ def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(node, mem
 @pytest.mark.parametrize("step", ["ready", "aside", "in"])
 def test_rollback_puts_the_previous_data_back(node, member, step):
     core, data = node.core, Path(member["settings"]["data-dir"])
-    core["node.backup.data.prepare"](member, "/snapshot.db", NAME, 5, "new")
+    core["node.etcd.exchange.prepare"](member, "/snapshot.db", NAME, 5, "new")
     if step == "in":
-        core["node.backup.data.exchange"](member, NAME)
+        core["node.etcd.exchange.exchange"](member, NAME)
     else:
-        core["node.backup.data.move_aside"](member, NAME)
-        core["node.backup.data.note"](member, NAME, step=step)
-    assert core["node.backup.data.is_touched"](member, NAME)
+        core["node.etcd.exchange.move_aside"](member, NAME)
+        core["node.etcd.exchange.note"](member, NAME, step=step)
+    assert core["node.etcd.exchange.is_touched"](member, NAME)
     for _ in range(2):
-        core["node.backup.data.roll_back"](member, NAME)
-        assert ((data / "member/snap/db").read_text(), core["node.backup.data.is_touched"](member, NAME)) == ("present", False)
+        core["node.etcd.exchange.roll_back"](member, NAME)
+        assert ((data / "member/snap/db").read_text(), core["node.etcd.exchange.is_touched"](member, NAME)) == ("present", False)
 
 
 def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
     components = rows()
-    node.core["node.backup.data.note"](components["etcd"], NAME, step="ready", held=True)
+    node.core["node.etcd.exchange.note"](components["etcd"], NAME, step="ready", held=True)
     results = [
         node.state("k8s_preflight.passed", "preflight", components=components, test=testmode),
         node.state("k8s_component.running", "etcd", component=components["etcd"], test=testmode),
@@ -358,10 +359,10 @@ def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
 @pytest.mark.parametrize("serves", [True, False])
 def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, rows, serves):
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
-    node.fake("node.component.endpoint.serves", return_value=serves)
+    node.fake("node.clients.readiness.serves", return_value=serves)
     told, components, order = node.fake("system.processes.systemctl"), rows(), {"name": NAME}
-    node.core["node.backup.data.note"](components["etcd"], NAME, step="ready")
-    node.core["node.backup.node.stop"](components, order)
+    node.core["node.etcd.exchange.note"](components["etcd"], NAME, step="ready")
+    node.core["node.operations.orders.stop"](components, order)
     killed = [call.args[-1] for call in told.call_args_list if call.args[0] == "kill"]
     assert killed == ([] if serves else ["kube-apiserver.service"])
 
@@ -378,26 +379,26 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
 
     def wait(row, **_):
         steps.append(f"{row['name']}{row['probe']['path']}")
-        return node.core.names("node.component.endpoint")["Answer"](True, "")
+        return node.core.names("node.clients.readiness")["Answer"](True, "")
 
-    node.fake("node.etcd.etcdctl.ask", side_effect=ask)
-    node.fake("node.component.gate.wait", side_effect=wait)
-    node.fake("node.etcd.etcdctl.put", side_effect=CommandExecutionError("database space exceeded"))
+    node.fake("node.clients.etcdctl.ask", side_effect=ask)
+    node.fake("node.probe.gate.wait", side_effect=wait)
+    node.fake("node.clients.etcdctl.put", side_effect=CommandExecutionError("database space exceeded"))
     for quiet in (
         "system.processes.systemctl",
-        "node.component.identity.remember",
-        "node.component.process.tell",
+        "node.cluster.identity.remember",
+        "node.generation.service.tell",
         "node.preflight.published.publish",
     ):
         node.fake(quiet)
-    node.core["node.backup.data.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
-    assert node.core["node.backup.node.start"](components, {"name": NAME})["ready"]
+    node.core["node.etcd.exchange.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
+    assert node.core["node.operations.orders.start"](components, {"name": NAME})["ready"]
     assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 
 def test_without_prepared_data_the_present_ones_stay(node, member):
     with pytest.raises(CommandExecutionError, match="no data of the restore"):
-        node.core["node.backup.data.exchange"](member, NAME)
+        node.core["node.etcd.exchange.exchange"](member, NAME)
     assert (Path(member["settings"]["data-dir"]) / "member/snap/db").read_text() == "present"
 
 
@@ -406,21 +407,21 @@ def test_data_without_a_key_are_no_snapshot(node, rows, tmp_path):
     facts = node.fake("node.etcd.snapshot.facts", return_value={"revision": 0, "totalKey": 0})
     components = rows({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
     with pytest.raises(CommandExecutionError, match="nothing in these data"):
-        node.core["node.backup.node.check"](components, {"name": NAME})
+        node.core["node.operations.orders.check"](components, {"name": NAME})
     facts.return_value = {"revision": 9, "totalKey": 1}
-    assert node.core["node.backup.node.check"](components, {"name": NAME})["revision"] == 9
+    assert node.core["node.operations.orders.check"](components, {"name": NAME})["revision"] == 9
 
 
 def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, rows, monkeypatch):
     """All controllers had moved: the rehearsal could not bind the former address, and so nothing was ever restored."""
-    monkeypatch.setitem(node.core.names("node.backup.node"), "_revision", lambda row: 7)
+    monkeypatch.setitem(node.core.names("node.operations.orders"), "_revision", lambda row: 7)
     components = rows()
     for row in components.values():
         node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    assert node.core["node.backup.node.known"](components, {"name": NAME})["whole"] is True
+    assert node.core["node.operations.orders.known"](components, {"name": NAME})["whole"] is True
     etcd = components["etcd"]
     moved = {**etcd["settings"], "listen-peer-urls": "https://10.9.0.1:2380"}
-    found = node.core["node.backup.node.known"]({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
+    found = node.core["node.operations.orders.known"]({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
     assert (found["whole"], "etcd" in found["live"]) == (False, True)
 
 
@@ -452,10 +453,10 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
     for name, told in {
         "node.rehearsal.sandbox.inside": lambda function, *words: function(*words),
         "node.rehearsal.steps._rehearse": hold,
-        "node.backup.objects.listed": lambda row, access: {"/registry/secrets/a/b": 1},
+        "node.operations.preview.listed": lambda row, access: {"/registry/secrets/a/b": 1},
         "system.run.program": lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
         "node.backup.transfer.received": lambda path: path,
-        "node.backup.node._revision": lambda row: 7,
+        "node.operations.orders._revision": lambda row: 7,
     }.items():
         node.fake(name, side_effect=told)
     material = node.opts["pillar"]["kubernetes_controller_pki"]
@@ -464,15 +465,15 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
     live = {name: node.core["node.generation.store.prepare"](row) for name, row in before.items()}
     for name, row in before.items():
         node.core["node.generation.store.promote"](row["home"], live[name])
-    said = node.core["node.backup.node.known"](components, {"name": NAME})
+    said = node.core["node.operations.orders.known"](components, {"name": NAME})
     assert (said["whole"], said["joins"]) == (True, joins)
     if lacking:
         with pytest.raises(
             CommandExecutionError, match=f"^the data are encrypted with {lacking}, which the API servers would not"
         ):
-            node.core["node.backup.node.rehearse"](components, {"name": NAME})
+            node.core["node.operations.orders.rehearse"](components, {"name": NAME})
     else:
-        assert node.core["node.backup.node.rehearse"](components, {"name": NAME})["seconds"] == 1
+        assert node.core["node.operations.orders.rehearse"](components, {"name": NAME})["seconds"] == 1
     assert [name for name in live if tried[0][name] != live[name]] == ["kube-apiserver"] * joins
 
 

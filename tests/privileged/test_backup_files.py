@@ -516,7 +516,7 @@ def take(node, resolve, disk, tmp_path, monkeypatch):
     node.fake("node.backup.source.members", return_value=[backup.Member("url", True, 7, "aa", "e1")])
     node.fake("node.backup.records.read", side_effect=lambda _: {records.TAKEN: {}, **etcd})
     node.fake("node.backup.records.write", side_effect=lambda _, name, entry, servers: etcd.update({name: entry}))
-    node.fake("node.rollout.keys.in_use", return_value=in_use)
+    node.fake("node.generation.keys.in_use", return_value=in_use)
     monkeypatch.setattr(schedule, "DELAY_S", 4)
     monkeypatch.setattr(timer, "time", SimpleNamespace(time=time.time, monotonic=time.monotonic, sleep=lambda _: None))
     monkeypatch.setattr(tempfile, "tempdir", None)

@@ -20,8 +20,8 @@ from k8s_core.model import sealed
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.sealed import PIECE
 from k8s_core.model.status import ClusterStatus
-from k8s_core.node.backup import node as node_steps
 from k8s_core.node.backup import transfer as node_transfer
+from k8s_core.node.operations import orders as node_steps
 
 DATA = random.Random(1).randbytes(4 * PIECE + 123)  # three windows
 NODES = ["controller-1", "controller-2"]

@@ -9,7 +9,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.clients.readiness import Answer
 from k8s_core.system.processes import Process
 
 S = "kube-scheduler"
@@ -47,9 +47,9 @@ def put(binary, strange=b""):
 def test_a_process_that_was_started_from_another_binary_is_found_once_the_right_one_is_back(node, started):
     row, pid = started(b"strange")
     put(Path(row["binary"]))
-    assert node.core["node.component.process.replaced"](row, pid) is True
+    assert node.core["node.generation.service.replaced"](row, pid) is True
     node.fake("system.processes.of_unit", return_value=Process("active", pid, 1.0, binary=f"{row['binary']} (deleted)"))
-    answer = node.core["node.component.gate.probe"](row)
+    answer = node.core["node.probe.gate.probe"](row)
     said = f"process {pid} was not started from release 1.37.2's binary; the next run restarts it"
     assert answer == Answer(False, said)
 
@@ -57,14 +57,14 @@ def test_a_process_that_was_started_from_another_binary_is_found_once_the_right_
 def test_a_binary_that_was_fetched_again_as_it_was_is_nothing_to_a_process(node, started):
     row, pid = started()
     put(Path(row["binary"]))
-    assert node.core["node.component.process.replaced"](row, pid) is False
+    assert node.core["node.generation.service.replaced"](row, pid) is False
 
 
 def test_a_binary_that_lies_where_its_process_was_started_from_is_not_read(node, started):
     row, pid = started()
     read = node.fake("system.checksums.checksum")
-    assert node.core["node.component.process.replaced"](row, pid) is False
-    assert node.core["node.component.process.replaced"](row, 0) is False
+    assert node.core["node.generation.service.replaced"](row, pid) is False
+    assert node.core["node.generation.service.replaced"](row, 0) is False
     read.assert_not_called()
 
 
@@ -109,7 +109,7 @@ def test_a_load_balancer_on_the_port_of_another_address_is_nobody_in_the_place_o
     node, rows, monkeypatch, listening, component
 ):
     row = {**rows()[component], "adopt": False, "port": listening("127.0.0.2"), "address": "127.0.0.1"}
-    foreign = node.core["node.component.adoption.foreign"]
+    foreign = node.core["node.generation.adoption.foreign"]
     node.fake("system.processes.of_unit", return_value=Process("inactive"))
     for address, found in (("127.0.0.1", False), ("127.0.0.2", True)):
         row |= {"address": address, "settings": {"bind-address": address}}
@@ -126,7 +126,7 @@ def test_a_static_pod_is_adopted_with_its_flags(node, rows, tmp_path):
     with subprocess.Popen(words, stdout=subprocess.PIPE, env={"PYTHONHOME": sys.base_prefix}) as process:
         row = {**rows()["kube-apiserver"], "adopt": True, "port": int(process.stdout.readline())}
         node.fake("system.processes.of_unit", return_value=Process("inactive"))  # a kubelet started it
-        adopted = node.core["node.component.adoption.adopted"]
+        adopted = node.core["node.generation.adoption.adopted"]
         try:
             assert adopted(row)["service-cluster-ip-range"] == "10.96.0.0/12"
             assert adopted({**row, "adopt": False}) == {}

@@ -192,7 +192,7 @@ def test_a_foreign_etcd_is_offered_for_adoption_where_its_directory_is_declared_
     etcd, node, running, tmp_path, monkeypatch, same
 ):
     by_flag(running, tmp_path / "srv/etcd")
-    foreign = node.core["node.component.adoption.foreign"]
+    foreign = node.core["node.generation.adoption.foreign"]
     row = etcd()
     if same:
         row = {**row, "settings": {**row["settings"], "data-dir": f"{tmp_path}/srv/etcd"}}

@@ -17,7 +17,7 @@ CLUSTER = {"state": "founded", "since": "then", "nodes": {f"controller-{number}"
 @pytest.fixture
 def installed(node, rows, tmp_path, monkeypatch):
     """Return a function: a component with a live generation, a unit and (of etcd) data; its row."""
-    monkeypatch.setitem(node.core.names("node.component.process"), "UNITS", str(tmp_path / "units"))
+    monkeypatch.setitem(node.core.names("node.generation.service"), "UNITS", str(tmp_path / "units"))
     (tmp_path / "units").mkdir()
     node.fake("system.run.program", return_value=SimpleNamespace(returncode=0, stdout="", stderr=""))
     node.fake("system.processes.systemctl")
@@ -130,7 +130,7 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
     row = rows({"controllers": {"controller-3": None}})["etcd"]
     etcd, made = {"found": heard(3)}, []
     node.fake("node.etcd.survey.survey", side_effect=lambda *args, **kw: etcd["found"])
-    released = node.fake("node.component.restart_lock.acquire").return_value.end
+    released = node.fake("node.etcd.restart_lock.acquire").return_value.end
 
     def make(row, change, found, directory=None):
         made.append(change.how)
@@ -150,7 +150,7 @@ def test_members_that_are_gone_leave_before_and_those_that_answer_in_the_end(nod
 
 @pytest.mark.parametrize("how", ["remove", "relaese"])
 def test_only_a_known_change_removes_a_member(node, installed, how):
-    row, ask = installed("etcd"), node.fake("node.etcd.etcdctl.ask")
+    row, ask = installed("etcd"), node.fake("node.clients.etcdctl.ask")
     with contextlib.nullcontext() if how == "remove" else pytest.raises(KeyError):
         node.modules.run(members.make, row, Change(how, "controller-2", "b2", "gone"), {"members": [], "asked": {}})
     assert [call.args[1] for call in ask.call_args_list] == ([["member", "remove", "b2"]] if how == "remove" else [])

@@ -31,7 +31,7 @@ def test_override():
 def test_preflight_counts_all_members(node, rows, live, other, refused):
     row = rows({"etcd": {"release": live}})["etcd"]
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    node.fake("node.etcd.etcdctl.closed", return_value=None)
+    node.fake("node.clients.etcdctl.closed", return_value=None)
     node.fake("node.etcd.survey.statuses", side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
-    errors = node.core["node.preflight.check.release_refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
+    errors = node.core["node.preflight.suite.release_refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
     assert ["3.6.11" in error for error in errors] == [True] * refused

@@ -8,7 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.clients.readiness import Answer
 from k8s_core.system.processes import Listener, Process
 
 GATE = {"consecutive": 3, "window_s": 5, "interval_s": 1, "timeout_s": 60}
@@ -44,19 +44,19 @@ class World:
 @pytest.fixture
 def world(node, monkeypatch):
     """The world of one gate; ``wait`` goes through it."""
-    world, module = World(), node.core.names("node.component.gate")
+    world, module = World(), node.core.names("node.probe.gate")
     clock = SimpleNamespace(monotonic=world.monotonic, sleep=world.sleep, time=world.time)
     for name, fake in {
         "time": clock,
         "probe": world.probe,
     }.items():
         monkeypatch.setitem(module, name, fake)
-    node.fake("node.component.endpoint.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
+    node.fake("node.clients.readiness.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
     node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
     node.fake("system.processes.complaint", return_value="panic: no such host")
     row = {"name": "kube-scheduler", "home": "/nowhere", "address": "127.0.0.1", "port": 1, "directories": {"/var/lib/x": "0700"}}
     node.fake("system.processes.last_error", return_value="")
-    wait, row["minion"] = node.core["node.component.gate.wait"], "controller-1"
+    wait, row["minion"] = node.core["node.probe.gate.wait"], "controller-1"
     world.wait = lambda tell=None, since=None, **gate: wait({**row, "gate": {**GATE, **gate}}, since=since, tell=tell)
     return world
 
@@ -116,7 +116,7 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
     """All ports are above 1023: whoever listens there while a component restarts keeps it out."""
     world.answers = lambda second: False
     assert world.wait().blameless is False
-    node.fake("node.component.endpoint.live_flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake("node.clients.readiness.live_flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
     node.fake("system.processes.listener", return_value=Listener(4711, "/usr/bin/nc"))
     found = world.wait()
     assert (found.ok, found.blameless) == (False, True)
@@ -143,7 +143,7 @@ def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, 
 def test_gate_gives_up_when_waiting_cannot_help(world, node, cause, since, gives_up):
     world.answers = lambda second: False
     node.fake(
-        "node.diagnosis.component.cause", return_value=node.core["model.causes.Finding"](node.core["model.causes.Cause"](cause))
+        "node.probe.diagnosis.cause", return_value=node.core["model.causes.Finding"](node.core["model.causes.Cause"](cause))
     )
     answer = world.wait(since=since)
     assert (answer.seconds < 10, answer.blameless) == (gives_up, True)
@@ -178,16 +178,16 @@ def probe(node, rows, monkeypatch, new_authority):
     """Return a function: what the probe of a scheduler finds for this answer, process and moment."""
     row = rows()["kube-scheduler"]
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    module = node.core.names("node.component.gate")
+    module = node.core.names("node.probe.gate")
     own = module["_first_certificate"](f"{row['home']}/live/tls.crt")
-    node.fake("node.component.process.replaced", return_value=False)
+    node.fake("node.generation.service.replaced", return_value=False)
     monkeypatch.setitem(module, "_leader", lambda row: "leader controller-2")
 
     def ask(status=200, certificate=own, since=None, **process):
         node.fake("system.processes.of_unit", return_value=UNIT._replace(**{"started": 50.0, **process}))
         answer = {"status": status, "body": "[+]ping ok\n[-]leaderElection failed", "certificate": certificate}
         node.fake("system.https.request", return_value=answer)
-        return node.core["node.component.gate.probe"](row, since=since)
+        return node.core["node.probe.gate.probe"](row, since=since)
 
     return ask
 
@@ -211,10 +211,10 @@ def test_only_200_counts_and_the_check_that_failed_is_told(probe, status):
 
 def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_from_strangers(node, rows):
     withheld = "[+]ping ok\n[-]kms-providers failed: reason withheld\n[-]poststarthook/crd failed: reason withheld\nreadyz failed"
-    node.fake("node.component.endpoint.probe", return_value={"status": 500, "body": withheld})
+    node.fake("node.clients.readiness.probe", return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
-    reason = node.fake("node.component.endpoint.api", return_value={"status": 500, "body": f"internal server error: {why}\n"})
-    expect_ok, row = node.core.names("node.component.gate")["_expect_ok"], rows()["kube-apiserver"]
+    reason = node.fake("node.clients.readiness.api", return_value={"status": 500, "body": f"internal server error: {why}\n"})
+    expect_ok, row = node.core.names("node.probe.gate")["_expect_ok"], rows()["kube-apiserver"]
     with pytest.raises(ValueError, match=r"^/readyz said 500 ") as told:
         expect_ok(row, {})
     assert str(told.value).endswith(f"[-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld")
@@ -262,8 +262,8 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     row = rows()["kube-scheduler"]
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
     spec = {"renewTime": f"{renewed:%Y-%m-%dT%H:%M:%S.%fZ}", "leaseDurationSeconds": 15, "holderIdentity": holder}
-    node.fake("node.component.endpoint.api", return_value={"status": 200, "body": json.dumps({"spec": spec})})
-    leader = node.core.names("node.component.gate")["_leader"]
+    node.fake("node.clients.readiness.api", return_value={"status": 200, "body": json.dumps({"spec": spec})})
+    leader = node.core.names("node.probe.gate")["_leader"]
     if not said:
         assert leader(row) == "leader controller-3"
         return

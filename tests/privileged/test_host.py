@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.preflight import host
+from k8s_core.node.probe import host
 
 OUT_OF_REACH = host._out_of_reach  # which other tests do without
 MOUNTS = "Id={unit}\nWhere={where}\nActiveState={state}\n\nId=-.mount\nWhere=/\nActiveState=active\n"
@@ -40,12 +40,12 @@ def scheduler(rows, place):
 def unfit(node, disk, monkeypatch):
     """Return a function: what is said of the disks, where systemd knows these mount units."""
 
-    monkeypatch.setitem(node.core.names("node.preflight.host"), "_out_of_reach", OUT_OF_REACH)
+    monkeypatch.setitem(node.core.names("node.probe.host"), "_out_of_reach", OUT_OF_REACH)
 
     def asked(components, **mount):
         known = {"unit": "tmp.mount", "where": "/tmp/x", "state": "active", **mount}  # noqa: S108 (nothing is made there)
         node.fake("system.processes.systemctl", return_value=MOUNTS.format(**known))
-        return node.core["node.preflight.host.unfit"](components)
+        return node.core["node.probe.host.unfit"](components)
 
     return asked
 
@@ -91,7 +91,7 @@ def test_a_disk_that_is_mounted_in_a_way_that_does_not_serve_is_named_as_that(
 
 
 def test_files_that_have_to_last_are_not_put_into_memory_but_logs_may_be(unfit, scheduler, place, node):
-    node.fake("node.preflight.host._mount_point", return_value="/dev/shm")  # noqa: S108 (nothing is made there)
+    node.fake("node.probe.host._mount_point", return_value="/dev/shm")  # noqa: S108 (nothing is made there)
     (line,) = unfit(scheduler())
     assert line.startswith(f"{place}/lib/scheduler: /dev/shm is in memory, so its files are lost when the machine restarts.")
 
@@ -121,12 +121,12 @@ def test_a_directory_that_an_account_cannot_pass_is_named(unfit, scheduler, plac
 def test_a_disk_full_of_files_is_not_called_one_without_room(node, scheduler, monkeypatch):
     full = SimpleNamespace(f_bavail=1 << 30, f_frsize=4096, f_files=10**6, f_favail=3)
     monkeypatch.setattr(os, "statvfs", lambda _: full)
-    (line,) = node.core["node.preflight.host.free_space"](scheduler())
+    (line,) = node.core["node.probe.host.free_space"](scheduler())
     assert "3 more files can be created there (inodes, `df -i " in line
     monkeypatch.setattr(
         os, "statvfs", lambda _: SimpleNamespace(**{**vars(full), "f_files": 0, "f_favail": 0})
     )  # btrfs counts none
-    assert node.core["node.preflight.host.free_space"](scheduler()) == []
+    assert node.core["node.probe.host.free_space"](scheduler()) == []
 
 
 # -- units --------------------------------------------------------------------------------------------------------------

@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.clients.readiness import Answer
 
 NAME = "kube-scheduler"
 
@@ -15,11 +15,11 @@ def told(node, monkeypatch):
         config = {"components": components, "endpoint": {"managed": False}, "backups": {"schedule": ""}, **cfg}
         node.fake("system.pillar.load", return_value=config)
         node.fake(
-            "node.component.health.answers", return_value={NAME: Answer(True, "ok"), "members of etcd (1)": Answer(False, "a")}
+            "node.report.health.answers", return_value={NAME: Answer(True, "ok"), "members of etcd (1)": Answer(False, "a")}
         )
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
         node.fake("system.pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
-        text = node.core["node.component.metrics.text"]()
+        text = node.core["node.report.metrics.text"]()
         lines = [line.rpartition(" ") for line in text.splitlines() if not line.startswith("#")]
         return {name.removeprefix("kubernetes_controller_"): float(value) for name, _, value in lines}
 

@@ -78,7 +78,7 @@ def test_health_tells_of_the_room_before_there_is_none(core, members, sizes, ful
 def test_a_member_answers_nobody_for_a_moment_only_if_that_gives_room_back(core, members, size, used, worth_it):
     """Even a small cluster at rest frees some pages every second, so a second run would find something again."""
     (room,) = members((size, used, 2048), full=False)
-    assert core["node.rollout.defragmentation.is_worth_it"](room) is worth_it
+    assert core["node.operations.defragmentation.is_worth_it"](room) is worth_it
 
 
 @pytest.fixture
@@ -106,7 +106,7 @@ def etcdctl(node, rows, tmp_path_factory):
 def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
     row, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
     with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd has no room") as raised:
-        node.core["node.component.restart_lock.acquire"](row)
+        node.core["node.etcd.restart_lock.acquire"](row)
     assert "`salt-run k8s_rollout.defragment`" in str(raised.value)
     assert '"ignore": ["turn"]' in str(raised.value)
 
@@ -118,7 +118,7 @@ def test_a_full_etcd_answers_all_the_same(node, etcdctl):
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
         assert (
-            node.core["node.etcd.etcdctl._trouble"](row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""})
+            node.core["node.clients.etcdctl._trouble"](row, url, {"ETCDCTL_CACERT": "", "ETCDCTL_CERT": "", "ETCDCTL_KEY": ""})
             is None
         )
 

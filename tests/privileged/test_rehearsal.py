@@ -8,7 +8,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.rehearsal.checks import Failed
+from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import https
 
 A, M, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
@@ -85,7 +85,7 @@ def test_what_passed_on_empty_data_is_rehearsed_again_once_there_is_real_data(no
     changed, empty = settings(apiserver=3), {"rollout": {"rehearsal": {"data": "empty"}}}
     components = rows(changed)
     node.fake("system.pillar.load", return_value={"components": components})
-    serves = node.fake("node.component.endpoint.serves", return_value=False)
+    serves = node.fake("node.clients.readiness.serves", return_value=False)
     stamp(node, components, A, data="empty")
     generation = node.core["node.generation.build.digest"](components[A])
     assert due(node, components) == []
@@ -104,7 +104,7 @@ def test_a_cluster_that_is_down_is_repaired_with_what_passed_on_empty_data_to_th
     components = rows(settings(apiserver=3, controller_manager=3))
     node.fake("system.pillar.load", return_value={"components": components})
     serving = {"etcd"}
-    node.fake("node.component.endpoint.serves", side_effect=lambda row: row["name"] in serving)
+    node.fake("node.clients.readiness.serves", side_effect=lambda row: row["name"] in serving)
     stamp(node, components, A, M, data="empty")
     for name in (A, M):
         generation = node.core["node.generation.build.digest"](components[name])
@@ -181,7 +181,7 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
         return {"status": 500 if "things" in path else 404, "body": json.dumps({"message": "StorageError: not transformable"})}
 
     node.fake("node.rehearsal.sandbox.inside", inside)
-    unreadable = node.core["node.rehearsal.checks.unreadable"]
+    unreadable = node.core["node.rehearsal.exercises.unreadable"]
     assert unreadable({"name": A}, ["gone.example.com", "gone.example.org"], 7) is None
     assert "stored things.example.com cannot be read: 500 StorageError" in unreadable({"name": A}, ["things.example.com"], 7)
     assert "/apis/example.com/v1/things" in asked
@@ -202,10 +202,10 @@ def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status
         "node.rehearsal.sandbox.inside", lambda function, api, path, **words: {"status": status, "body": f"dial unix /a: {why}"}
     )
     if not told:
-        assert node.core["node.rehearsal.checks.kms"]({"name": A, "user": "kube"}) is None
+        assert node.core["node.rehearsal.exercises.kms"]({"name": A, "user": "kube"}) is None
         return
     with pytest.raises(CommandExecutionError) as found:
-        node.core["node.rehearsal.checks.kms"]({"name": A, "user": "kube"})
+        node.core["node.rehearsal.exercises.kms"]({"name": A, "user": "kube"})
     assert type(found.value) is told
     said = node.core["node.rehearsal.steps.explain"](found.value)
     assert said.startswith(f"{A}: its KMS does not answer: dial unix /a: {why}")
@@ -224,7 +224,7 @@ def test_all_pages_are_read_as_they_were_before_most_of_it_was_left_out(node):
         return {"status": 200, "body": json.dumps({"metadata": more, "items": None})}
 
     node.fake("node.rehearsal.sandbox.inside", inside)
-    assert node.core["node.rehearsal.checks.apiserver"]({"name": A}, ["secrets"], 7) is None
+    assert node.core["node.rehearsal.exercises.apiserver"]({"name": A}, ["secrets"], 7) is None
     assert asked == ["limit=500&resourceVersion=7&resourceVersionMatch=Exact", "limit=2500&continue=b"]
 
 
@@ -239,7 +239,7 @@ def test_what_a_rehearsal_writes_is_in_a_namespace_of_its_own(node):
         return {"status": 403 if quota else 200, "body": json.dumps({"message": "exceeded quota"} if quota else {"metadata": {}})}
 
     node.fake("node.rehearsal.sandbox.inside", inside)
-    assert node.core["node.rehearsal.checks.apiserver"]({"name": A}, ["secrets"], 7) is None
+    assert node.core["node.rehearsal.exercises.apiserver"]({"name": A}, ["secrets"], 7) is None
     namespace, configmaps, secrets = made
     assert namespace == "/api/v1/namespaces"
     assert configmaps.rpartition("/")[0] == secrets.rpartition("/")[0]
@@ -258,7 +258,7 @@ def test_the_pod_of_a_rehearsal_does_not_wait_for_those_that_wait_already(node):
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
     node.fake("node.rehearsal.sandbox.inside", inside)
-    assert node.core["node.rehearsal.checks.controllers"]({"name": A}, {S: {"files": {}}}, 9) is None
+    assert node.core["node.rehearsal.exercises.controllers"]({"name": A}, {S: {"files": {}}}, 9) is None
     first = made["PriorityClass"]
     assert (first["value"], first["preemptionPolicy"]) == (10**9, "Never")
     assert made["Pod"]["spec"]["priorityClassName"] == first["metadata"]["name"]
@@ -276,7 +276,7 @@ def test_an_answer_that_is_lost_is_asked_for_again_until_the_time_is_up(node):
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
     node.fake("node.rehearsal.sandbox.inside", inside)
-    judge, scheduler = node.core["node.rehearsal.checks.controllers"], {S: {"files": {}}}
+    judge, scheduler = node.core["node.rehearsal.exercises.controllers"], {S: {"files": {}}}
     assert judge({"name": A}, scheduler, 9) is None
     assert len(asked) == 2
     with pytest.raises(Failed) as raised:
@@ -304,7 +304,7 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
 
     node.fake("node.rehearsal.sandbox.inside", inside)
     node.fake("node.generation.disk.flags", return_value={"controllers": controllers, "cluster-signing-cert-file": "/x"})
-    assert node.core["node.rehearsal.checks.controllers"]({"name": A}, {"kube-controller-manager": {"home": "/x"}}, 9) is None
+    assert node.core["node.rehearsal.exercises.controllers"]({"name": A}, {"kube-controller-manager": {"home": "/x"}}, 9) is None
     assert any("certificatesigningrequests" in path for path in asked) is signs
 
 
@@ -317,7 +317,7 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
     ],
 )
 def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows, review, said):
-    live = node.fake("node.component.endpoint.api", return_value={"status": 201, "body": '{"status": {"token": "of before"}}'})
+    live = node.fake("node.clients.readiness.api", return_value={"status": 201, "body": '{"status": {"token": "of before"}}'})
     judged = []
 
     def inside(function, api, path, body, **words):
@@ -325,7 +325,7 @@ def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows
         return {"status": 201, "body": json.dumps({"status": review})}
 
     node.fake("node.rehearsal.sandbox.inside", inside)
-    ask, row = node.core["node.rehearsal.checks.tokens"], rows()[A]
+    ask, row = node.core["node.rehearsal.exercises.tokens"], rows()[A]
     with contextlib.nullcontext() if said is None else pytest.raises(Failed, match=said) as raised:
         ask({"name": A}, row)
     assert judged == [{"token": "of before"}]

@@ -55,7 +55,7 @@ def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, se
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
     with pytest.raises(CommandExecutionError) as raised:
-        node.core["node.component.restart_lock.neighbours_ready"](row)
+        node.core["node.etcd.restart_lock.neighbours_ready"](row)
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
         "controller-2 is not ready (/readyz said 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
@@ -69,11 +69,11 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
     here, there = server(), server(status=500)
     live, _ = prepared(A, here)
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
-    assert node.core["node.component.restart_lock.refusals"](prepared(A, 1)[0]) == []
-    assert node.core["node.component.restart_lock.refusals"](prepared(A, here)[0]) == []
+    assert node.core["node.etcd.restart_lock.refusals"](prepared(A, 1)[0]) == []
+    assert node.core["node.etcd.restart_lock.refusals"](prepared(A, here)[0]) == []
     live, _ = prepared(A, there)
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
-    (said,) = node.core["node.component.restart_lock.refusals"](prepared(A, 1)[0])
+    (said,) = node.core["node.etcd.restart_lock.refusals"](prepared(A, 1)[0])
     assert said.startswith("controller-2 is not ready (")
     assert said.endswith("; /readyz said 500)")
 
@@ -83,10 +83,10 @@ def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     process = node.fake("system.processes.of_unit", return_value=Process(pid=7))
     began = time.monotonic()
-    assert node.core["node.component.endpoint.serves"](row, timeout_s=1) is False
+    assert node.core["node.clients.readiness.serves"](row, timeout_s=1) is False
     assert time.monotonic() - began >= 1
     process.return_value = Process()
-    assert node.core["node.component.endpoint.serves"](row, timeout_s=60) is False
+    assert node.core["node.clients.readiness.serves"](row, timeout_s=60) is False
 
 
 def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
@@ -96,12 +96,12 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
     etcdctl.write_text(f"#!/bin/sh\necho $$ >{holder}\necho /the/key/lease\nexec sleep 60\n")
     etcdctl.chmod(0o755)
-    node.fake("node.etcd.etcdctl.put", side_effect=CommandExecutionError("etcdserver: no leader"))
+    node.fake("node.clients.etcdctl.put", side_effect=CommandExecutionError("etcdserver: no leader"))
     node.fake("node.etcd.quota.ask", return_value=[])  # it would run the same program, and replace the holder's pid
     with pytest.raises(
         CommandExecutionError, match="no leader; nothing was touched. This step needs an answer from etcd"
     ) as told:
-        node.core["node.component.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
+        node.core["node.etcd.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
     assert "ignore" not in str(told.value)
     assert not Path("/proc", holder.read_text().strip()).exists()
 
@@ -112,7 +112,7 @@ def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, serv
     row, _ = prepared(A, server(drips_s=4))
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
-    (said,) = node.core["node.component.restart_lock.refusals"](row)
+    (said,) = node.core["node.etcd.restart_lock.refusals"](row)
     assert time.monotonic() - began < 2
     assert said.startswith("controller-2 is not ready (")
 
@@ -128,7 +128,7 @@ def test_who_holds_the_turn_may_complain_as_much_as_it_wants(node, prepared):
         f"touch {goes_on}; echo 'Error: at last' >&2; exec sleep 60 ;; esac\n"
     )
     etcdctl.chmod(0o755)
-    turn = node.core["node.component.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
+    turn = node.core["node.etcd.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
     deadline = time.monotonic() + 10
     while not goes_on.exists():
         assert time.monotonic() < deadline
@@ -143,7 +143,7 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     row, _ = prepared("etcd", 2379, key="client_port")
     row |= {"address": "10.8.0.101", "neighbours": {"controller-2": "10.8.0.102", "controller-3": "fd00::3"}}
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    own = node.core["node.etcd.etcdctl.environment"](row)
+    own = node.core["node.clients.etcdctl.environment"](row)
     assert own["ETCDCTL_ENDPOINTS"] == "https://10.8.0.101:2379"
     etcdctl, asked = Path(row["home"]) / "etcdctl", Path(row["home"]) / "asked"
     Path(row["home"]).chmod(0o777)  # it is nobody who notes it
@@ -153,17 +153,17 @@ def test_the_turn_for_etcd_is_kept_by_the_neighbours_too_and_each_other_question
     )
     etcdctl.chmod(0o755)
     row |= {"etcdctl": str(etcdctl)}
-    turn = node.core["node.component.restart_lock.acquire"](row)  # a lock and a put
-    node.core["node.etcd.etcdctl.get"](row, "/a/")
+    turn = node.core["node.etcd.restart_lock.acquire"](row)  # a lock and a put
+    node.core["node.clients.etcdctl.get"](row, "/a/")
     assert turn.runs() is True
     turn.end()
     assert asked.read_text().splitlines() == ["https://10.8.0.101:2379,https://10.8.0.102:2379,https://[fd00::3]:2379"] * 3
-    assert node.core["node.etcd.etcdctl.environment"](row) == own
+    assert node.core["node.clients.etcdctl.environment"](row) == own
 
 
 def test_the_turn_for_an_api_server_is_kept_by_the_servers_that_it_has_itself(node, prepared):
     row, staged = prepared(A, 6443)
-    assert node.core["node.etcd.etcdctl.whole"](row, staged) == node.core["node.etcd.etcdctl.environment"](row, staged)
+    assert node.core["node.clients.etcdctl.whole"](row, staged) == node.core["node.clients.etcdctl.environment"](row, staged)
 
 
 # -- anonymous requests are off -----------------------------------------------------------------------------------------
@@ -176,7 +176,7 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
     api, row = (prepared(name, port, section="apiserver")[0] for name in (A, component))
     for one in (api, row):
         node.core["node.generation.store.promote"](one["home"], node.core["node.generation.store.prepare"](one))
-    assert node.core["node.component.restart_lock.refusals"](row) == []
+    assert node.core["node.etcd.restart_lock.refusals"](row) == []
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_for
     """It counted as one that does not serve, and so was interrupted without the restart lock."""
     row, _ = prepared(A, server(**answers), {"apiserver": {"settings": {"bind-address": "127.0.0.1"}}})
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    assert node.core["node.component.endpoint.serves"](row) is serves
+    assert node.core["node.clients.readiness.serves"](row) is serves
 
 
 # -- what is adopted --------------------------------------------------------------------------------------------------
@@ -204,13 +204,13 @@ def test_one_that_tells_strangers_nothing_serves_or_not_by_what_it_tells_the_for
 )
 def test_what_is_to_be_adopted_serves_when_it_answers_anything_but_its_own_error(node, prepared, server, answers, serves):
     row, staged = prepared(A, 1 if answers is None else server(**answers))
-    assert node.core["node.component.endpoint.foreign_serves"](row, staged) is serves
+    assert node.core["node.clients.readiness.foreign_serves"](row, staged) is serves
 
 
 @pytest.mark.parametrize(("status", "serves"), [(200, True), (503, False)])
 def test_an_etcd_to_be_adopted_is_asked_as_the_member_that_replaces_it(node, prepared, server, status, serves):
     row, staged = prepared("etcd", server(status=status, required=True, authority="etcd"), key="client_port")
-    assert node.core["node.component.endpoint.foreign_serves"](row, staged) is serves
+    assert node.core["node.clients.readiness.foreign_serves"](row, staged) is serves
 
 
 @pytest.mark.parametrize("component", [A, S])
@@ -224,18 +224,18 @@ def test_neighbours_that_answer_no_strangers_are_asked_as_the_api_server_where_s
         row, staged = prepared(S, port, section="apiserver")
     else:
         row = api
-    assert node.core["node.component.restart_lock.refusals"](row, staged) == []
+    assert node.core["node.etcd.restart_lock.refusals"](row, staged) == []
 
 
 def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(node, prepared):
     row, staged = prepared(A, 6443)
-    environment = node.core["node.etcd.etcdctl.environment"](row, staged)
+    environment = node.core["node.clients.etcdctl.environment"](row, staged)
     assert environment["ETCDCTL_CERT"] == f"{staged}/etcd-client.crt"
     with pytest.raises(CommandExecutionError, match="no generation of kube-apiserver with access to etcd is live here"):
-        node.core["node.etcd.etcdctl.environment"](prepared(S, 10259)[0], staged)
+        node.core["node.clients.etcdctl.environment"](prepared(S, 10259)[0], staged)
 
 
 def test_without_an_api_server_of_the_formula_there_is_no_neighbour_to_ask(node, rows):
     row = rows({"apiserver": {"enabled": False}})[S]
     assert row["neighbours"] and row["api"] is None
-    assert node.core["node.component.restart_lock.refusals"](row) == []
+    assert node.core["node.etcd.restart_lock.refusals"](row) == []

@@ -137,7 +137,7 @@ def test_a_snapshot_is_saved_and_verified_with_little_weight(node, place):
     status = '[{"Status": {"dbSize": 1}}]'
     program(place / "etcdctl", NOTE.format(place=place) + f"[ $3 = endpoint ] && echo '{status}' || touch $3\n")
     program(place / "etcdutl", NOTE.format(place=place) + "echo '{\"totalKey\": 3}'\n")
-    node.fake("node.etcd.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
+    node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
     kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
     path = Path(node.core["node.etcd.snapshot.keep"](kept, "etcd-3.7.3"))
     assert path.parent == place / "kept"
@@ -151,7 +151,7 @@ def test_a_snapshot_that_memory_did_not_suffice_for_is_not_called_damaged(node, 
     status = '[{"Status": {"dbSize": 1}}]'
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || touch $3\n")
     program(place / "etcdutl", "kill -KILL $$\n")
-    node.fake("node.etcd.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
+    node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
     kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
     with pytest.raises(CommandExecutionError) as told:
         node.core["node.etcd.snapshot.keep"](kept, "etcd-3.7.3")
@@ -179,7 +179,7 @@ def test_what_reads_the_data_has_the_rights_of_its_component_and_nothing_goes_ov
 
 def test_a_snapshot_is_saved_as_nobody_and_is_roots_then(node, place):
     status = '[{"Status": {"dbSize": 1}}]'
-    node.fake("node.etcd.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
+    node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || id -u > $3\n")
     (place / "kept").mkdir(mode=0o700)
     path = Path(node.core["node.etcd.snapshot.save"](row(place), str(place / "kept/a.db")))
@@ -193,8 +193,8 @@ def test_a_snapshot_is_saved_as_nobody_and_is_roots_then(node, place):
 def test_the_member_of_this_node_is_asked_first_however_its_address_is_written(node, place):
     program(place / "etcdctl", f"echo $ETCDCTL_ENDPOINTS >> {place}/environment; exit 1\n")
     servers = ["https://[fd00::2]:2379", "https://[FD00:0::1]:2379"]
-    node.fake("node.etcd.etcdctl.reach", return_value={"state": State.ANSWERS, "said": ""})
-    node.fake("node.etcd.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": ",".join(servers)})
+    node.fake("node.clients.etcdctl.reach", return_value={"state": State.ANSWERS, "said": ""})
+    node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": ",".join(servers)})
     with pytest.raises(CommandExecutionError):
         node.core["node.etcd.snapshot.save"]({**row(place), "address": "fd00::1"}, str(place / "a.db"))
     assert (place / "environment").read_text().split() == servers[::-1]

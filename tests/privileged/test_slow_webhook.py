@@ -6,8 +6,8 @@ import time
 
 import pytest
 
-from k8s_core.node.component import endpoint, objects
-from k8s_core.node.encryption import stored
+from k8s_core.node.clients import readiness
+from k8s_core.node.cluster import objects, stored
 from k8s_core.system import https
 
 DOCUMENT = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "namespace": "default"}}
@@ -37,7 +37,7 @@ def api(node, rows, https_server, authorities, monkeypatch):
     port = https_server(
         Handler, authorities["kubernetes"].issue("api", ["serverAuth"], ["127.0.0.1"]), authorities["front-proxy"]
     )
-    monkeypatch.setattr(endpoint, "place", lambda *_: ("127.0.0.1", port))
+    monkeypatch.setattr(readiness, "place", lambda *_: ("127.0.0.1", port))
     row = rows()["kube-apiserver"]
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     return row | {"writes": writes}
@@ -57,4 +57,4 @@ def test_secret_is_rewritten_once(api, monkeypatch):
 
 def test_probe_gives_up(api):
     with pytest.raises(https.NoAnswer):
-        endpoint.api(api, "/api/v1/namespaces/default", probe=True)
+        readiness.api(api, "/api/v1/namespaces/default", probe=True)

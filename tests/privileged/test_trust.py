@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 from cryptography.hazmat.primitives import serialization as s
 
-from k8s_core.node.component.neighbours import Neighbour
+from k8s_core.node.clients.neighbours import Neighbour
 
 A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 PKI = "kubernetes_controller_pki"
@@ -26,11 +26,11 @@ class Cluster:
 
     def __init__(self, minion, rows):
         self.minion, self.rows, self.etcd, self.down = minion, rows, {}, None
-        minion.fake("node.etcd.etcdctl.get", self.get)
-        minion.fake("node.etcd.etcdctl.put", lambda row, key, value: self.etcd.update({key: value}))
-        minion.fake("node.component.neighbours.neighbours", return_value=OTHERS)
-        minion.fake("node.component.endpoint.serves", return_value=True)
-        minion.fake("node.component.adoption.adopted", return_value={})
+        minion.fake("node.clients.etcdctl.get", self.get)
+        minion.fake("node.clients.etcdctl.put", lambda row, key, value: self.etcd.update({key: value}))
+        minion.fake("node.clients.neighbours.neighbours", return_value=OTHERS)
+        minion.fake("node.clients.readiness.serves", return_value=True)
+        minion.fake("node.generation.adoption.adopted", return_value={})
 
     def get(self, row, prefix, directory=None):
         if self.down:
@@ -106,8 +106,8 @@ def test_nothing_but_fingerprints_is_published_and_only_what_changed(cluster, no
         assert all(re.fullmatch(r"(secrets )?([0-9a-f]{64}|identity)", one) for one in found)
     for name, secret in material.items():
         assert secret.strip() not in text, name
-    asked = node.fake("node.etcd.etcdctl.get", cluster.get)
-    wrote = node.fake("node.etcd.etcdctl.put")
+    asked = node.fake("node.clients.etcdctl.get", cluster.get)
+    wrote = node.fake("node.clients.etcdctl.put")
     publish(rows())
     asked.assert_not_called()
     cluster.live(keys("encryption-key2", "encryption-key1"))
@@ -419,7 +419,7 @@ def test_without_etcd_it_refuses_while_something_serves_and_never_otherwise(clus
     assert "To override this" not in line
     silent = {minion: Neighbour(message="refused") for minion in OTHERS}
     assert len(cluster.refusals(keys("encryption-key2"), names=[A], others=silent)) == 1
-    node.fake("node.component.endpoint.serves", return_value=False)
+    node.fake("node.clients.readiness.serves", return_value=False)
     assert cluster.refusals(keys("encryption-key2"), names=[A], others=silent) == []
 
 
@@ -439,7 +439,7 @@ def taken_over(cluster, node, material, tmp_path):
             (tmp_path / "former.yaml").write_text(json.dumps({"kind": "EncryptionConfig", "resources": [entry]}))
             former["encryption-provider-config"] = str(tmp_path / "former.yaml")
         node.opts["pillar"][PKI]["key1"] = material["encryption-key1"]
-        node.fake("node.component.adoption.adopted", side_effect=lambda row: former if row["adopt"] and row["name"] == A else {})
+        node.fake("node.generation.adoption.adopted", side_effect=lambda row: former if row["adopt"] and row["name"] == A else {})
         adopt = {"rollout": {"adopt": True}}
         row = cluster.rows(adopt, *layers)[A]
         lost = [line for line in node.core.problems(row)["errors"] if "of the live configuration" in line]

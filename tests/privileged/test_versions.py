@@ -6,7 +6,7 @@ import time
 
 import pytest
 
-from k8s_core.node.component.neighbours import Neighbour
+from k8s_core.node.clients.neighbours import Neighbour
 
 A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
 
@@ -142,9 +142,9 @@ def test_neighbours_are_asked_as_the_front_proxy_and_verified(node, rows, api_se
     if installed:
         node.core["node.generation.store.promote"](row["home"], generation)
     else:
-        assert node.core["node.component.neighbours.neighbours"](row) == {}
+        assert node.core["node.clients.neighbours.neighbours"](row) == {}
         directory = f"{row['home']}/generations/{generation}"
-    answer = node.core["node.component.neighbours.neighbours"](row, directory)["controller-2"]
+    answer = node.core["node.clients.neighbours.neighbours"](row, directory)["controller-2"]
     assert asked == [("/version", "kubernetes-controller-formula", True)]
     assert (answer.release, answer.serves, answer.message) == ("1.36.3", True, "")
     assert answer.here - answer.clock == pytest.approx(60, abs=2)
@@ -163,6 +163,6 @@ def test_a_neighbour_that_does_not_tell_is_no_traceback(node, rows, api_server, 
     row = rows({"apiserver": {"port": port if answers else 1}})[A]
     row["neighbours"] = {"controller-2": "127.0.0.1"}
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    answer = node.core["node.component.neighbours.neighbours"](row)["controller-2"]
+    answer = node.core["node.clients.neighbours.neighbours"](row)["controller-2"]
     assert (answer.release, answer.serves) == (None, serves)
     assert says in answer.message

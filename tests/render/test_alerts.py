@@ -8,7 +8,7 @@ from pathlib import Path
 
 import yaml
 
-from k8s_core.node.component import metrics
+from k8s_core.node.report import metrics
 
 ROOT = Path(__file__).parents[2]
 RULES = ROOT / "monitoring/kubernetes_controller.rules.yaml"

@@ -302,7 +302,7 @@ def test_a_new_controller_shares_the_address_when_the_others_know_it(rendering, 
     mark = {"state": "founded", "nodes": {"controller-2": "10.8.0.102"}}
     told = {"kubernetes_controller": pillar, "kubernetes_controller_known": known}
     one = rendering(pillar=told)
-    one.fake("node.etcd.founding.mark", return_value=mark)
+    one.fake("node.generation.cluster_mark.mark", return_value=mark)
     high = one.render("kubernetes_controller.endpoint")[1]
     assert ("HAProxy and keepalived run as declared" in high) is known
     assert ("The address of the cluster waits until the other controllers know this one" in high) is not known

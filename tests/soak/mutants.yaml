@@ -21,14 +21,14 @@ areas:
   membership:
     code:
       model/etcd/transition.py: [changes, hindrance, whose, are_others, is_gone, addresses, heard_of, _unwell]
-      node/etcd/membership.py: [first_start, _join, _cleared, _may_exist, founding_forbidden, quorum_faults, of_another]
+      model/etcd/faults.py: [first_start, _join, _cleared, _may_exist, founding_forbidden, quorum_faults, of_another]
     tests: [tests/unit/test_transition.py, tests/unit/test_membership.py]
   pruning:
     code:
       model/backup.py: [expired, copies, usable, is_foreign, is_ours, _owner]
       system/backups.py: [scan, prune]
       node/generation/store.py: [prune]
-      node/component/binaries.py: [stale]
+      node/generation/binaries.py: [stale]
     tests:
       - tests/unit/test_backup_rules.py
       - tests/privileged/test_backup_files.py

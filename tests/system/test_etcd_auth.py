@@ -13,8 +13,8 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.config import schedule
 from k8s_core.node.backup import timer
-from k8s_core.node.component import restart_lock
-from k8s_core.node.etcd import etcdctl, snapshot
+from k8s_core.node.clients import etcdctl
+from k8s_core.node.etcd import restart_lock, snapshot
 from k8s_core.node.generation import store
 from k8s_core.node.rehearsal import sandbox, scratch
 from k8s_core.system import run

@@ -56,7 +56,7 @@ def step(cluster, node, what, order, dies):
 
 
 class Node:
-    """As ``node.backup.node``. One that ``dies`` gets half way."""
+    """As ``node.operations.orders``. One that ``dies`` gets half way."""
 
     def __init__(self, cluster, node, order, dies):
         self.cluster, self.node, self.machine, self.order, self.dies = cluster, node, cluster.machines[node], order, dies

@@ -6,7 +6,7 @@ import pytest
 
 from k8s_core.model.causes import Cause
 from k8s_core.model.etcd.types import State
-from k8s_core.node.diagnosis import checks, cluster, member
+from k8s_core.node.probe import checks, damage, rbac
 
 ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
 WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "said": ""}, {"said": "connection refused"}
@@ -21,14 +21,14 @@ def cause(monkeypatch):
         members = [{"id": url, "peer_urls": [url], "client_urls": [url], "learner": False} for url in urls]
         asked = {url: {**answer, "member": url} for url, answer in zip(urls, answers, strict=True)}
         lists = {url: members[:1] if alone and url == urls[0] else members for url in urls}
-        monkeypatch.setattr(member.survey, "survey", lambda *_, **__: {"members": lists[urls[0]], "asked": asked})
-        monkeypatch.setattr(member.survey, "member_lists", lambda *_: lists)
-        monkeypatch.setattr(member.members, "of_another", lambda *_: [])
-        monkeypatch.setattr(member.datadir, "has_data", lambda _: has_data)
-        monkeypatch.setattr(member.etcdctl, "is_isolated", lambda _: answers[0] is not DOWN)
-        monkeypatch.setattr(member.etcdctl, "reach", lambda *_: {"state": peers})
-        monkeypatch.setattr(member, "_own_urls", lambda _: urls[:1])
-        finding = member.failure({**ROW, "neighbours": dict.fromkeys(urls[1:])}, complaint)
+        monkeypatch.setattr(damage.survey, "survey", lambda *_, **__: {"members": lists[urls[0]], "asked": asked})
+        monkeypatch.setattr(damage.survey, "member_lists", lambda *_: lists)
+        monkeypatch.setattr(damage.members, "of_another", lambda *_: [])
+        monkeypatch.setattr(damage.datadir, "has_data", lambda _: has_data)
+        monkeypatch.setattr(damage.etcdctl, "is_isolated", lambda _: answers[0] is not DOWN)
+        monkeypatch.setattr(damage.etcdctl, "reach", lambda *_: {"state": peers})
+        monkeypatch.setattr(damage, "_own_urls", lambda _: urls[:1])
+        finding = damage.failure({**ROW, "neighbours": dict.fromkeys(urls[1:])}, complaint)
         return finding and finding.cause
 
     return diagnose
@@ -73,8 +73,8 @@ def test_member_that_is_a_cluster_of_its_own_has_diverged(cause):
 
 
 def test_data_are_looked_for_where_the_live_flags_say(monkeypatch):
-    monkeypatch.setattr(member.endpoint, "live_flags", lambda _: {"data-dir": "/live"})
-    assert member.as_live({**ROW, "settings": {"data-dir": "/live", "wal-dir": "/new"}})["settings"] == {"data-dir": "/live"}
+    monkeypatch.setattr(damage.endpoint, "live_flags", lambda _: {"data-dir": "/live"})
+    assert damage.as_live({**ROW, "settings": {"data-dir": "/live", "wal-dir": "/new"}})["settings"] == {"data-dir": "/live"}
 
 
 def test_webhooks_of_one_name_are_told_apart_by_their_url():
@@ -83,7 +83,7 @@ def test_webhooks_of_one_name_are_told_apart_by_their_url():
         (path, {"name": "a.b.c", "clientConfig": {"service": {**service, "path": path}}}) for path in ("/check", "/check2")
     ]
     for path in ("/check", "/check2"):
-        assert cluster._owner(webhooks, "a.b.c", f'Post "https://policy.system.svc:443{path}?timeout=4s": refused') == path
+        assert rbac._owner(webhooks, "a.b.c", f'Post "https://policy.system.svc:443{path}?timeout=4s": refused') == path
 
 
 @pytest.mark.parametrize(
@@ -110,15 +110,15 @@ def test_aggregated_apis_of_one_service_are_one_finding(monkeypatch):
     items = [
         api_service(*row) for row in (("v2.x", "x", "False"), ("v1.x", "x", "False"), ("v1.y", "y", "True"), ("v1.", None, ""))
     ]
-    monkeypatch.setattr(cluster.endpoint, "read", lambda *_: {"items": items})
-    assert [(finding.cause, finding.subject) for finding in cluster.unavailable_apis({})] == [(Cause.AGGREGATED_API, "v1.x")]
+    monkeypatch.setattr(rbac.endpoint, "read", lambda *_: {"items": items})
+    assert [(finding.cause, finding.subject) for finding in rbac.unavailable_apis({})] == [(Cause.AGGREGATED_API, "v1.x")]
 
 
-@pytest.mark.parametrize("check", [cluster.missing_rbac, cluster.blocking_webhook, cluster.unavailable_apis])
+@pytest.mark.parametrize("check", [rbac.missing_rbac, rbac.blocking_webhook, rbac.unavailable_apis])
 @pytest.mark.parametrize("status", [401, 403, 429, 500, 504])
 def test_error_of_the_api_server_is_no_pass(monkeypatch, check, status):
-    monkeypatch.setattr(cluster.endpoint, "live_flags", lambda _: {"authorization-mode": "RBAC"})
-    monkeypatch.setattr(cluster.endpoint, "api", lambda *_, **__: {"status": status, "body": "no"})
+    monkeypatch.setattr(rbac.endpoint, "live_flags", lambda _: {"authorization-mode": "RBAC"})
+    monkeypatch.setattr(rbac.endpoint, "api", lambda *_, **__: {"status": status, "body": "no"})
     assert [finding.cause for finding in checks.attempt("it", lambda: check({}))] == [Cause.CHECK_FAILED]
 
 
@@ -134,22 +134,22 @@ def test_error_of_the_api_server_is_no_pass(monkeypatch, check, status):
 )
 def test_dry_run_that_times_out(monkeypatch, policy, log, expected):
     webhook = {"name": "a.b.c", "failurePolicy": policy, "clientConfig": {"url": "https://a"}}
-    monkeypatch.setattr(cluster.endpoint, "read", lambda *_: {"items": [{"metadata": {"name": "a"}, "webhooks": [webhook]}]})
-    monkeypatch.setattr(cluster.endpoint, "api", lambda *_: {"status": 504, "body": "timeout"})
-    monkeypatch.setattr(cluster.processes, "journal", lambda *_: log)
-    assert [finding.cause for finding in checks.attempt("it", lambda: cluster.blocking_webhook({}))] == expected
+    monkeypatch.setattr(rbac.endpoint, "read", lambda *_: {"items": [{"metadata": {"name": "a"}, "webhooks": [webhook]}]})
+    monkeypatch.setattr(rbac.endpoint, "api", lambda *_: {"status": 504, "body": "timeout"})
+    monkeypatch.setattr(rbac.processes, "journal", lambda *_: log)
+    assert [finding.cause for finding in checks.attempt("it", lambda: rbac.blocking_webhook({}))] == expected
 
 
 @pytest.mark.parametrize("kind", ["clusterroles", "clusterrolebindings"])
 @pytest.mark.parametrize(("labels", "is_missing"), [(None, False), ({"kubernetes.io/bootstrapping": "rbac-defaults"}, True)])
 def test_only_a_default_role_or_binding_needs_its_counterpart(monkeypatch, kind, labels, is_missing):
     def api(_, path, **__):
-        if (collection := path.rpartition("/")[2]) not in cluster.DEFAULTS:
+        if (collection := path.rpartition("/")[2]) not in rbac.DEFAULTS:
             return {"status": 404, "body": ""}
-        items = [{"metadata": {"name": name}} for name in cluster.DEFAULTS[collection]]
+        items = [{"metadata": {"name": name}} for name in rbac.DEFAULTS[collection]]
         items += [{"metadata": {"name": "system:controller:pvl-controller", "labels": labels}}] * (collection == kind)
         return {"status": 200, "body": json.dumps({"items": items})}
 
-    monkeypatch.setattr(cluster.endpoint, "live_flags", lambda _: {"authorization-mode": "Node,RBAC"})
-    monkeypatch.setattr(cluster.endpoint, "api", api)
-    assert bool(cluster.missing_rbac({})) is is_missing
+    monkeypatch.setattr(rbac.endpoint, "live_flags", lambda _: {"authorization-mode": "Node,RBAC"})
+    monkeypatch.setattr(rbac.endpoint, "api", api)
+    assert bool(rbac.missing_rbac({})) is is_missing

@@ -33,9 +33,7 @@ OLD, NEW, NONE = [entry(box("key1"), PLAIN)], [entry(box("key2"), PLAIN)], [entr
 def encryption(core):
     class Encryption:
         def __getattr__(self, name):
-            return core[
-                f"model.encryption.configuration.{name}" if name in ("parse", "plan") else f"node.encryption.stored.{name}"
-            ]
+            return core[f"model.encryption.configuration.{name}" if name in ("parse", "plan") else f"node.cluster.stored.{name}"]
 
         def plan(self, declared, lives):
             answer = core["model.encryption.configuration.plan"](declared, lives)
@@ -104,7 +102,7 @@ def test_a_controller_with_another_encryption_in_its_pillar_is_named(core, encry
     """Its rollout asked for a rotation, and that said all was as declared: by the master's pillar."""
     held, differing = etcd("secrets"), core["model.encryption.configuration.differing"]
     components = {"kube-apiserver": {**held.row, "name": "kube-apiserver"}}
-    node.fake("node.component.endpoint.serves", return_value=True)
+    node.fake("node.clients.readiness.serves", return_value=True)
     node.fake("system.pillar.load", return_value={"components": components, "encryption": NEW})
     answers = {"controller-1": {"providers": {}}, "controller-2": json.loads(json.dumps(encryption.live()))}
     assert core["model.encryption.configuration.judged"]({"controller-2": answers["controller-2"]}, {"key1", "key2"}) == []
@@ -289,7 +287,7 @@ def test_a_key_that_a_kms_told_before_does_not_count(encryption, etcd, monkeypat
     assert encryption.left(held.row) == {"secrets": 2}
     assert asked == ["GET /readyz"] * 3
     held.metrics = told(("one", b"old"), at=now - 30)
-    monkeypatch.setattr(sys.modules["k8s_core.node.encryption.kms"], "TIMEOUT_S", -1)
+    monkeypatch.setattr(sys.modules["k8s_core.node.cluster.kms"], "TIMEOUT_S", -1)
     with pytest.raises(CommandExecutionError, match=r"^the API server got no answer from KMS one for 3\d s, so nobody knows"):
         encryption.left(held.row)
 
@@ -316,8 +314,8 @@ class Etcd:
         providers = [{"secretbox": {"keys": [{"name": "key2", "secret": "x"}, {"name": "key1", "secret": "y"}]}}, PLAIN]
         self.config.write_text(yaml.safe_dump({"resources": [{"resources": resources, "providers": providers}]}))
         node.fake("node.generation.disk.flags", return_value={"encryption-provider-config": str(self.config)})
-        node.fake("node.etcd.etcdctl.environment", return_value={})
-        node.fake("node.component.endpoint.api", self.api)
+        node.fake("node.clients.etcdctl.environment", return_value={})
+        node.fake("node.clients.readiness.api", self.api)
         self.row = {"home": str(home), "etcdctl": "etcdctl"}
 
     def run(self, command, *_, **__):

@@ -53,19 +53,19 @@ class Etcd:
 def survey(node, rows, monkeypatch):
     """A function: what is heard of the members at these looks, and the faults, lasting and passing."""
     row = rows()["etcd"]
-    node.fake("node.etcd.etcdctl.greeting", return_value=("none", "no answer"))
-    node.fake("node.etcd.etcdctl.environment", side_effect=lambda row, directory=None: {"ETCDCTL_ENDPOINTS": URLS[0]})
+    node.fake("node.clients.etcdctl.greeting", return_value=("none", "no answer"))
+    node.fake("node.clients.etcdctl.environment", side_effect=lambda row, directory=None: {"ETCDCTL_ENDPOINTS": URLS[0]})
 
     def asked(*looks):
         etcd, naps = Etcd(*looks), []
-        node.fake("node.etcd.etcdctl.ask", side_effect=etcd.run)
+        node.fake("node.clients.etcdctl.ask", side_effect=etcd.run)
         its = node.core.names("node.etcd.survey")
-        node.fake("node.etcd.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
+        node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
         monkeypatch.setitem(its, "time", type("Clock", (), {"sleep": naps.append, "monotonic": time.monotonic}))
         found = node.core["node.etcd.survey.survey"](row, hashes=True)
         controllers = {row_id: url.split("/")[2].split(":")[0] for row_id, url in zip(("a", "b", "c"), URLS, strict=True)}
-        lasting = node.core["node.etcd.membership.data_faults"](found)
-        return etcd, naps, lasting, [*node.core["node.etcd.membership.unwell"](controllers, found)]
+        lasting = node.core["model.etcd.faults.data_faults"](found)
+        return etcd, naps, lasting, [*node.core["model.etcd.faults.unwell"](controllers, found)]
 
     return asked
 
@@ -141,7 +141,8 @@ def test_a_hash_of_an_earlier_look_is_not_compared_with_one_of_a_later(survey):
 def test_only_a_founder_does_not_ask_whether_it_needs_the_turn(node, rows, state, age_s, asks):
     row = rows()["etcd"]
     node.fake(
-        "node.etcd.founding.mark", return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]}
+        "node.generation.cluster_mark.mark",
+        return_value={"state": state, "at": time.time() - age_s, "controllers": ["controller-1"]},
     )
     asked = node.fake("node.etcd.survey.survey", return_value={"members": None})
     assert node.core["node.etcd.members.pending_change"](row, "/prepared") is None

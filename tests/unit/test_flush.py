@@ -11,7 +11,7 @@ from k8s_core.master.report import store
 from k8s_core.master.step import Run, Step
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Outcome, Result
-from k8s_core.node.backup import node
+from k8s_core.node.operations import orders
 from k8s_core.system import files, mounts, synced
 
 FLUSH = files.flush  # conftest.py replaces it while tests run
@@ -80,9 +80,11 @@ def test_step_fails_unless_its_changes_are_flushed(test, outcome):
 def test_snapshot_stays_removed_after_a_step_of_a_restore(tmp_path, syncfs, monkeypatch):
     snapshot, exists = tmp_path / "restore-20261228T100000Z.db", []
     snapshot.write_text("secrets")
-    monkeypatch.setattr(node, "LOCK", str(tmp_path / "lock"))
+    monkeypatch.setattr(orders, "LOCK", str(tmp_path / "lock"))
     monkeypatch.setattr(mounts, "disks", lambda: [str(tmp_path)])
-    monkeypatch.setattr(node.pillar, "valid", lambda fresh: {"components": {"etcd": {"snapshots": {"directory": str(tmp_path)}}}})
+    monkeypatch.setattr(
+        orders.pillar, "valid", lambda fresh: {"components": {"etcd": {"snapshots": {"directory": str(tmp_path)}}}}
+    )
     syncfs.side_effect = lambda _: exists.append(snapshot.exists())
-    assert node.step("clear", {"name": "20261228T100000Z"}) == {}
+    assert orders.step("clear", {"name": "20261228T100000Z"}) == {}
     assert exists == [False]

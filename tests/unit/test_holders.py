@@ -6,8 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.component import shared
-from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.clients.readiness import Answer
+from k8s_core.node.probe import vip
 from k8s_core.system import link
 
 ADDRESS = "10.8.0.100"
@@ -19,36 +19,36 @@ PROXIED = {"controller-2": {"proxy"}, "controller-3": {"proxy"}}
     ("claimants", "controllers", "here", "names"),
     [
         (set(), CONTROLLERS, False, []),
-        (set(), CONTROLLERS, True, [shared.HERE]),
+        (set(), CONTROLLERS, True, [vip.HERE]),
         ({"m2", "m3"}, CONTROLLERS, False, ["controller-2", "controller-3"]),
-        ({"m2", "m9"}, CONTROLLERS, True, [shared.HERE, "controller-2", "m9"]),
+        ({"m2", "m9"}, CONTROLLERS, True, [vip.HERE, "controller-2", "m9"]),
         ({"m3", "m3-second"}, CONTROLLERS, False, ["controller-3"]),
-        ({"proxy"}, PROXIED, True, [shared.HERE]),
+        ({"proxy"}, PROXIED, True, [vip.HERE]),
         ({"proxy"}, PROXIED, False, ["proxy"]),
     ],
     ids=["nobody", "here", "two others", "a stranger", "two interfaces", "proxy and here", "behind a proxy"],
 )
 def test_identify(claimants, controllers, here, names):
-    assert shared.identify(claimants, controllers, here) == names
+    assert vip.identify(claimants, controllers, here) == names
 
 
 @pytest.fixture
 def check(monkeypatch):
-    """Run ``shared.check`` on a simulated clock. Each argument is what one count finds; the last one repeats."""
+    """Run ``vip.check`` on a simulated clock. Each argument is what one count finds; the last one repeats."""
     clock = SimpleNamespace(
         now=1.0, monotonic=lambda: clock.now, sleep=lambda seconds: setattr(clock, "now", clock.now + seconds)
     )
-    monkeypatch.setattr(shared, "time", clock)
-    monkeypatch.setattr(shared, "probe", lambda *_: Answer(True, "serves"))
+    monkeypatch.setattr(vip, "time", clock)
+    monkeypatch.setattr(vip, "probe", lambda *_: Answer(True, "serves"))
 
     def run(*counts, advertised=True, ignore=(), timeout_s=0):
         results = itertools.chain(counts, itertools.repeat(counts[-1]))
-        monkeypatch.setattr(shared, "holders", lambda *_: next(results))
-        monkeypatch.setattr(shared, "is_here", lambda _: shared.HERE in counts[-1])
-        monkeypatch.setattr(shared.link, "receives", lambda *_: advertised)
-        monkeypatch.setattr(shared.messages, "override", lambda name: f"ignore {name}")
+        monkeypatch.setattr(vip, "holders", lambda *_: next(results))
+        monkeypatch.setattr(vip, "is_here", lambda _: vip.HERE in counts[-1])
+        monkeypatch.setattr(vip.link, "receives", lambda *_: advertised)
+        monkeypatch.setattr(vip.messages, "override", lambda name: f"ignore {name}")
         api = {"ignore": ignore, "neighbours": CONTROLLERS}
-        return shared.check({"address": ADDRESS}, api, timeout_s)._replace(seconds=clock.now - 1)
+        return vip.check({"address": ADDRESS}, api, timeout_s)._replace(seconds=clock.now - 1)
 
     return run
 
@@ -56,9 +56,9 @@ def check(monkeypatch):
 @pytest.mark.parametrize(
     ("names", "advertised", "fact"),
     [
-        ([shared.HERE, "controller-2", "controller-3"], True, "IP protocol 112"),
+        ([vip.HERE, "controller-2", "controller-3"], True, "IP protocol 112"),
         (["controller-2", "controller-3"], True, "controller-2, controller-3"),
-        ([shared.HERE, "m9"], True, "m9 is not a declared controller"),
+        ([vip.HERE, "m9"], True, "m9 is not a declared controller"),
         ([], False, "no holder"),
         (["controller-2"], False, "IP protocol 112"),
     ],
@@ -71,19 +71,19 @@ def test_fault_is_named(check, names, advertised, fact):
 
 
 def test_handover_is_no_fault(check):
-    assert check([], [], [shared.HERE, "controller-2"], ["controller-2"]).ok
+    assert check([], [], [vip.HERE, "controller-2"], ["controller-2"]).ok
 
 
 def test_holder_needs_no_advertisement(check):
-    assert check([shared.HERE], advertised=False).ok
+    assert check([vip.HERE], advertised=False).ok
 
 
 def test_conflict_fails_before_the_timeout(check):
-    assert shared.HANDOVER_S < check([shared.HERE, "controller-2"], timeout_s=75).seconds < 2 * shared.HANDOVER_S
+    assert vip.HANDOVER_S < check([vip.HERE, "controller-2"], timeout_s=75).seconds < 2 * vip.HANDOVER_S
 
 
 def test_override(check):
-    assert check([shared.HERE, "controller-2"], ignore=["holders"]).ok
+    assert check([vip.HERE, "controller-2"], ignore=["holders"]).ok
 
 
 def test_own_solicitation_is_no_claim():

@@ -51,12 +51,8 @@ ALL = heard([member(1), member(2), member(3)], answer(1), answer(2), answer(3))
 def faults(core):
     def all_of(found):
         listed = found["members"]
-        strangers = core["node.etcd.membership.strangers"](CONTROLLERS, listed, {}) if listed is not None else []
-        return (
-            core["node.etcd.membership.data_faults"](found)
-            + strangers
-            + [*core["node.etcd.membership.unwell"](CONTROLLERS, found)]
-        )
+        strangers = core["model.etcd.faults.strangers"](CONTROLLERS, listed, {}) if listed is not None else []
+        return core["model.etcd.faults.data_faults"](found) + strangers + [*core["model.etcd.faults.unwell"](CONTROLLERS, found)]
 
     return all_of
 
@@ -110,7 +106,7 @@ def test_a_member_that_answers_by_a_name_or_on_the_loopback_is_where_etcd_lists_
     by_name = {"https://etcd-2.example.com:2379": answer(2)["https://10.8.0.102:2379"]}
     loopback = {"https://127.0.0.1:2379": answer(1)["https://10.8.0.101:2379"]}
     found = heard([member(1), member(2), member(3)], answer(1), loopback, answer(2), by_name, answer(3))
-    assert core["node.etcd.membership.data_faults"](found) == []
+    assert core["model.etcd.faults.data_faults"](found) == []
 
 
 def test_a_member_whose_ipv6_address_is_written_in_another_way_is_where_etcd_lists_it(core):
@@ -141,17 +137,15 @@ def test_data_of_another_member_are_not_started_with(core, data, listed, words):
         "id": "controller-2", "data_dir": "/var/lib/etcd", "peers": ["https://10.8.0.102:2380", "https://etcd-2:2380"],
         "address": "10.8.0.102", "controllers": CONTROLLERS, "known": {},
     }  # fmt: skip
-    said = core["node.etcd.membership.of_another"](me, data, [member(1), listed, member(3)])
+    said = core["model.etcd.faults.of_another"](me, data, [member(1), listed, member(3)])
     assert (said is None) is (words is None)
     if words:
         assert said.startswith("etcd: the data in /var/lib/etcd belong to member 9999, not to this node's (2222, which")
         assert words in said
     if data:
-        assert "this node joins as a new member" in core["node.etcd.membership.of_another"](me, data, [member(1), member(3)])
-        assert "move them away" not in core["node.etcd.membership.of_another"](me, data, [member(7), member(8)]), (
-            "it could not join"
-        )
-    assert core["node.etcd.membership.of_another"](me, data, None) is None
+        assert "this node joins as a new member" in core["model.etcd.faults.of_another"](me, data, [member(1), member(3)])
+        assert "move them away" not in core["model.etcd.faults.of_another"](me, data, [member(7), member(8)]), "it could not join"
+    assert core["model.etcd.faults.of_another"](me, data, None) is None
 
 
 def test_a_hash_that_is_not_known_is_no_difference(faults):
@@ -192,17 +186,17 @@ BUSY = look((1, 52, 92), (2, 51, 91), (3, 50, 90))
     ],
 )  # fmt: skip
 def test_members_that_applied_the_same_log_have_the_same_revision(core, looks, fault, again):
-    found = core["node.etcd.membership.data_faults"]({**ALL, "looks": looks})
+    found = core["model.etcd.faults.data_faults"]({**ALL, "looks": looks})
     assert bool(found) is fault
     assert all("applied the same log and hold different data" in said and "Change nothing" in said for said in found)
-    assert core["node.etcd.membership.is_open"](ALL["asked"], looks) is again
+    assert core["model.etcd.faults.is_open"](ALL["asked"], looks) is again
 
 
 @pytest.mark.parametrize("change", [{"hash": "g"}, {"cluster": "other", "hash": None, "compacted": True, "revision": 60}])
 def test_what_is_decided_needs_no_second_look(core, change):
     asked = answer(1, **change) | answer(2, compacted=False, revision=50)
-    assert core["node.etcd.membership.is_open"](asked, [AHEAD]) is False
-    assert core["node.etcd.membership.unwell"](CONTROLLERS, {"members": [member(1), member(2)], "asked": asked}) == {}
+    assert core["model.etcd.faults.is_open"](asked, [AHEAD]) is False
+    assert core["model.etcd.faults.unwell"](CONTROLLERS, {"members": [member(1), member(2)], "asked": asked}) == {}
 
 
 FURTHER = {"hash": None, "compacted": True, "revision": 1409}
@@ -215,12 +209,12 @@ def test_what_could_not_be_compared_is_told_and_may_pass(core, faults):
     (said,) = faults(found)
     assert "could not be compared: https://10.8.0.101:2379 (revision 1409) compacted beyond what https://10.8.0.102:2379" in said
     assert "catches up by itself. If this stays, they may hold different data. Change nothing" in said
-    assert core["node.etcd.membership.data_faults"](found) == []
-    assert core["node.etcd.membership.is_open"](found["asked"], [BUSY]) is True
+    assert core["model.etcd.faults.data_faults"](found) == []
+    assert core["model.etcd.faults.is_open"](found["asked"], [BUSY]) is True
     ill = heard(members, answer(1, **FURTHER), answer(2, **FURTHER), answer(3, healthy=False, said="no leader", **BEHIND))
     (said,) = faults(ill)
     assert "controller-3 is not healthy" in said
-    assert core["node.etcd.membership.is_open"](ill["asked"], [BUSY]) is False
+    assert core["model.etcd.faults.is_open"](ill["asked"], [BUSY]) is False
 
 
 # -- the quorum of the members that there really are ------------------------------------------------------------------
@@ -247,12 +241,12 @@ def test_what_could_not_be_compared_is_told_and_may_pass(core, faults):
     ],
 )  # fmt: skip
 def test_a_member_is_interrupted_only_if_a_quorum_of_all_voters_is_left(core, found, refused):
-    assert bool(core["node.etcd.membership.quorum_faults"](found, ["1111"])) is refused
+    assert bool(core["model.etcd.faults.quorum_faults"](found, ["1111"])) is refused
 
 
 def test_the_refusal_names_who_is_missing_and_counts(core):
     found = heard([member(1), member(2), member(3)], answer(1), answer(2), silent(3))
-    (said,) = core["node.etcd.membership.quorum_faults"](found, ["1111"])
+    (said,) = core["model.etcd.faults.quorum_faults"](found, ["1111"])
     assert (
         "etcd has 3 voting members" in said and "controller-3 (timed out)" in said and "1 would be left, and 2 are needed" in said
     )
@@ -277,7 +271,7 @@ def start(core):
             "data_dir": "/var/lib/etcd",
             **more,
         }
-        return core["node.etcd.membership.first_start"](me, mark, found, now, has_master=has_master, told=told)
+        return core["model.etcd.faults.first_start"](me, mark, found, now, has_master=has_master, told=told)
 
     return decide
 
@@ -458,6 +452,6 @@ BEFORE = {"data-dir": "/var/lib/etcd"}
 )
 def test_another_data_directory_never_loses_the_data(core, settings, has_data, ignore, words):
     row = {"settings": settings, "ignore": ignore}
-    said = core["node.etcd.membership.moved_data"](row, BEFORE, has_data, "ONCE")
+    said = core["model.etcd.faults.moved_data"](row, BEFORE, has_data, "ONCE")
     assert (words in said[0]) if words else said == []
-    assert core["node.etcd.membership.moved_data"](row, {}, has_data, "ONCE") == []
+    assert core["model.etcd.faults.moved_data"](row, {}, has_data, "ONCE") == []

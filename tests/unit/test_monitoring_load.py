@@ -8,7 +8,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.causes import Cause
-from k8s_core.node.component.endpoint import Answer
+from k8s_core.node.clients.readiness import Answer
 from k8s_core.system.processes import Process
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
@@ -77,35 +77,35 @@ def etcd():
 def findings(node, resolve, etcd, monkeypatch):
     """Return a function: what the health check of controller-1 finds, while some of its components fail."""
     monkeypatch.setattr("time.sleep", lambda _: None)
-    checks = node.core.names("node.component.health")["CHECKS"]
+    checks = node.core.names("node.report.health")["CHECKS"]
     for name in set(checks) - {"etcd's members", "the cluster's objects"}:
         monkeypatch.delitem(checks, name)
     for name, value in {
-        "node.etcd.etcdctl.environment": {"ETCDCTL_ENDPOINTS": URLS[0]},
-        "node.etcd.etcdctl.complaints": {},
+        "node.clients.etcdctl.environment": {"ETCDCTL_ENDPOINTS": URLS[0]},
+        "node.clients.etcdctl.complaints": {},
         "node.etcd.datadir.has_data": True,
         "node.etcd.datadir.member": "1",
         "node.generation.disk.links": {"live": "a", "good": "a"},
-        "node.component.endpoint.serves": True,
-        "node.component.space.full": "",
-        "node.diagnosis.cluster.missing_rbac": None,
-        "node.diagnosis.cluster.blocking_webhook": None,
-        "node.diagnosis.cluster.unavailable_apis": (),
-        "node.diagnosis.member.slow_disk": None,
-        "node.diagnosis.inherited.environment": {},
+        "node.clients.readiness.serves": True,
+        "node.probe.space.full": "",
+        "node.probe.rbac.missing_rbac": None,
+        "node.probe.rbac.blocking_webhook": None,
+        "node.probe.rbac.unavailable_apis": (),
+        "node.probe.damage.slow_disk": None,
+        "node.probe.inherited.environment": {},
         "system.processes.of_unit": Process("active", 1),
         "system.processes.last_error": "",
     }.items():
         node.fake(name, return_value=value)
-    node.fake("node.etcd.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
-    node.fake("node.etcd.etcdctl.ask", side_effect=etcd.ask)
-    node.fake("node.encryption.stored._stored", side_effect=etcd.range)
-    node.fake("node.diagnosis.storage._list_error", side_effect=lambda *_: etcd.range() or "")
+    node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
+    node.fake("node.clients.etcdctl.ask", side_effect=etcd.ask)
+    node.fake("node.cluster.stored._stored", side_effect=etcd.range)
+    node.fake("node.probe.storage._list_error", side_effect=lambda *_: etcd.range() or "")
 
     def check(failing=(), log=(), may_fail=False, **options):
-        node.fake("node.component.gate.probe", side_effect=lambda row: Answer(row["name"] not in failing, ""))
+        node.fake("node.probe.gate.probe", side_effect=lambda row: Answer(row["name"] not in failing, ""))
         node.fake("system.processes.journal", return_value=[*log])
-        answers = node.core["node.component.health.answers"](resolve(), **options)
+        answers = node.core["node.report.health.answers"](resolve(), **options)
         results = [answer.finding for answer in answers.values() if answer.finding]
         assert may_fail or [finding for finding in results if finding.cause == Cause.CHECK_FAILED] == []
         return results
@@ -160,11 +160,11 @@ def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, comp
 @pytest.mark.parametrize(
     "function",
     [
-        "node.encryption.stored._stored",
-        "node.diagnosis.storage._stuck_caches",
-        "node.diagnosis.cluster.missing_rbac",
-        "node.diagnosis.cluster.blocking_webhook",
-        "node.diagnosis.cluster.unavailable_apis",
+        "node.cluster.stored._stored",
+        "node.probe.storage._stuck_caches",
+        "node.probe.rbac.missing_rbac",
+        "node.probe.rbac.blocking_webhook",
+        "node.probe.rbac.unavailable_apis",
         "node.etcd.members.problems",
         "node.etcd.quota.state",
     ],
@@ -175,7 +175,7 @@ def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, re
     (finding,) = findings(may_fail=True, scan_s=9)
     assert finding.cause == (Cause.TIMEOUT if isinstance(error, TimeoutError) else Cause.CHECK_FAILED)
     assert "hunter2" not in finding.detail
-    assert len(node.core["node.rollout.reboot.problems"](resolve())) == 1
+    assert len(node.core["node.operations.reboot.problems"](resolve())) == 1
 
 
 def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
@@ -185,13 +185,13 @@ def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
 
 
 def test_a_scan_that_is_cut_short_is_unknown(findings, node):
-    node.fake("node.encryption.stored._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
+    node.fake("node.cluster.stored._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
     assert causes(findings(scan_s=-1)) == {Cause.TIMEOUT}
 
 
 @pytest.mark.parametrize("failing", [(), ("kube-apiserver",)])
 def test_the_checks_of_an_api_server_that_is_down_are_quiet_only_beside_that_problem(findings, node, failing):
-    node.fake("node.component.endpoint.serves", side_effect=lambda row: row["name"] != "kube-apiserver")
+    node.fake("node.clients.readiness.serves", side_effect=lambda row: row["name"] != "kube-apiserver")
     assert causes(findings(failing, may_fail=True)) == {Cause.NOT_READY if failing else Cause.CHECK_FAILED}
 
 

@@ -6,7 +6,7 @@ import pytest
 import yaml
 
 from k8s_core.master.steps.rotation import pod_advice
-from k8s_core.node.component import discovery, pods
+from k8s_core.node.cluster import cluster_info, pods
 
 BEFORE, SIGNED, AFTER = "2026-12-17T09:00:00Z", "2026-12-17T10:00:00Z", "2026-12-17T10:00:01Z"
 ROOT_CA = {"configMap": {"name": "kube-root-ca.crt"}}
@@ -82,15 +82,15 @@ def test_advice_names_some_pods_and_counts_the_rest():
 
 def test_cluster_info_gets_the_live_cas_once(authorities, new_authority):
     def kubeconfig(bundle):
-        cluster = {"server": "https://k8s:6443", discovery.FIELD: base64.b64encode(bundle.encode()).decode()}
+        cluster = {"server": "https://k8s:6443", cluster_info.FIELD: base64.b64encode(bundle.encode()).decode()}
         return yaml.safe_dump({"clusters": [{"name": "", "cluster": cluster}]})
 
     former, new = authorities["kubernetes"].crt, new_authority("kubernetes-ca").crt
-    assert discovery.with_authorities(kubeconfig(former), former + new) == kubeconfig(former + new)
-    assert discovery.with_authorities(kubeconfig(former + new), new + former) is None
-    assert discovery.with_authorities(kubeconfig(former), "") is None
+    assert cluster_info.with_authorities(kubeconfig(former), former + new) == kubeconfig(former + new)
+    assert cluster_info.with_authorities(kubeconfig(former + new), new + former) is None
+    assert cluster_info.with_authorities(kubeconfig(former), "") is None
     other = authorities["etcd"].crt
-    assert discovery.with_authorities(kubeconfig(other), new) is None
-    assert discovery.with_authorities(kubeconfig(other), new, former=other) == kubeconfig(new)
+    assert cluster_info.with_authorities(kubeconfig(other), new) is None
+    assert cluster_info.with_authorities(kubeconfig(other), new, former=other) == kubeconfig(new)
     for foreign in ("", "text", "{", "clusters: [{cluster: {server: x}}]"):
-        assert discovery.with_authorities(foreign, new) is None
+        assert cluster_info.with_authorities(foreign, new) is None

@@ -18,8 +18,8 @@ from k8s_core.master import operations
 from k8s_core.master.steps import reboot as steps
 from k8s_core.model.request import Reboot
 from k8s_core.model.result import Outcome
-from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.rollout import reboot
+from k8s_core.node.clients.readiness import Answer
+from k8s_core.node.operations import reboot
 
 NODES = ["c1", "c2", "c3"]
 PATCH = Reboot(sls=("site.patches",), timeout_s=0)

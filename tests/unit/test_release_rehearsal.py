@@ -7,8 +7,9 @@ import urllib.parse
 import pytest
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.rehearsal import inventory, release
-from k8s_core.node.rehearsal.checks import Failed
+from k8s_core.node.cluster import inventory
+from k8s_core.node.rehearsal import release
+from k8s_core.node.rehearsal.exercises import Failed
 
 OLD, NEW = "1.36.3", "1.37.2"
 DEFINITION = {

@@ -17,7 +17,7 @@ from k8s_core.master.report.record import Recorder
 from k8s_core.master.workflows import support
 from k8s_core.model import masking
 from k8s_core.model.result import Outcome, Result
-from k8s_core.node import support as node_support
+from k8s_core.node.report import support as node_support
 from k8s_core.system import pillar, run
 from k8s_core.system.pki import issue
 

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.model.config import rows, sections
+from k8s_core.model.config import sections
+from k8s_core.model.config import types as rows
 
 ROOT = Path(__file__).parents[2]
 TYPOS = {

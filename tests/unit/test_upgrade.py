@@ -15,9 +15,9 @@ from k8s_core.master.steps.nodes import Apply
 from k8s_core.master.workflows.upgrade import CheckUpgrade, MigrateObjects
 from k8s_core.model import upgrade
 from k8s_core.model.result import Outcome
-from k8s_core.node.component import endpoint
+from k8s_core.node.clients import readiness
+from k8s_core.node.cluster import migration, usage
 from k8s_core.node.generation import disk
-from k8s_core.node.upgrade import migration, usage
 
 NODES = ["c1", "c2", "c3"]
 BETA = "networking.k8s.io/v1beta1 servicecidrs"
@@ -190,7 +190,7 @@ class ApiServer:
 @pytest.fixture
 def server(monkeypatch):
     server = ApiServer()
-    monkeypatch.setattr(endpoint, "api", server)
+    monkeypatch.setattr(readiness, "api", server)
     monkeypatch.setattr(migration, "time", SimpleNamespace(monotonic=lambda: server.now, sleep=server.sleep))
     return server
 
@@ -241,8 +241,8 @@ def test_errors_are_limited(server):
 )  # fmt: skip
 def test_preflight(monkeypatch, change, serves, refused):
     bodies = {"/metrics": METRICS, "/api/v1/nodes?limit=500": '{"items": [], "metadata": {}}'}
-    monkeypatch.setattr(endpoint, "api", lambda row, path, **_: {"status": 200, "body": bodies[path]})
-    monkeypatch.setattr(endpoint, "serves", lambda row: serves)
+    monkeypatch.setattr(readiness, "api", lambda row, path, **_: {"status": 200, "body": bodies[path]})
+    monkeypatch.setattr(readiness, "serves", lambda row: serves)
     monkeypatch.setattr(disk, "release", lambda home: "1.36.3")
     row = {"home": "", "minion": "c1", "release": "1.37.2", "mode": "automatic", "ignore": []} | change
     assert any(BETA in error for error in usage.refusals({"kube-apiserver": row})) is refused

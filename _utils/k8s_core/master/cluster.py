@@ -7,7 +7,7 @@ from typing import Any
 from k8s_core.errors import FormulaError
 from k8s_core.model import bootstrap
 from k8s_core.model.bootstrap import Mark
-from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.status import same_data
 from k8s_core.system import files
 

@@ -12,7 +12,7 @@ import salt.utils.minions
 from k8s_core.errors import ConfigError
 from k8s_core.master.formula import Formula
 from k8s_core.model.config import clusters, consistency, normalise, resolve
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import with_overrides
 from k8s_core.system import pillar, rendering, schedules
 

@@ -20,7 +20,7 @@ from k8s_core.master.lock import run_lock
 from k8s_core.master.report.reporter import Reporter
 from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.transport import Transport
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import READ_ONLY, Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files

@@ -8,7 +8,7 @@ from k8s_core.master.pki import rotation, workers
 from k8s_core.model import messages
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
-from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.pki import pem
 from k8s_core.system import files
 

@@ -7,8 +7,8 @@ from typing import Literal, NamedTuple
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config import downloads
-from k8s_core.model.config.rows import Config, Download
 from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.types import Config, Download
 from k8s_core.system import checksums, mirror, run
 
 # Who signs the files of dl.k8s.io: https://kubernetes.io/docs/tasks/administer-cluster/verify-signed-artifacts/

@@ -6,8 +6,8 @@ from typing import Literal
 
 from k8s_core.model import bootstrap, messages
 from k8s_core.model.config import releases, schema
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
+from k8s_core.model.config.types import Config
 from k8s_core.model.status import ClusterStatus, MemberStatus, NodeStatus
 
 CLEAN = "`salt {0} state.apply kubernetes_controller.clean`"

@@ -7,7 +7,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import csr
 from k8s_core.master.transport import Transport
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.pki.csr import Request
 
 PLACE = "kubernetes_controller:pki:authorities:signer"

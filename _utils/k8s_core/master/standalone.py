@@ -16,7 +16,7 @@ from k8s_core.master.declaration import Declaration
 from k8s_core.master.step import Run, Step, refusal
 from k8s_core.master.transport import Transport
 from k8s_core.model.config import clusters
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Result

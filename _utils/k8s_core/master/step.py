@@ -12,7 +12,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.transport import Transport
 from k8s_core.model.backup import Contents
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Operation
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result

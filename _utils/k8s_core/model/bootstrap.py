@@ -14,7 +14,7 @@ from typing import Any
 from k8s_core.errors import log_ignored
 from k8s_core.model.config import certificates
 
-Mark = dict[str, Any]  # as ``node.etcd.founding.mark`` describes it
+Mark = dict[str, Any]  # as ``node.generation.cluster_mark.mark`` describes it
 FILE = certificates.MARK
 FOUNDED, FOUNDING = "founded", "founding"
 PLACES = ("nodes", "coming")  # only the master knows when these are complete

@@ -20,7 +20,7 @@ import urllib3
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import digests, messages
-from k8s_core.model.config.rows import Download
+from k8s_core.model.config.types import Download
 from k8s_core.system import checksums, pillar
 from k8s_core.system.loader import __opts__, __salt__
 
@@ -42,12 +42,12 @@ WAYS = {  # what requests says, and what helps
 class Request:
     """A request that follows redirects. Its text names the last server, but not the URL there, which may be signed."""
 
-    row: Download
+    download: Download
     url: str
     redirect: str = ""
 
     def send(self, method: str) -> requests.Response:
-        timeout_s, authority = self.row["timeout_s"], _trusted(self.row)
+        timeout_s, authority = self.download["timeout_s"], _trusted(self.download)
         return requests.request(
             method, self.url, stream=True, timeout=timeout_s, verify=authority, hooks={"response": self._follow}
         )
@@ -58,99 +58,101 @@ class Request:
         try:
             target = urllib.parse.urlsplit(urllib.parse.urljoin(response.url, response.headers["Location"]))
         except ValueError as exc:
-            raise FormulaError(f"{self.row['mirror_key']}: {self} redirects to an invalid URL.") from exc
+            raise FormulaError(f"{self.download['mirror_key']}: {self} redirects to an invalid URL.") from exc
         if target.scheme == "http" and not self.url.lower().startswith(PLAIN):
-            raise FormulaError(f"{self.row['mirror_key']}: {self} redirects to plain http, which anybody could intercept.")
+            raise FormulaError(f"{self.download['mirror_key']}: {self} redirects to plain http, which anybody could intercept.")
         self.redirect = f"{target.scheme}://{target.netloc.rpartition('@')[2]}"
 
     def __str__(self) -> str:
         return f"{self.url} (redirected to {self.redirect})" if self.redirect else self.url
 
 
-def pin(row: Download) -> tuple[str, str]:
+def pin(download: Download) -> tuple[str, str]:
     """Return algorithm and digest of a row's pinned checksum. Raises FormulaError if it is not one."""
-    entries = digests.parse(row["checksum"])
+    entries = digests.parse(download["checksum"])
     if len(entries) != 1:
-        raise FormulaError(f"{row['checksum_key']}: {row['checksum']!r} is not a checksum, expected sha256:HEX or sha512:HEX.")
+        raise FormulaError(
+            f"{download['checksum_key']}: {download['checksum']!r} is not a checksum, expected sha256:HEX or sha512:HEX."
+        )
     return entries[0].algorithm, entries[0].digest
 
 
-def at_hand(row: Download) -> str | None:
+def at_hand(download: Download) -> str | None:
     """Return the path (str) of a row's file that somebody put on this node, if it has the pinned checksum, or None."""
-    path = os.path.join(row["directory"], os.path.basename(row["source"]))
-    if not row["checksum"] or not os.path.isfile(path):
+    path = os.path.join(download["directory"], os.path.basename(download["source"]))
+    if not download["checksum"] or not os.path.isfile(path):
         return None
-    algorithm, wanted = pin(row)
+    algorithm, wanted = pin(download)
     return path if checksums.digests(path, algorithm)[algorithm] == wanted else None
 
 
-def untrusted(row: Download) -> str | None:
+def untrusted(download: Download) -> str | None:
     """
     Return why a row's file must not be fetched from its mirror (a sentence), or None: over plain http, whoever can exchange the
     file can exchange the published checksum, too.
     """
-    if row["checksum"] or not row["sums"].lower().startswith(PLAIN) or "plain-mirror" in row["ignore"]:
+    if download["checksum"] or not download["sums"].lower().startswith(PLAIN) or "plain-mirror" in download["ignore"]:
         return None
     return (
-        f"{row['mirror_key']}: {row['source']} is plain http, and so is its checksum: an attacker in the network could "
-        f"replace both. Use https, or pin the file: {row['checksum_key']}. {messages.override('plain-mirror')}"
+        f"{download['mirror_key']}: {download['source']} is plain http, and so is its checksum: an attacker in the network could "
+        f"replace both. Use https, or pin the file: {download['checksum_key']}. {messages.override('plain-mirror')}"
     )
 
 
-def unreachable(row: Download) -> str | None:
+def unreachable(download: Download) -> str | None:
     """
     Return why nothing of a row's mirror can be fetched (a sentence), or None. Any answer counts, even that there is no such file.
     """
-    if row["source"].startswith(MASTER):
+    if download["source"].startswith(MASTER):
         return None
-    request = Request(row, row["source"])
+    request = Request(download, download["source"])
     try:
         request.send("HEAD").close()
     except requests.RequestException as exc:
-        place = os.path.join(row["directory"], os.path.basename(row["source"]))
+        place = os.path.join(download["directory"], os.path.basename(download["source"]))
         return (
-            f"{_no_fetch(request, exc)}. Without a mirror, serve the files from the master ({row['mirror_key']}: "
-            f"salt://PATH), or put each on the node, such as {place}, and pin it ({row['checksum_key']})."
+            f"{_no_fetch(request, exc)}. Without a mirror, serve the files from the master ({download['mirror_key']}: "
+            f"salt://PATH), or put each on the node, such as {place}, and pin it ({download['checksum_key']})."
         )
     return None
 
 
-def published(row: Download) -> tuple[str, str]:
+def published(download: Download) -> tuple[str, str]:
     """Return algorithm and digest that the mirror publishes for the file of a row. Raises FormulaError unless there is one."""
-    entries = digests.of_file(digests.parse(b"".join(_parts(row, row["sums"], SUMS_MIB))), row["source"])
+    entries = digests.of_file(digests.parse(b"".join(_parts(download, download["sums"], SUMS_MIB))), download["source"])
     candidates = {entry.digest for entry in entries if entry.algorithm == entries[0].algorithm}
     if len(candidates) != 1:
         amount = f"{len(candidates)} different checksums" if candidates else "no checksum"
         raise FormulaError(
-            f"{row['sums']}: has {amount} for {os.path.basename(row['source'])}. Pin one in {row['checksum_key']}."
+            f"{download['sums']}: has {amount} for {os.path.basename(download['source'])}. Pin one in {download['checksum_key']}."
         )
     return entries[0].algorithm, entries[0].digest
 
 
-def fetch(row: Download, path: str) -> None:
+def fetch(download: Download, path: str) -> None:
     """
     Write the file of a row to ``path``: the one on this node if it has the pinned checksum, otherwise the mirror's.
 
     Raises FormulaError that names the pillar key, and OSError for what this node's disk refuses.
     """
-    if local := at_hand(row):
+    if local := at_hand(download):
         shutil.copyfile(local, path)
         return
     with open(path, "wb") as handle:
         checked = -MIB
-        for part in _parts(row, row["source"], MOST_MIB):
+        for part in _parts(download, download["source"], MOST_MIB):
             if handle.tell() - checked >= MIB:
                 checked = handle.tell()
-                _refuse_to_fill(row, path)
+                _refuse_to_fill(download, path)
             handle.write(part)
 
 
-def _parts(row: Download, url: str, most_mib: int) -> Iterator[bytes]:
+def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
     """Yield what is at ``url``, as it comes."""
     if url.startswith(MASTER):
-        yield from _of_master(row, url)
+        yield from _of_master(download, url)
         return
-    request, until, size = Request(row, url), time.monotonic() + WHOLE * row["timeout_s"], 0
+    request, until, size = Request(download, url), time.monotonic() + WHOLE * download["timeout_s"], 0
     try:
         with request.send("GET") as answer:
             answer.raise_for_status()
@@ -158,25 +160,25 @@ def _parts(row: Download, url: str, most_mib: int) -> Iterator[bytes]:
             while part := read(PIECE, decode_content=True):
                 size += len(part)
                 if size > most_mib * MIB:
-                    raise FormulaError(f"{row['mirror_key']}: {request} is larger than {most_mib} MiB; it was not read on.")
+                    raise FormulaError(f"{download['mirror_key']}: {request} is larger than {most_mib} MiB; it was not read on.")
                 if time.monotonic() > until:
                     raise FormulaError(
-                        f"{row['mirror_key']}: {request} is too slow: {size / MIB:.1f} MiB came in "
-                        f"{WHOLE * row['timeout_s']} s, {WHOLE} times kubernetes_controller:binaries:timeout_s."
+                        f"{download['mirror_key']}: {request} is too slow: {size / MIB:.1f} MiB came in "
+                        f"{WHOLE * download['timeout_s']} s, {WHOLE} times kubernetes_controller:binaries:timeout_s."
                     )
                 yield part
     except requests.RequestException as exc:
         raise FormulaError(_no_fetch(request, exc)) from exc
     except urllib3.exceptions.HTTPError as exc:
-        raise FormulaError(f"{row['mirror_key']}: {request} broke off: {exc}") from exc
+        raise FormulaError(f"{download['mirror_key']}: {request} broke off: {exc}") from exc
 
 
-def _of_master(row: Download, url: str) -> Iterator[bytes]:
+def _of_master(download: Download, url: str) -> Iterator[bytes]:
     """Yield a file of the master's file server; it goes through the minion's cache, and does not stay there."""
     saltenv = pillar.saltenv()
     path = __salt__["cp.cache_file"](url, saltenv=saltenv)
     if not path:
-        raise FormulaError(f"{row['mirror_key']}: {url} is not on the master's file server (environment {saltenv}).")
+        raise FormulaError(f"{download['mirror_key']}: {url} is not on the master's file server (environment {saltenv}).")
     with open(path, "rb") as handle:
         while part := handle.read(PIECE):
             yield part
@@ -184,35 +186,35 @@ def _of_master(row: Download, url: str) -> Iterator[bytes]:
         os.unlink(path)
 
 
-def _refuse_to_fill(row: Download, path: str) -> None:
+def _refuse_to_fill(download: Download, path: str) -> None:
     """Raise FormulaError if the disk has less free space than the components need."""
     free = shutil.disk_usage(os.path.dirname(path)).free // MIB
-    if free < row["min_free_mib"]:
+    if free < download["min_free_mib"]:
         raise FormulaError(
-            f"{row['directory']}: {free} MiB free, expected at least {row['min_free_mib']} (kubernetes_controller:rollout:"
-            f"preflight:min_free_mib), so {row['source']} was not fetched. "
+            f"{download['directory']}: {free} MiB free, expected at least {download['min_free_mib']} "
+            f"(kubernetes_controller:rollout:preflight:min_free_mib), so {download['source']} was not fetched. "
             'Make room there: docs/runbook.md, "A disk is full". '
             f"{messages.override({'preflight': {'min_free_mib': 0}})}"
         )
 
 
-def _trusted(row: Download) -> str | bool:
+def _trusted(download: Download) -> str | bool:
     """Return the CA file to verify a mirror with: the pillar's, the environment's, or this system's."""
-    if row["ca"] and not os.path.isfile(row["ca"]):
-        raise FormulaError(f"kubernetes_controller:binaries:ca: there is no file {row['ca']} on this node.")
-    known = (row["ca"], *map(os.environ.get, ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")))
+    if download["ca"] and not os.path.isfile(download["ca"]):
+        raise FormulaError(f"kubernetes_controller:binaries:ca: there is no file {download['ca']} on this node.")
+    known = (download["ca"], *map(os.environ.get, ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")))
     return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(__opts__.value()) or True
 
 
 def _no_fetch(request: Request, exc: requests.RequestException) -> str:
     """Return the sentence for a failed request, with the way out if it is known."""
-    row, message = request.row, str(exc.args[0]) if exc.args else type(exc).__name__
+    download, message = request.download, str(exc.args[0]) if exc.args else type(exc).__name__
     message = re.sub(r" (for|with) url: \S+|\?\S+", "", message)
     way = next((f". {words}" for sign, words in WAYS.items() if sign in message), "")
-    if row["ca"] and UNVERIFIED in message:
+    if download["ca"] and UNVERIFIED in message:
         way = (
-            f". Only the CAs in {row['ca']} count (kubernetes_controller:binaries:ca), for etcd's mirror, too. Add this mirror's "
-            "CA to that file on the nodes; /etc/ssl/certs/ca-certificates.crt has those of public servers"
+            f". Only the CAs in {download['ca']} count (kubernetes_controller:binaries:ca), for etcd's mirror, too. Add this "
+            "mirror's CA to that file on the nodes; /etc/ssl/certs/ca-certificates.crt has those of public servers"
         )
     reason = message.rsplit(": ", 1)[-1].strip("'\")>") if "Max retries" in message else message  # requests nests what it tells
-    return f"{row['mirror_key']}: cannot fetch {request}: {reason}{way}"
+    return f"{download['mirror_key']}: cannot fetch {request}: {reason}{way}"

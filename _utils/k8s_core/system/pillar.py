@@ -17,8 +17,8 @@ import salt.utils.state
 from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model import messages
 from k8s_core.model.config import certificates, clusters, downloads, limits, normalise, releases, resolve
-from k8s_core.model.config.rows import Components, NodeConfig, Row
 from k8s_core.model.config.schema import ARCHITECTURES, CONTROL_PLANE, PILLAR
+from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.request import OVERRIDES, with_overrides
 from k8s_core.system import files, rendering
 from k8s_core.system.loader import __context__, __grains__, __opts__, __pillar__, __salt__
@@ -98,7 +98,7 @@ def remotes() -> dict[str, Any]:
     return {name: options for name, options in _declared(__pillar__).get("backups", {}).get("remotes", {}).items() if options}
 
 
-def api_server() -> Row:
+def api_server() -> Component:
     """Return the row of this node's API server; raise FormulaError if none is declared here."""
     row = components().get("kube-apiserver")
     if not row:

@@ -15,8 +15,8 @@ from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.step import Run, Stopped
 from k8s_core.model import backup, manifests
 from k8s_core.model.backup import Contents
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import PROVIDERS
+from k8s_core.model.config.types import Config
 from k8s_core.model.encryption import configuration
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.request import Selection

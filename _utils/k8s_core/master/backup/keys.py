@@ -10,8 +10,8 @@ from k8s_core.master.pki import archive, material
 from k8s_core.model import messages
 from k8s_core.model.backup import Contents, File
 from k8s_core.model.config.certificates import encryption_keys
-from k8s_core.model.config.rows import Pki
 from k8s_core.model.config.schema import PROVIDERS
+from k8s_core.model.config.types import Pki
 from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.pairs import InUse, managed, paths_of

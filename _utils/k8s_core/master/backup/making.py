@@ -14,8 +14,8 @@ from k8s_core.master.backup import catalog, part, signing, transfer
 from k8s_core.master.step import Run, Stopped
 from k8s_core.master.task_log import TaskLog
 from k8s_core.model import backup, tasks
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
+from k8s_core.model.config.types import Config
 from k8s_core.model.status import ClusterStatus
 from k8s_core.system import age, archives, backups, files
 from k8s_core.system.destination import Upload

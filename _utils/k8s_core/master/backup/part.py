@@ -21,8 +21,8 @@ from k8s_core.master.step import Run
 from k8s_core.model import backup, encoding
 from k8s_core.model.backup import File
 from k8s_core.model.config import clusters, schedule
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import with_overrides
 from k8s_core.system import age, archives, clock, pillar
 from k8s_core.system.pki import fingerprints

@@ -13,7 +13,7 @@ from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.master.pki.workers import NODE as NAME  # one rule for all objects without a namespace
-from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.types import Pki
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.csr import CLIENT, KUBELET, SERVING, USAGE, Request
 from k8s_core.system.pki import issue

@@ -4,7 +4,7 @@ from typing import TypedDict
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.master.pki import material
-from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.types import Pki
 from k8s_core.model.pki import pem
 from k8s_core.system.pki import issue
 

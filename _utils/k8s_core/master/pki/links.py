@@ -11,7 +11,7 @@ import shutil
 from collections.abc import Callable, Iterable, Iterator
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.types import Pki
 
 
 def lacking(pki: Pki, shares: Iterable[str]) -> Iterator[tuple[str, Callable[[], None]]]:

@@ -21,7 +21,7 @@ from k8s_core.master.pki import archive, links, rotation, workers
 from k8s_core.model import arguments, bootstrap, messages
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config import certificates
-from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
+from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
 from k8s_core.system.pki import fingerprints, issue

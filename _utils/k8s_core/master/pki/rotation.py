@@ -15,7 +15,7 @@ import yaml
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master.pki import archive
 from k8s_core.model import encoding
-from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.types import Pki
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.pairs import SERVICE_ACCOUNT, Paths, managed, paths_of
 from k8s_core.system import files

@@ -5,7 +5,7 @@ from collections.abc import Collection
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import material
-from k8s_core.model.config.rows import Delivery, Pki
+from k8s_core.model.config.types import Delivery, Pki
 from k8s_core.model.pki import pem
 
 SIGNS, ACCEPTS = "service-account.key", "service-account.pub"

@@ -15,7 +15,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, rotation
 from k8s_core.model import net
 from k8s_core.model.config import placeholders
-from k8s_core.model.config.rows import Certificate, Config, Delivery, Pki
+from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
 from k8s_core.system import files

@@ -87,7 +87,7 @@ def _describe(files: Mapping[str, material.Change], directory: str, test: bool) 
 
 def cluster_existence(run: Run) -> tuple[str, Mark]:
     """
-    Return what shows that a cluster exists whose CAs the master does not have (see ``cluster.evidence``), and the cluster.json to
+    Return what shows that a cluster exists whose CAs the master does not have (see ``rbac.evidence``), and the cluster.json to
     hand out ({} while that is not known).
     """
     config, controllers = run.config, run.config["controllers"]

@@ -9,7 +9,7 @@ from k8s_core.master import cluster, operations, plan, survey
 from k8s_core.master.pki import rotation, workers
 from k8s_core.master.step import Run, Step
 from k8s_core.model import result
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import Options
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import pillar, synced

@@ -13,7 +13,7 @@ from k8s_core.master.pki import material
 from k8s_core.master.step import Run, Step
 from k8s_core.model import request
 from k8s_core.model.backup import Contents
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import archives, files, pillar
 

@@ -16,7 +16,7 @@ from k8s_core.master.step import Run, Step
 from k8s_core.model import backup, causes, operation, restore, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.record import Record
 from k8s_core.model.result import Outcome, Result

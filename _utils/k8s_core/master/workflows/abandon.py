@@ -9,7 +9,7 @@ from k8s_core.master.steps.nodes import Survey
 from k8s_core.master.steps.reboot import Progress, Restart
 from k8s_core.master.steps.rotation import CancelRotation
 from k8s_core.master.workflows import deploy, pending, restore
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Result

@@ -13,7 +13,7 @@ from k8s_core.master.pki import admin, rotation
 from k8s_core.master.step import Run, Step, refusal
 from k8s_core.model import record
 from k8s_core.model.config import certificates, schema
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import Request, User
 from k8s_core.model.result import Result
 from k8s_core.system import clock, files

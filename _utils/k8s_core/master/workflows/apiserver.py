@@ -11,7 +11,7 @@ from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertifica
 from k8s_core.master.steps.nodes import Apply, Survey, options
 from k8s_core.master.workflows import deploy, pending
 from k8s_core.model.config import placeholders, schema
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.encryption import configuration
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Options, Request, command

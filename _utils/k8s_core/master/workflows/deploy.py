@@ -14,8 +14,8 @@ from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertifica
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
 from k8s_core.master.workflows import upgrade
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import RESTART_LOCK, Options, Request, command
 from k8s_core.model.result import Result

@@ -19,7 +19,7 @@ from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertifica
 from k8s_core.master.steps.nodes import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
 from k8s_core.master.steps.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
 from k8s_core.master.workflows import deploy, pending
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import RESTART_LOCK, Request, command, with_overrides
 from k8s_core.model.status import ClusterStatus

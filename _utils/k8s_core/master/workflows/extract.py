@@ -12,7 +12,7 @@ from k8s_core.master.backup import catalog, drill, extraction
 from k8s_core.master.step import Run, Step
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.model import backup
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import Request, Selection
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files

@@ -9,7 +9,7 @@ from k8s_core.master.steps.backup import ListBackups, ProveBackup, WriteBackup
 from k8s_core.master.steps.nodes import Apply, CheckHealth, Survey, options
 from k8s_core.master.steps.workers import PrepareWorker
 from k8s_core.master.workflows import deploy
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import RESTART_LOCK, Request
 from k8s_core.model.status import ClusterStatus
 

@@ -7,7 +7,7 @@ from k8s_core.master import plan as planning
 from k8s_core.master.step import Plan, Report, Run, Step, refusal
 from k8s_core.master.workflows import upgrade
 from k8s_core.model import operation
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import command
 from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus

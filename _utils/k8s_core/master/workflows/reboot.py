@@ -12,7 +12,7 @@ from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
 from k8s_core.model import messages
 from k8s_core.model import request as requests
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Request
 from k8s_core.model.result import Result

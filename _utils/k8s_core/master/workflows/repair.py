@@ -10,7 +10,7 @@ from k8s_core.master.steps.status import Diagnose, MoveDataAside, Repair, ShowSt
 from k8s_core.master.workflows import deploy, pending
 from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Problem
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Result

@@ -13,7 +13,7 @@ from k8s_core.master.steps.restore_preview import OpenBackup, TrySnapshot
 from k8s_core.master.workflows import deploy, pending
 from k8s_core.model import operation
 from k8s_core.model import restore as notes
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Options, Request
 from k8s_core.model.result import Outcome, Result

@@ -12,7 +12,7 @@ from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
 from k8s_core.master.workflows import deploy, evict, pending
-from k8s_core.model.config.rows import Config, Pki
+from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.operation import Kind
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.pairs import SERVICE_ACCOUNT

@@ -17,7 +17,7 @@ from k8s_core.master.step import Run, Step, Stopped
 from k8s_core.master.steps.status import ShowStatus
 from k8s_core.model import masking
 from k8s_core.model.config import certificates, clusters, schema
-from k8s_core.model.config.rows import Config
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import Request
 from k8s_core.model.result import Result
 from k8s_core.system import files, versions

@@ -12,9 +12,9 @@ from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.model import upgrade
 from k8s_core.model.config.releases import minor
-from k8s_core.model.config.rows import Config
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Override
+from k8s_core.model.config.types import Config
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import ClusterStatus

@@ -12,7 +12,6 @@ from typing import Any
 
 from k8s_core.model import messages, net
 from k8s_core.model.config import placeholders, schema
-from k8s_core.model.config.rows import AnyConfig, Certificate, Delivery, Pki
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Authority,
@@ -22,6 +21,7 @@ from k8s_core.model.config.sections import (
     PkiSettings,
     Shared,
 )
+from k8s_core.model.config.types import AnyConfig, Certificate, Delivery, Pki
 
 MARK = "cluster.json"  # which says that the cluster exists (model/bootstrap.py)
 NAME = re.compile(r"(\*\.)?\w([\w.-]*\w)?")  # DNS has no underscore, but programs take it

@@ -5,7 +5,6 @@ from collections.abc import Mapping
 from typing import Any, cast
 
 from k8s_core.model.config import certificates, consistency, election, flags, placeholders, schema, values, work
-from k8s_core.model.config.rows import ApiRow, Common, Components, InRehearsal, Row, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, listed
 from k8s_core.model.config.sections import (
     ComponentKey,
@@ -16,6 +15,7 @@ from k8s_core.model.config.sections import (
     Probe,
     Unit,
 )
+from k8s_core.model.config.types import Common, Component, Components, InRehearsal, Instance, Settings
 from k8s_core.model.formats import systemd
 from k8s_core.model.paths import holds
 
@@ -50,7 +50,7 @@ def rows(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Compo
 def _common(cfg: Declared, minion: str) -> Common:
     """Return what the rows of all components of a node have in common."""
     rollout, pki, etcd, address = cfg["rollout"], cfg["pki"], cfg["etcd"], cfg["controllers"][minion]
-    api: ApiRow = {"name": "kube-apiserver", "home": cfg["conf_dir"], "address": address, "port": cfg["apiserver"]["port"]}
+    api: Instance = {"name": "kube-apiserver", "home": cfg["conf_dir"], "address": address, "port": cfg["apiserver"]["port"]}
     return {
         "minion": minion,
         "api": api if cfg["apiserver"]["enabled"] else None,
@@ -65,7 +65,7 @@ def _common(cfg: Declared, minion: str) -> Common:
 
 def _row(
     cfg: Declared, key: ComponentKey, name: ComponentName, words: Mapping[str, Any], common: Common, defaults: Mapping[str, Any]
-) -> tuple[Row, list[str]]:
+) -> tuple[Component, list[str]]:
     """Return the row of a component, and its faults. ``defaults`` is the content of ``defaults.yaml``."""
     own = defaults[key]
     declared, owner, here = cfg[key], cfg["etcd"] if key == "etcd" else cfg, f"{PILLAR}:{key}"
@@ -91,7 +91,7 @@ def _row(
     unit["Service"]["ReadWritePaths"] = writable + [path for path in typed if path not in writable]
     needed, kept = [home, owner["release_dir"], *directories], unit["Service"].get("InaccessiblePaths", [])
     unit["Service"]["InaccessiblePaths"] = _closed(cfg, needed, settings, kept)
-    row: Row = {
+    row: Component = {
         **common,
         **InRehearsal(),  # empty; mypy wants to see optional keys
         "name": name,

@@ -12,11 +12,11 @@ from typing import Any
 
 from k8s_core.model import messages, net, paths
 from k8s_core.model.config import downloads, flags, schema, values
-from k8s_core.model.config.rows import Components, Config, Settings
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import (
     Declared,
 )
+from k8s_core.model.config.types import Components, Config, Settings
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
 # Options of a unit that decide on a process's variables, and those that etcd reads.

@@ -6,11 +6,11 @@ from typing import Literal
 from k8s_core.model import messages
 from k8s_core.model.config import schema
 from k8s_core.model.config.releases import unsupported
-from k8s_core.model.config.rows import Components, Download, NodeConfig, Releases, Row
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.config.sections import (
     Shared,
 )
+from k8s_core.model.config.types import Component, Components, Download, NodeConfig, Releases
 
 ETCD_TOOLS = ("etcd", "etcdctl", "etcdutl")
 
@@ -81,7 +81,7 @@ def etcd_archive(cfg: Shared, arch: str) -> str:
 
 
 def _row(
-    cfg: Shared, arch: str, awaited: Row | None, section: Literal["binaries", "etcd"], name: str, source: str, sums: str
+    cfg: Shared, arch: str, awaited: Component | None, section: Literal["binaries", "etcd"], name: str, source: str, sums: str
 ) -> Download:
     """Return the row of the file at ``source``, whose mirror and pins are in this section of the pillar."""
     is_etcd, file = section == "etcd", source.rpartition("/")[2]

@@ -7,7 +7,7 @@ from typing import Any
 
 from k8s_core.model.config import kinds, placeholders, schema
 from k8s_core.model.config.kinds import Invalid, Json, Kind, Place, Table
-from k8s_core.model.config.rows import Settings
+from k8s_core.model.config.types import Settings
 
 # Rendering has no binary to ask for the type of a flag. The preflight asks it, and a test compares these with all binaries.
 # Flags that Kubernetes takes once per element and never splits at commas: stringArray, namedCertKey and a mapStringString

@@ -10,8 +10,8 @@ import re
 from collections.abc import Iterator
 
 from k8s_core.model.config import consistency
-from k8s_core.model.config.rows import NodeConfig, Row
 from k8s_core.model.config.schema import API, PILLAR, listed
+from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.model.paths import holds
 
 WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file or directory to write to
@@ -24,61 +24,62 @@ PRIVILEGED_PORTS = 1024
 
 
 def errors(cfg: NodeConfig) -> Iterator[str]:
-    yield from filter(None, (row["unsupported"] for row in cfg["downloads"]))
-    for row in cfg["components"].values():
-        settings, here = row["settings"], f"{PILLAR}:{row['key']}:settings"
-        if row["name"] == API and settings.get("authorization-config") and settings.get("authorization-mode"):
+    yield from filter(None, (component["unsupported"] for component in cfg["downloads"]))
+    for component in cfg["components"].values():
+        settings, here = component["settings"], f"{PILLAR}:{component['key']}:settings"
+        if component["name"] == API and settings.get("authorization-config") and settings.get("authorization-mode"):
             yield f"{here}:authorization-mode: kube-apiserver does not take it beside authorization-config. Set it to null."
-        if row["name"] == "etcd" and settings.get("tls-min-version") == "TLS1.3" and settings.get("cipher-suites"):
+        if component["name"] == "etcd" and settings.get("tls-min-version") == "TLS1.3" and settings.get("cipher-suites"):
             yield f"{here}:cipher-suites: etcd does not take it with tls-min-version TLS1.3. Set it to null."
 
 
 def notes(cfg: NodeConfig) -> Iterator[str]:
-    for row in cfg["components"].values():
-        yield from unwritable(row).values()
-        yield from _unreadable(row)
-        capabilities = str(row["unit"]["Service"].get("AmbientCapabilities", ""))
-        if row["port"] < PRIVILEGED_PORTS and "CAP_NET_BIND_SERVICE" not in capabilities.upper():
-            here = f"{PILLAR}:{row['key']}"
+    for component in cfg["components"].values():
+        yield from unwritable(component).values()
+        yield from _unreadable(component)
+        capabilities = str(component["unit"]["Service"].get("AmbientCapabilities", ""))
+        if component["port"] < PRIVILEGED_PORTS and "CAP_NET_BIND_SERVICE" not in capabilities.upper():
+            here = f"{PILLAR}:{component['key']}"
             yield (
-                f"{here}:{'client_' * (row['name'] == 'etcd')}port: {row['name']} may not listen on {row['port']}. Write "
-                f"CAP_NET_BIND_SERVICE as AmbientCapabilities and CapabilityBoundingSet in {here}:unit:Service."
+                f"{here}:{'client_' * (component['name'] == 'etcd')}port: {component['name']} may not listen on "
+                f"{component['port']}. Write CAP_NET_BIND_SERVICE as AmbientCapabilities and CapabilityBoundingSet in "
+                f"{here}:unit:Service."
             )
 
 
-def unwritable(row: Row) -> dict[str, str]:
+def unwritable(component: Component) -> dict[str, str]:
     """Return a message for each path that a flag names for writing, and that the unit makes read-only."""
-    service, messages = row["unit"]["Service"], {}
+    service, messages = component["unit"]["Service"], {}
     if service.get("ProtectSystem") != "strict" or any(map(MORE.fullmatch, service)):
         return {}
     places = [*WRITABLE, *(str(path).lstrip("-+") for path in listed(service.get("ReadWritePaths", [])))]
     for flag in WRITTEN:
-        path = str(row["settings"].get(flag, ""))
+        path = str(component["settings"].get(flag, ""))
         if not path.startswith("/") or any(holds(place, path) for place in places):
             continue
         above = path if flag.endswith("-dir") else posixpath.dirname(path)
-        own = f"{above}/{row['name']}" if consistency.SHARED.fullmatch(above) else above
+        own = f"{above}/{component['name']}" if consistency.SHARED.fullmatch(above) else above
         messages[path] = (
-            f"{PILLAR}:{row['key']}:settings:{flag}: {row['name']} may not write to {path}. Let it write to a "
-            f'directory of its own, and name that in {PILLAR}:{row["key"]}:directories, such as `{own}: "0750"`.'
+            f"{PILLAR}:{component['key']}:settings:{flag}: {component['name']} may not write to {path}. Let it write to a "
+            f'directory of its own, and name that in {PILLAR}:{component["key"]}:directories, such as `{own}: "0750"`.'
         )
     return messages
 
 
-def _unreadable(row: Row) -> Iterator[str]:
+def _unreadable(component: Component) -> Iterator[str]:
     """Yield a note for each flag or file that names a path which the unit hides, or which another installer keeps for root."""
-    service = row["unit"]["Service"]
+    service = component["unit"]["Service"]
     hiding = [option for option in HIDDEN if str(service.get(option)).lower() in ("true", "yes")]
     reasons = {place: f"its unit hides {place} ({option})" for option in hiding for place in HIDDEN[option]}
-    reasons[OTHER_INSTALLERS] = f"the formula puts nothing there, and the account {row['user']} may not read root's files"
-    texts = {f"settings:{flag}": value for flag, value in row["settings"].items() if flag not in WRITTEN}
-    texts |= {f"files:{name}": file.get("yaml", file.get("text")) for name, file in row["files"].items()}
-    own = [row["home"], *row["directories"]]
+    reasons[OTHER_INSTALLERS] = f"the formula puts nothing there, and the account {component['user']} may not read root's files"
+    texts = {f"settings:{flag}": value for flag, value in component["settings"].items() if flag not in WRITTEN}
+    texts |= {f"files:{name}": file.get("yaml", file.get("text")) for name, file in component["files"].items()}
+    own = [component["home"], *component["directories"]]
     for key, value in texts.items() if not any(map(MORE.fullmatch, service)) else ():
         paths = re.findall(r"""(?:(?<=[\s"'=,])|(?<=unix://))/[\w./-]+""", json.dumps(value))
         foreign = [(path, place) for path in paths for place in reasons if holds(place, path)]
         for path, place in [pair for pair in foreign if not any(holds(directory, pair[0]) for directory in own)][:1]:
             yield (
-                f"{PILLAR}:{row['key']}:{key}: {row['name']} needs {path}, but {reasons[place]}. Declare the file in "
-                f'{PILLAR}:{row["key"]}:files, and name it as "{{live}}/NAME".'
+                f"{PILLAR}:{component['key']}:{key}: {component['name']} needs {path}, but {reasons[place]}. Declare the file in "
+                f'{PILLAR}:{component["key"]}:files, and name it as "{{live}}/NAME".'
             )

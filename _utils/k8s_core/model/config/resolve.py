@@ -9,13 +9,13 @@ from typing import Any, cast, overload
 from k8s_core.errors import ConfigError
 from k8s_core.model import net
 from k8s_core.model.config import certificates, components, consistency, downloads, merge, normalise, notes, releases, schedule
-from k8s_core.model.config.rows import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import (
     Declared,
     PkiSettings,
     Shared,
 )
+from k8s_core.model.config.types import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
 
 # The order of a roll over nodes that serve: API servers first (Kubernetes' version-skew policy).
 PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller_manager", "scheduler"]]

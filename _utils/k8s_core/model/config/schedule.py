@@ -4,9 +4,9 @@ import hashlib
 import json
 from typing import Any, TypedDict
 
-from k8s_core.model.config.rows import Components
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Backups, Shared
+from k8s_core.model.config.types import Components
 from k8s_core.model.formats import systemd
 
 UNIT = "/etc/systemd/system/kubernetes-backup"
@@ -62,8 +62,8 @@ def _settings(cfg: Shared, minion: str, components: Components) -> Settings:
         "turn": {"key": cfg["rollout"]["turn"]["key"]},
     }
     holders = {
-        name: {"home": row["home"], "files": {file: _references(source) for file, source in row["files"].items()}}
-        for name, row in components.items()
+        name: {"home": component["home"], "files": {file: _references(source) for file, source in component["files"].items()}}
+        for name, component in components.items()
     }
     return {
         "node": minion,

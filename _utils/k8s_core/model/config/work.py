@@ -9,15 +9,15 @@ from collections.abc import Iterator, Mapping
 
 from k8s_core.errors import log_ignored
 from k8s_core.model.config import flags
-from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API, MANAGER, PILLAR, SCHEDULER
+from k8s_core.model.config.types import Component
 
 SETTINGS = f"{PILLAR}:{{}}:settings"
 NODE_MASKS = {4: 24, 6: 64}  # what a node gets of the pod range without a flag
 MOST_BITS = 16  # that an IPv6 range may have more than its nodes' (k8s.io/kubernetes, pkg/controller/nodeipam/ipam/cidrset)
 
 
-def faults(row: Row, controllers: int) -> list[str]:
+def faults(row: Component, controllers: int) -> list[str]:
     """
     Return a sentence for each setting with which a component would serve and not do its work.
 
@@ -30,7 +30,7 @@ def faults(row: Row, controllers: int) -> list[str]:
     return [*(check(row) if check else []), *(_leaderless(row) if controllers > 1 else [])]
 
 
-def _authorizers(row: Row) -> Iterator[str]:
+def _authorizers(row: Component) -> Iterator[str]:
     """Check that the API server lets kubelets do their work."""
     file = str(row["settings"].get("authorization-config", "")).rpartition("/")[2]
     if not file:
@@ -50,7 +50,7 @@ def _authorizers(row: Row) -> Iterator[str]:
         yield f"{here}: has no Node ({', '.join(types)}), so every kubelet would be refused, and no node stay Ready. Add it."
 
 
-def _controllers(row: Row) -> Iterator[str]:
+def _controllers(row: Component) -> Iterator[str]:
     """Check that the controller manager runs its controllers, and that nodes can get a part of the pod range."""
     here = SETTINGS.format("controller_manager")
     value = str(row["settings"].get("controllers", "*"))
@@ -63,7 +63,7 @@ def _controllers(row: Row) -> Iterator[str]:
         yield from _node_masks(row, here)
 
 
-def _node_masks(row: Row, here: str) -> Iterator[str]:
+def _node_masks(row: Component, here: str) -> Iterator[str]:
     """Check that a node's part fits into each pod range: otherwise the controller manager exits whenever it leads."""
     settings, common = row["settings"], "node-cidr-mask-size"
     try:
@@ -89,7 +89,7 @@ def _node_masks(row: Row, here: str) -> Iterator[str]:
             )
 
 
-def _leaderless(row: Row) -> Iterator[str]:
+def _leaderless(row: Component) -> Iterator[str]:
     """Check that only one of several controller managers or schedulers works at a time."""
     if row["name"] not in (MANAGER, SCHEDULER) or row["probe"].get("lease") or not row["probe"].get("by_flags"):
         return

@@ -2,7 +2,7 @@
 
 from typing import TypedDict
 
-from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.types import Pki
 
 SERVICE_ACCOUNT = "service-account"
 Paths = dict[str, str]  # {role: path} of the files of a pair and of its rotation

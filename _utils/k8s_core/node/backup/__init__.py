@@ -1,1 +1,1 @@
-"""A controller's part in a backup or a restore."""
+"""How a backup is taken, recorded and transferred."""

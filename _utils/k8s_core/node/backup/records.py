@@ -9,8 +9,8 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import net, tasks
-from k8s_core.model.config.rows import Row
-from k8s_core.node.etcd import etcdctl
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import etcdctl
 
 # After ``tasks.key``. All but MASTER have ``at``, in seconds since the epoch.
 TAKEN = ""  # the last scheduled backup that was good and came to its end: node, file, keys
@@ -21,26 +21,26 @@ MASTER = "-master"  # the master's tasks, by name
 Entry = dict[str, Any]
 
 
-def read(row: Row) -> dict[str, Entry]:
+def read(component: Component) -> dict[str, Entry]:
     """Return an entry for each key, {} if it is missing or damaged. It needs no quorum. Raises FormulaError if etcd is silent."""
-    key = tasks.key(row["turn"]["key"])
-    response = json.loads(_ask(row, ["get", "--prefix", "--consistency=s", "--write-out=json", key]))
+    key = tasks.key(component["turn"]["key"])
+    response = json.loads(_ask(component, ["get", "--prefix", "--consistency=s", "--write-out=json", key]))
     values = {base64.b64decode(pair["key"]): base64.b64decode(pair.get("value", "")) for pair in response.get("kvs", [])}
     return {name: _entry(name, values.get(f"{key}{name}".encode(), b"{}")) for name in (TAKEN, PROVEN, FAILED, UPLOADED, MASTER)}
 
 
-def write(row: Row, name: str, entry: Entry, servers: Sequence[str] = ()) -> None:
+def write(component: Component, name: str, entry: Entry, servers: Sequence[str] = ()) -> None:
     """The entry is an argument of a process, so it must not be secret. ``servers`` are asked instead of all."""
-    _ask(row, ["put", tasks.key(row["turn"]["key"]) + name, json.dumps(entry)], servers)
+    _ask(component, ["put", tasks.key(component["turn"]["key"]) + name, json.dumps(entry)], servers)
 
 
-def _ask(row: Row, arguments: list[str], servers: Sequence[str] = ()) -> str:
+def _ask(component: Component, arguments: list[str], servers: Sequence[str] = ()) -> str:
     """Given all servers at once, etcdctl would pick one, even if that is cut off."""
-    access, reason = etcdctl.whole(row), ""
-    for url in servers or sorted(etcdctl.servers(access), key=lambda url: net.host(url) != row["address"]):
+    access, reason = etcdctl.whole(component), ""
+    for url in servers or sorted(etcdctl.servers(access), key=lambda url: net.host(url) != component["address"]):
         try:
             if not (reason := etcdctl.closed(url) or ""):
-                return etcdctl.ask(row, arguments, etcdctl.at(access, url))
+                return etcdctl.ask(component, arguments, etcdctl.at(access, url))
         except CommandExecutionError as exc:
             log_ignored(exc)
             reason = str(exc)

@@ -11,7 +11,7 @@ from k8s_core.errors import log_ignored
 from k8s_core.model import backup, causes, tasks
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import schedule, schema
-from k8s_core.model.config.rows import NodeConfig, Row
+from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.model.tasks import Task
 from k8s_core.node.backup import records
 from k8s_core.node.backup.records import Entry
@@ -142,5 +142,5 @@ def _scheduled_at() -> float:
     return os.stat(f"{schedule.UNIT}.timer").st_mtime
 
 
-def _row(cfg: NodeConfig) -> Row:
+def _row(cfg: NodeConfig) -> Component:
     return cfg["components"].get("kube-apiserver") or next(iter(cfg["components"].values()))

@@ -12,56 +12,57 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import backup, net
 from k8s_core.model.backup import Member
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Row
-from k8s_core.node.component import identity
-from k8s_core.node.etcd import etcdctl, snapshot
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import etcdctl
+from k8s_core.node.cluster import identity
+from k8s_core.node.etcd import snapshot
 from k8s_core.node.generation import disk
 from k8s_core.system import files
 
 QUORUM_S = 5  # longer than an election
 
 
-def members(row: Row) -> list[Member]:
+def members(component: Component) -> list[Member]:
     """Return the members that answer, the best source first. Raises FormulaError if there is none."""
-    access = etcdctl.environment(row)
-    servers = sorted(etcdctl.servers(access), key=lambda url: net.host(url) != row["address"])
+    access = etcdctl.environment(component)
+    servers = sorted(etcdctl.servers(access), key=lambda url: net.host(url) != component["address"])
     with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
-        responses = list(pool.map(lambda url: _probe(row, etcdctl.at(access, url)), servers))
+        responses = list(pool.map(lambda url: _probe(component, etcdctl.at(access, url)), servers))
     if not (answering := [response for response in responses if isinstance(response, Member)]):
         raise FormulaError(f"No member of etcd gives its data: {str(responses[0]).rstrip('.')}.")
-    return backup.rank(answering, len(servers), files.load(os.path.join(row["home"], identity.FILE)))
+    return backup.rank(answering, len(servers), files.load(os.path.join(component["home"], identity.FILE)))
 
 
-def save(row: Row, path: str, sources: list[Member]) -> dict[str, Any]:
+def save(component: Component, path: str, sources: list[Member]) -> dict[str, Any]:
     """
     Save and verify a snapshot of the first of ``sources`` that gives one. Returns ``snapshot.facts``, and the fields of a
     note on its origin.
     """
     for member in sources:
         try:
-            snapshot.save(row, path, server=member.url)
+            snapshot.save(component, path, server=member.url)
         except snapshot.Unanswered as exc:
             if member is sources[-1]:
                 raise
             log_ignored(exc)
         else:
             break
-    facts = snapshot.facts(row, path)
+    facts = snapshot.facts(component, path)
     if not facts.get("totalKey"):
         raise FormulaError("the snapshot has nothing in it")
     return {**facts, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
 
 
-def _probe(row: Row, access: etcdctl.Access) -> Member | str:
+def _probe(component: Component, access: etcdctl.Access) -> Member | str:
     """A member answers a linearizable read only within a quorum, and only when it has all that was committed before."""
     (url,) = etcdctl.servers(access)
     if reason := etcdctl.closed(url):
         return f"{url}: {reason}"
-    key = schema.prefix(disk.flags((row["api"] or row)["home"])) + identity.NAMESPACE
+    key = schema.prefix(disk.flags((component["api"] or component)["home"])) + identity.NAMESPACE
     for consistency in "ls":
         try:
             arguments = ["get", key, f"--consistency={consistency}", "--write-out=json"]
-            response = json.loads(etcdctl.ask(row, arguments, access, timeout_s=QUORUM_S))
+            response = json.loads(etcdctl.ask(component, arguments, access, timeout_s=QUORUM_S))
         except etcdctl.PermissionDenied:
             raise
         except (CommandExecutionError, ValueError) as exc:
@@ -72,11 +73,11 @@ def _probe(row: Row, access: etcdctl.Access) -> Member | str:
         uid = identity.UID.search(values[0]) if values else None
         cluster = uid[0].decode() if uid else None if values else ""
         member = Member(url, consistency == "l", header.get("revision", 0), cluster, format(header["cluster_id"], "x"))
-        return member._replace(peers=_peers(row, access)) if member.quorum else member
+        return member._replace(peers=_peers(component, access)) if member.quorum else member
     return f"{url}: {reason}"
 
 
-def _peers(row: Row, access: etcdctl.Access) -> int:
+def _peers(component: Component, access: etcdctl.Access) -> int:
     with suppress(CommandExecutionError, ValueError, KeyError):
-        return len(json.loads(etcdctl.ask(row, ["member", "list", "--write-out=json"], access))["members"])
+        return len(json.loads(etcdctl.ask(component, ["member", "list", "--write-out=json"], access))["members"])
     return 0

@@ -25,8 +25,7 @@ from k8s_core.model.backup import Member
 from k8s_core.model.config import schedule
 from k8s_core.model.config.schedule import Settings
 from k8s_core.node.backup import part, records, source, transfer
-from k8s_core.node.generation import disk
-from k8s_core.node.rollout import keys
+from k8s_core.node.generation import disk, keys
 from k8s_core.system import archives, backups, calendar, files, mounts
 from k8s_core.system.destination import Destination
 
@@ -95,7 +94,7 @@ def delay(settings: Settings, now: float) -> float:
 
 class Backup:
     def __init__(self, conf_dir: str, settings: Settings, masterless: bool) -> None:
-        self._conf_dir, self._settings, self._row = conf_dir, settings, settings["client"]
+        self._conf_dir, self._settings, self._component = conf_dir, settings, settings["client"]
         self._declared, self._masterless = settings["backups"], masterless
         self._sources: list[Member] = []
         self.activity = "taking the snapshot"
@@ -129,7 +128,7 @@ class Backup:
 
     def record(self, name: str, **fields: Any) -> None:
         entry = {"at": int(time.time()), "node": self._settings["node"], **fields}
-        records.write(self._row, name, entry, [member.url for member in self._sources if member.quorum])
+        records.write(self._component, name, entry, [member.url for member in self._sources if member.quorum])
 
     def _store(self) -> tuple[str, dict[str, Any], list[str]]:
         """Return the path of a new backup, the facts of its snapshot, and why it is not a good one."""
@@ -140,22 +139,22 @@ class Backup:
         )
         while time.monotonic() < deadline:
             with suppress(FormulaError):
-                if (sources := source.members(self._row))[0].quorum:
+                if (sources := source.members(self._component))[0].quorum:
                     break
             time.sleep(RETRY_S)
         else:
-            sources = source.members(self._row)
+            sources = source.members(self._component)
         self._sources = sources
         with _scratch(directory) as scratch:
             stamp = backups.new_stamp(directory)
-            facts = source.save(self._row, f"{scratch}/snapshot.db", sources)
+            facts = source.save(self._component, f"{scratch}/snapshot.db", sources)
             transfer.gzip(f"{scratch}/snapshot.db")
             members, lack = part.for_backup(self._conf_dir, recipients, keys.in_use(self._settings["components"]))
             if members:
                 made = tasks.moment(backup.epoch(f"etcd-{stamp}"))
                 document = {"made": made, "node": self._settings["node"], **facts}
                 members = {**members, backup.FACTS: archives.text(json.dumps(document, indent=1) + "\n")}
-            note = backup.note(facts, disk.release(self._row["home"]), complete=bool(members) and not lack)
+            note = backup.note(facts, disk.release(self._component["home"]), complete=bool(members) and not lack)
             path = backups.store(directory, stamp, f"{scratch}/snapshot.db.gz", members, recipients, note)
         flaws = [] if facts["quorum"] else [f"{path} {backup.NO_QUORUM}"]
         if lack and not self._masterless:

@@ -12,24 +12,24 @@ from cryptography.hazmat.primitives.serialization import Encoding
 from k8s_core.errors import FormulaError
 from k8s_core.model import messages
 from k8s_core.model.config import consistency, merge, normalise
-from k8s_core.model.config.rows import Row
 from k8s_core.model.config.sections import Declared
+from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
-from k8s_core.node.etcd import etcdctl
+from k8s_core.node.clients import etcdctl
 from k8s_core.node.generation import build, disk, store
 from k8s_core.node.preflight import accepted
 from k8s_core.system import pillar, processes
 from k8s_core.system.pki import expiry
 
 
-def component(row: Row | str) -> Row:
+def component(component: Component | str) -> Component:
     """Return a row of ``k8s_config.load()["components"]``, given the row itself or the name of the component."""
-    if not isinstance(row, str):
-        return row
+    if not isinstance(component, str):
+        return component
     components = pillar.valid(fresh=True)["components"]
-    if row not in components:
-        raise FormulaError(f"No component {row} is declared on this node{messages.nearest(row, components)}.")
-    return components[row]
+    if component not in components:
+        raise FormulaError(f"No component {component} is declared on this node{messages.nearest(component, components)}.")
+    return components[component]
 
 
 def own_keywords(keywords: dict[str, Any]) -> dict[str, Any]:
@@ -68,8 +68,8 @@ def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict
 
 
 def is_etcd_leader() -> bool:
-    row = pillar.components().get("etcd")
-    return row is not None and etcdctl.leads(row)
+    component = pillar.components().get("etcd")
+    return component is not None and etcdctl.leads(component)
 
 
 def is_intact(home: str, name: str) -> bool:

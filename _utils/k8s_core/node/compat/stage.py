@@ -4,9 +4,9 @@ import os
 import shutil
 from collections.abc import Callable
 
-from k8s_core.model.config.rows import Components, Row
-from k8s_core.node.component import endpoint
-from k8s_core.node.rehearsal import checks, sandbox, scratch
+from k8s_core.model.config.types import Component, Components
+from k8s_core.node.clients import readiness
+from k8s_core.node.rehearsal import exercises, sandbox, scratch
 from k8s_core.system import files
 
 TIMEOUT_S = 600  # for the lock, and for how long a unit runs: steps by hand take longer than those of a rollout
@@ -25,52 +25,52 @@ def sweep() -> bool:
     return not os.path.exists(sandbox.PLACE)
 
 
-def restore(row: Row, snapshot: str | None, member: str, peer_url: str) -> str:
+def restore(component: Component, snapshot: str | None, member: str, peer_url: str) -> str:
     # The sandbox consumes the snapshot while it reads it, even if the restore fails. The caller's may be a backup.
     if snapshot and not os.path.realpath(snapshot).startswith(f"{sandbox.PLACE}/"):
         snapshot = shutil.copy(snapshot, f"{scratch.WHERE}/snapshot.db")
-    return sandbox.restore(row, snapshot, member, peer_url)
+    return sandbox.restore(component, snapshot, member, peer_url)
 
 
-def start(row: Row, data: str | None) -> str:
-    return sandbox.start(_with_timeout(row), data)
+def start(component: Component, data: str | None) -> str:
+    return sandbox.start(_with_timeout(component), data)
 
 
-def start_plain_etcd(row: Row, data: str) -> str:
-    return sandbox.start_plain_etcd(_with_timeout(row), data)
+def start_plain_etcd(component: Component, data: str) -> str:
+    return sandbox.start_plain_etcd(_with_timeout(component), data)
 
 
 def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: list[str]) -> None:
     files.write(REVISION, str(sandbox.leave_out(environment, etcdctl, prefix, leases)))
 
 
-def check_apiserver(api: Row, resources: list[str]) -> Failure:
-    return _failure(lambda: checks.apiserver(api, resources, _revision(api)))
+def check_apiserver(api: Component, resources: list[str]) -> Failure:
+    return _failure(lambda: exercises.apiserver(api, resources, _revision(api)))
 
 
-def check_controllers(api: Row, rows: Components, timeout_s: float) -> Failure:
-    return _failure(lambda: checks.controllers(api, rows, timeout_s))
+def check_controllers(api: Component, components: Components, timeout_s: float) -> Failure:
+    return _failure(lambda: exercises.controllers(api, components, timeout_s))
 
 
-def unreadable(api: Row, resources: list[str]) -> str | None:
-    return checks.unreadable(api, resources, _revision(api))
+def unreadable(api: Component, resources: list[str]) -> str | None:
+    return exercises.unreadable(api, resources, _revision(api))
 
 
-def _with_timeout(row: Row) -> Row:
-    return {**row, "rehearsal": {**row["rehearsal"], "timeout_s": TIMEOUT_S}}
+def _with_timeout(component: Component) -> Component:
+    return {**component, "rehearsal": {**component["rehearsal"], "timeout_s": TIMEOUT_S}}
 
 
-def _revision(api: Row) -> int:
+def _revision(api: Component) -> int:
     """Return a revision at which the copy has all objects. If the API server does not answer, the check reports that."""
     if saved := files.text(REVISION):
         return int(saved)
-    namespaces = sandbox.inside(endpoint.get_json, api, "/api/v1/namespaces?limit=1")
+    namespaces = sandbox.inside(readiness.get_json, api, "/api/v1/namespaces?limit=1")
     return int(namespaces["metadata"]["resourceVersion"]) if namespaces else 1
 
 
 def _failure(check: Callable[[], None]) -> Failure:
     try:
         check()
-    except checks.Failed as exc:
+    except exercises.Failed as exc:
         return {"component": exc.component, "said": str(exc)}
     return None

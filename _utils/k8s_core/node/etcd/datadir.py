@@ -10,9 +10,9 @@ import re
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import bootstrap
-from k8s_core.model.config.rows import Row, Settings
-from k8s_core.node.etcd import founding, membership
-from k8s_core.node.generation import disk
+from k8s_core.model.config.types import Component, Settings
+from k8s_core.model.etcd import faults
+from k8s_core.node.generation import cluster_mark, disk
 from k8s_core.system import files, processes, protobuf
 
 WAL = ("member", "wal")
@@ -27,21 +27,21 @@ COMMENT = re.compile(r"^\s*[#;].*$", re.MULTILINE)
 VARIABLES = re.compile(r"^EnvironmentFile=-?(\S+)", re.MULTILINE)
 
 
-def unclaimed(row: Row) -> str | None:
+def unclaimed(etcd: Component) -> str | None:
     """
     Return a sentence if data that this formula did not create keep this node from founding a cluster or starting a member, or
     None.
 
     If a generation of etcd is live here, or the cluster is known to exist, other checks take its place.
     """
-    if disk.links(row["home"])["live"] or founding.mark(row).get("state") == bootstrap.FOUNDED:
+    if disk.links(etcd["home"])["live"] or cluster_mark.mark(etcd).get("state") == bootstrap.FOUNDED:
         return None
-    present, (place, runs) = has_data(row), _foreign(row)
-    data: membership.LocalData = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(row)}
-    return membership.unclaimed(row["settings"].get("data-dir", ""), data, row["adopt"])
+    present, (place, runs) = has_data(etcd), _foreign(etcd)
+    data: faults.LocalData = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(etcd)}
+    return faults.unclaimed(etcd["settings"].get("data-dir", ""), data, etcd["adopt"])
 
 
-def other_place(row: Row, pid: int, unit: str = "") -> str | None:
+def other_place(etcd: Component, pid: int, unit: str = "") -> str | None:
     """
     Return the data directory of an etcd that this formula did not start, or None if it is the declared one.
 
@@ -50,16 +50,16 @@ def other_place(row: Row, pid: int, unit: str = "") -> str | None:
     unit
         Path of its unit file; "" for none.
     """
-    actual, declared = _place(pid, unit), row["settings"].get("data-dir", "")
+    actual, declared = _place(pid, unit), etcd["settings"].get("data-dir", "")
     return actual if actual and os.path.realpath(actual) != os.path.realpath(declared) else None
 
 
-def beside(row: Row) -> list[str]:
+def beside(etcd: Component) -> list[str]:
     """
     Return the directories with the data of a member that are below the declared data directory, or beside it, and that etcd would
     not start with.
     """
-    declared = row["settings"].get("data-dir", "")
+    declared = etcd["settings"].get("data-dir", "")
     own, parent = os.path.realpath(declared), os.path.dirname(os.path.realpath(declared))
     logs = [directory for directory, _, files in os.walk(own) if any(name.endswith(".wal") for name in files)]
     for above in ("", "*", "*/*"):  # docs/runbook.md moves data away to where this does not look
@@ -68,12 +68,12 @@ def beside(row: Row) -> list[str]:
     return sorted({directory.removesuffix("/wal").removesuffix("/member") for directory in logs})
 
 
-def member(row: Row) -> str | None:
+def member(etcd: Component) -> str | None:
     """
     Return the id (str, hex) of the member whose data the declared directory has, as its write-ahead log says it; None if
     that is not known.
     """
-    directory = wal_directory(row["settings"])
+    directory = wal_directory(etcd["settings"])
     logs = sorted(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
     try:
         with open(logs[-1], "rb") as handle:
@@ -85,13 +85,13 @@ def member(row: Row) -> str | None:
     return format(member_id, "x") if member_id else None
 
 
-def has_data(row: Row) -> bool:
+def has_data(etcd: Component) -> bool:
     """
     Tell whether the data directory that the pillar declares has the data of a member.
 
     etcd itself judges by its write-ahead log (https://github.com/etcd-io/etcd, server/embed: ``isMemberInitialized``).
     """
-    return _has_log(wal_directory(row["settings"]))
+    return _has_log(wal_directory(etcd["settings"]))
 
 
 def wal_directory(settings: Settings) -> str:
@@ -99,12 +99,12 @@ def wal_directory(settings: Settings) -> str:
     return settings.get("wal-dir") or f"{settings.get('data-dir', '')}/member/wal"
 
 
-def _foreign(row: Row) -> tuple[str | None, bool]:
+def _foreign(etcd: Component) -> tuple[str | None, bool]:
     """Return the other data directory of an etcd in this one's place, if it has data, and whether that etcd runs now."""
-    unit = processes.of_unit(row["name"])
-    holder = processes.listener(row["port"], row["address"]) or processes.Listener()
+    unit = processes.of_unit(etcd["name"])
+    holder = processes.listener(etcd["port"], etcd["address"]) or processes.Listener()
     pid = unit.pid or holder.pid
-    place = other_place(row, pid, unit.unit)
+    place = other_place(etcd, pid, unit.unit)
     inside = f"/proc/{pid}/root{place}" if pid else ""  # of a container
     for directory in (place, inside) if place else ():
         if directory and (_has_log(os.path.join(directory, *WAL)) or os.path.exists(os.path.join(directory, "member/snap/db"))):

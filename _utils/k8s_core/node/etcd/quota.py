@@ -8,8 +8,9 @@ from typing import Any, Literal, NamedTuple
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import log_ignored, suppress
-from k8s_core.model.config.rows import Row
-from k8s_core.node.etcd import etcdctl, survey
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import etcdctl
+from k8s_core.node.etcd import survey
 
 MIB = 1 << 20
 DEFAULT = 2 << 30  # the quota of a member without one: https://etcd.io/docs/v3.6/op-guide/maintenance/#space-quota
@@ -64,10 +65,10 @@ def limit(quota: Any) -> int:
     return DEFAULT  # the binary reports what is no number
 
 
-def too_small(row: Row) -> list[str]:
-    """Return a sentence, as a list, if the quota that etcd's ``row`` declares has no room for the data that there are."""
-    declared = limit(row["settings"].get(QUOTA))
-    short = [usage for usage in ask(row) if usage.fits() and not usage.fits(declared)]
+def too_small(component: Component) -> list[str]:
+    """Return a sentence, as a list, if the quota that etcd's ``component`` declares has no room for the data that there are."""
+    declared = limit(component["settings"].get(QUOTA))
+    short = [usage for usage in ask(component) if usage.fits() and not usage.fits(declared)]
     if not short:
         return []
     fullest = max(short, key=lambda usage: usage.size)
@@ -77,25 +78,25 @@ def too_small(row: Row) -> list[str]:
     ]
 
 
-def ask(row: Row, everybody: bool = True) -> list[Usage]:
+def ask(component: Component, everybody: bool = True) -> list[Usage]:
     """
-    Return the room of each member that answers; [] also if this node has no identity to ask with. ``row`` is etcd's or, if etcd
-    is not managed, the API server's.
+    Return the room of each member that answers; [] also if this node has no identity to ask with. ``component`` is etcd's or, if
+    etcd is not managed, the API server's.
 
     everybody
         False: only this node's member.
     """
     try:
-        access = etcdctl.whole(row) if everybody else etcdctl.environment(row)
+        access = etcdctl.whole(component) if everybody else etcdctl.environment(component)
     except CommandExecutionError as exc:
         log_ignored(exc)
         return []
-    return [of(status) for status in survey.statuses(row, access).values()]
+    return [of(status) for status in survey.statuses(component, access).values()]
 
 
-def is_small(row: Row) -> bool:
-    """Tell whether etcd is known to hold so little that reading all of it does no harm. See ``ask`` for ``row``."""
-    usages = ask(row)
+def is_small(component: Component) -> bool:
+    """Tell whether etcd is known to hold so little that reading all of it does no harm. See ``ask`` for ``component``."""
+    usages = ask(component)
     return bool(usages) and all(usage.used <= SMALL for usage in usages)
 
 
@@ -113,10 +114,10 @@ def way(usages: list[Usage], declared: int | None) -> Remedy:
     return "wait" if all(usage.fits() or usage.fits(declared) for usage in usages) else "full"
 
 
-def outlook(row: Row) -> tuple[Remedy, str]:
-    """Return what leads out of an alarm, and a sentence for the operator; see ``ask`` for ``row``."""
-    usages, managed = ask(row), row["name"] == "etcd"
-    remedy = way(usages, limit(row["settings"].get(QUOTA)) if managed else None)
+def outlook(component: Component) -> tuple[Remedy, str]:
+    """Return what leads out of an alarm, and a sentence for the operator; see ``ask`` for ``component``."""
+    usages, managed = ask(component), component["name"] == "etcd"
+    remedy = way(usages, limit(component["settings"].get(QUOTA)) if managed else None)
     if remedy == "none":
         return remedy, "etcd accepts writes."
     fullest = max(usages, key=lambda usage: usage.size)
@@ -128,9 +129,9 @@ def outlook(row: Row) -> tuple[Remedy, str]:
     return remedy, f"etcd is full and accepts no writes (NOSPACE): {fullest.in_full()}. {advice[remedy]}"
 
 
-def state(row: Row) -> tuple[bool, str] | None:
+def state(component: Component) -> tuple[bool, str] | None:
     """Return whether this node's member takes writes, and what the operator reads of its data; None without an answer."""
-    for usage in ask(row, everybody=False):
+    for usage in ask(component, everybody=False):
         return assess(usage)
     return None
 
@@ -144,38 +145,38 @@ def assess(usage: Usage) -> tuple[bool, str]:
     return True, str(usage)
 
 
-def disarm(row: Row) -> None:
-    """Disarm the alarm, and check that etcd takes a write. ``row`` is etcd's. Raises FormulaError if etcd takes none."""
-    etcdctl.ask(row, ["alarm", "disarm"], etcdctl.whole(row))
-    etcdctl.put(row, f"{os.path.dirname(row['turn']['key'])}/written", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
+def disarm(etcd: Component) -> None:
+    """Disarm the alarm, and check that etcd takes a write. Raises FormulaError if etcd takes none."""
+    etcdctl.ask(etcd, ["alarm", "disarm"], etcdctl.whole(etcd))
+    etcdctl.put(etcd, f"{os.path.dirname(etcd['turn']['key'])}/written", time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()))
 
 
-def with_its_alarms(row: Row) -> Row:
+def with_its_alarms(component: Component) -> Component:
     """
     Return etcd's row (see ``disarm``) with a gate that it also passes if its data came with an alarm of corruption.
 
     The alarm is part of a snapshot. A member that has it takes no writes, and is not healthy, until it is disarmed.
     """
-    return {**row, "probe": {**row["probe"], "path": f"{row['probe']['path']}&exclude=CORRUPT"}}
+    return {**component, "probe": {**component["probe"], "path": f"{component['probe']['path']}&exclude=CORRUPT"}}
 
 
-def compact(row: Row) -> None:
+def compact(component: Component) -> None:
     """Compact etcd, so that only present versions stay. API servers do this every five minutes, but not in a full etcd."""
-    access = etcdctl.whole(row)
-    statuses = survey.statuses(row, access)
+    access = etcdctl.whole(component)
+    statuses = survey.statuses(component, access)
     revision = max((status["header"]["revision"] for status in statuses.values()), default=0)
     try:
-        etcdctl.ask(row, ["compact", "--physical", str(revision)], access, timeout_s=MOST_S)
+        etcdctl.ask(component, ["compact", "--physical", str(revision)], access, timeout_s=MOST_S)
     except CommandExecutionError as exc:
         log_ignored(exc)
         if "has been compacted" not in str(exc):
             raise
 
 
-def defragment(row: Row) -> None:
-    """Defragment this node's member, which answers nobody meanwhile. See ``disarm`` for ``row``."""
-    access = etcdctl.environment(row)
-    etcdctl.ask(row, ["defrag"], etcdctl.at(access, etcdctl.servers(access)[0]), timeout_s=MOST_S)
+def defragment(component: Component) -> None:
+    """Defragment this node's member, which answers nobody meanwhile. See ``disarm`` for ``component``."""
+    access = etcdctl.environment(component)
+    etcdctl.ask(component, ["defrag"], etcdctl.at(access, etcdctl.servers(access)[0]), timeout_s=MOST_S)
 
 
 def _mib(size: int) -> str:

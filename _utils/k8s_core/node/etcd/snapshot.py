@@ -16,8 +16,8 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import messages, net
-from k8s_core.model.config.rows import Row
-from k8s_core.node.etcd import etcdctl
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import etcdctl
 from k8s_core.system import files, run
 
 MIB = 1 << 20
@@ -35,7 +35,12 @@ class Unanswered(FormulaError):
 
 
 def save(
-    row: Row, target: str, max_mib: int | None = None, directory: str | None = None, verified: bool = False, server: str = ""
+    component: Component,
+    target: str,
+    max_mib: int | None = None,
+    directory: str | None = None,
+    verified: bool = False,
+    server: str = "",
 ) -> str:
     """
     Save a snapshot of the cluster's data. Returns its path; the file is root's.
@@ -54,14 +59,14 @@ def save(
     Raises FormulaError with the pillar key when the data is too large, Unanswered when etcd cannot be asked, with how
     to make it answer, and etcdctl.PermissionDenied.
     """
-    environment = etcdctl.environment(row, directory)
+    environment = etcdctl.environment(component, directory)
     servers = [server] if server else etcdctl.servers(environment)
-    servers.sort(key=lambda url: net.host(url) != row["address"])  # the member of this node first
+    servers.sort(key=lambda url: net.host(url) != component["address"])  # the member of this node first
     complaint = "no etcd server is declared"
     for url in servers:
         asked = etcdctl.at(environment, url)
         try:
-            size = _size_mib(row, asked)
+            size = _size_mib(component, asked)
         except etcdctl.PermissionDenied:
             raise
         except CommandExecutionError as exc:
@@ -71,29 +76,29 @@ def save(
         _refuse_too_large(size, os.path.dirname(target), max_mib)
         with _place(target, etcdctl.reader(asked)) as (place, account):
             try:
-                _of_all_data([row["etcdctl"], "snapshot", "save", DRAFT], place, account, asked)
+                _of_all_data([component["etcdctl"], "snapshot", "save", DRAFT], place, account, asked)
             except run.Failed as exc:
                 log_ignored(exc)
-                etcdctl.raise_if_denied(row, asked, exc.reason)
+                etcdctl.raise_if_denied(component, asked, exc.reason)
                 complaint = exc.reason
                 continue
             if verified:
-                _verify(row, target, place, account)
+                _verify(component, target, place, account)
             _take_over(place, target)
         return target
     raise Unanswered(f"etcd gives no copy of its data: {complaint.rstrip('.')}. {etcdctl.must_answer()}")
 
 
-def size_mib(row: Row) -> int | None:
+def size_mib(component: Component) -> int | None:
     """Return the size of the cluster's data in MiB, or None if no server of etcd says."""
-    environment = etcdctl.environment(row)
+    environment = etcdctl.environment(component)
     for server in etcdctl.servers(environment):
         with suppress(CommandExecutionError):
-            return round(_size_mib(row, etcdctl.at(environment, server)))
+            return round(_size_mib(component, etcdctl.at(environment, server)))
     return None
 
 
-def keep(row: Row, label: str) -> str | None:
+def keep(component: Component, label: str) -> str | None:
     """
     Save and verify a snapshot to keep, and remove the oldest ones. Returns its path, or None if the pillar keeps none.
 
@@ -102,7 +107,7 @@ def keep(row: Row, label: str) -> str | None:
 
     Raises FormulaError if none can be made: without one nothing is upgraded.
     """
-    directory, number = row["snapshots"]["directory"], row["snapshots"]["keep"]
+    directory, number = component["snapshots"]["directory"], component["snapshots"]["keep"]
     once = messages.override({"snapshots": {"keep": 0}})
     if not number:
         return None
@@ -115,7 +120,7 @@ def keep(row: Row, label: str) -> str | None:
         shutil.rmtree(left, ignore_errors=True)
     target = f"{directory}/etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}-before-{label}.db"
     try:
-        save(row, target, verified=True)
+        save(component, target, verified=True)
     except Unanswered:
         raise
     except CommandExecutionError as exc:
@@ -148,7 +153,7 @@ def of_files(directory: str, target: str) -> str:
     return target
 
 
-def facts(row: Row, path: str) -> dict[str, Any]:
+def facts(component: Component, path: str) -> dict[str, Any]:
     """
     Return what ``etcdutl`` says of a snapshot, or of the file ``db`` of a member that does not run: ``revision``, ``totalKey``,
     ``totalSize`` and ``hash``. Raises system.run.Failed if the file is damaged.
@@ -156,12 +161,12 @@ def facts(row: Row, path: str) -> dict[str, Any]:
     directory, name = os.path.split(path)
     owner = os.stat(directory)
     if owner.st_uid:  # a member's own, which it can read itself
-        return _status(row, name, directory, run.Account(owner.st_uid, owner.st_gid))
+        return _status(component, name, directory, run.Account(owner.st_uid, owner.st_gid))
     with _lent(path, run.NOBODY) as place:
-        return _status(row, DRAFT, place, run.NOBODY)
+        return _status(component, DRAFT, place, run.NOBODY)
 
 
-def restore(row: Row, path: str, flags: dict[str, str], account: run.Account) -> None:
+def restore(component: Component, path: str, flags: dict[str, str], account: run.Account) -> None:
     """
     Make the data of a member from a snapshot, which is verified. Raises system.run.Failed.
 
@@ -172,11 +177,11 @@ def restore(row: Row, path: str, flags: dict[str, str], account: run.Account) ->
     """
     words = [f"--{flag}={value}" if value else f"--{flag}" for flag, value in flags.items()]
     with _lent(path, account) as place:
-        _of_all_data([etcdutl(row), "snapshot", "restore", DRAFT, *words], place, account)
+        _of_all_data([etcdutl(component), "snapshot", "restore", DRAFT, *words], place, account)
 
 
-def etcdutl(row: Row) -> str:
-    return os.path.join(os.path.dirname(row["etcdctl"]), "etcdutl")
+def etcdutl(component: Component) -> str:
+    return os.path.join(os.path.dirname(component["etcdctl"]), "etcdutl")
 
 
 def _refuse_too_large(size: float, directory: str, max_mib: int | None) -> None:
@@ -191,9 +196,9 @@ def _refuse_too_large(size: float, directory: str, max_mib: int | None) -> None:
         raise FormulaError(error if max_mib is None else f"{error} {ELSEWHERE}")
 
 
-def _size_mib(row: Row, access: etcdctl.Access) -> float:
+def _size_mib(component: Component, access: etcdctl.Access) -> float:
     """Return the size of the data of the only member that ``access`` names."""
-    return int(etcdctl.status(row, access)["dbSize"]) / MIB
+    return int(etcdctl.status(component, access)["dbSize"]) / MIB
 
 
 @contextlib.contextmanager
@@ -236,11 +241,11 @@ def _take_over(place: str, target: str) -> None:
         os.close(handle)
 
 
-def _verify(row: Row, path: str, place: str, account: run.Account) -> None:
+def _verify(component: Component, path: str, place: str, account: run.Account) -> None:
     """Raise Unanswered unless the snapshot for ``path`` is whole and has something in it."""
     reason = "there is nothing in it"
     try:
-        if _status(row, DRAFT, place, account).get("totalKey"):
+        if _status(component, DRAFT, place, account).get("totalKey"):
             return
     except run.CutOff as exc:
         raise Unanswered(f"{path} could not be verified: {exc.reason}. Run this again.") from exc
@@ -252,8 +257,8 @@ def _verify(row: Row, path: str, place: str, account: run.Account) -> None:
     )
 
 
-def _status(row: Row, name: str, place: str, account: run.Account) -> dict[str, Any]:
-    return dict(json.loads(_of_all_data([etcdutl(row), "snapshot", "status", name, "--write-out=json"], place, account)))
+def _status(component: Component, name: str, place: str, account: run.Account) -> dict[str, Any]:
+    return dict(json.loads(_of_all_data([etcdutl(component), "snapshot", "status", name, "--write-out=json"], place, account)))
 
 
 def _of_all_data(command: list[str], place: str, account: run.Account, access: etcdctl.Access | None = None) -> str:

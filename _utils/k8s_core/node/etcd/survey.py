@@ -10,19 +10,20 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import net
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
+from k8s_core.model.etcd import faults
 from k8s_core.model.etcd.types import Answer, Answers, Look, Member, Position, State, Survey
-from k8s_core.node.etcd import etcdctl, membership
-from k8s_core.node.etcd.etcdctl import Access
+from k8s_core.node.clients import etcdctl
+from k8s_core.node.clients.etcdctl import Access
 
 HASH_S = 30  # a member reads all its data for a hash
 LOOKS = 3  # at data that could not be compared at once
 COMPACTION = "compact_rev_key"  # API servers write the revision there before they compact (k8s.io/apiserver, etcd3/compact.go)
 
 
-def survey(row: Row, directory: str | None = None, hashes: bool = False, scan: bool = True) -> Survey:
+def survey(etcd: Component, directory: str | None = None, hashes: bool = False, scan: bool = True) -> Survey:
     """
-    Ask the members of etcd, as this node, who they are and how they are. ``row`` is etcd's.
+    Ask the members of etcd, as this node, who they are and how they are.
 
     directory
         Where the row's generation is drafted or prepared, if that is the identity to ask with (default: the live one).
@@ -35,33 +36,33 @@ def survey(row: Row, directory: str | None = None, hashes: bool = False, scan: b
 
     Raises FormulaError if this node has no identity to ask with.
     """
-    access = etcdctl.environment(row, directory)
-    asked = _ask(row, access, [*etcdctl.servers(access), *etcdctl.others(row)])
-    members = _members(row, access, asked)
+    access = etcdctl.environment(etcd, directory)
+    asked = _ask(etcd, access, [*etcdctl.servers(access), *etcdctl.others(etcd)])
+    members = _members(etcd, access, asked)
     if members is not None:
         known = {net.place(url) for url in asked}
         others = [
             urls[0] for urls in (member["client_urls"] for member in members) if urls and not known & set(map(net.place, urls))
         ]
-        asked |= _ask(row, access, others)
-    looks = _compare(row, access, asked, scan) if hashes else []
+        asked |= _ask(etcd, access, others)
+    looks = _compare(etcd, access, asked, scan) if hashes else []
     return {"members": members, "asked": asked, "looks": looks}
 
 
-def member_lists(row: Row, asked: Answers) -> dict[str, list[Member]]:
+def member_lists(etcd: Component, asked: Answers) -> dict[str, list[Member]]:
     """Return the members that each one lists who answers, by its URL."""
-    access = etcdctl.environment(row)
-    lists = {url: _members(row, access, {url: answer}) for url, answer in asked.items()}
+    access = etcdctl.environment(etcd)
+    lists = {url: _members(etcd, access, {url: answer}) for url, answer in asked.items()}
     return {url: sorted(members, key=lambda member: member["id"]) for url, members in lists.items() if members}
 
 
-def statuses(row: Row, access: Access, urls: list[str] | None = None) -> dict[str, dict[str, Any]]:
+def statuses(etcd: Component, access: Access, urls: list[str] | None = None) -> dict[str, dict[str, Any]]:
     """Return {URL: what etcd says of itself} of those at ``urls`` that answer (default: of all that ``access`` names)."""
     urls = etcdctl.servers(access) if urls is None else urls
-    return {entry["Endpoint"]: entry["Status"] for entry in _query(row, access, urls, "endpoint", "status")} if urls else {}
+    return {entry["Endpoint"]: entry["Status"] for entry in _query(etcd, access, urls, "endpoint", "status")} if urls else {}
 
 
-def _ask(row: Row, access: Access, urls: list[str]) -> Answers:
+def _ask(etcd: Component, access: Access, urls: list[str]) -> Answers:
     """Return {URL: answer} (see ``survey``)."""
     urls = list(dict.fromkeys(urls))
     if not urls:
@@ -69,18 +70,18 @@ def _ask(row: Row, access: Access, urls: list[str]) -> Answers:
     with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
         asked = dict(zip(urls, pool.map(etcdctl.reach, urls), strict=True))
     reachable = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS]
-    _update_status(row, access, asked, reachable)
+    _update_status(etcd, access, asked, reachable)
     return asked
 
 
-def _update_status(row: Row, access: Access, asked: Answers, urls: list[str]) -> None:
+def _update_status(etcd: Component, access: Access, asked: Answers, urls: list[str]) -> None:
     """Write into the answers what the members at ``urls`` say of themselves now."""
-    responses = statuses(row, access, urls)
+    responses = statuses(etcd, access, urls)
     for url in urls:
         if url not in responses:
             asked[url] |= _diagnose(url, access)
         if asked[url]["state"] == State.MUTE:  # it may have become ready just now
-            responses |= statuses(row, access, [url])
+            responses |= statuses(etcd, access, [url])
         if url not in responses:
             continue
         status = responses[url]
@@ -108,7 +109,7 @@ def _diagnose(url: str, access: Access) -> Answer:
     return {"state": State.MUTE, "said": "it accepts this node's certificate, but answers no request"}
 
 
-def _members(row: Row, access: Access, asked: Answers) -> list[Member] | None:
+def _members(etcd: Component, access: Access, asked: Answers) -> list[Member] | None:
     """Return what etcd lists, as the first member that can say so has it; one without a quorum tells what it knows."""
     urls = sorted(
         (url for url, answer in asked.items() if answer["state"] == State.ANSWERS), key=lambda url: asked[url]["learner"]
@@ -117,7 +118,7 @@ def _members(row: Row, access: Access, asked: Answers) -> list[Member] | None:
         for url in urls:
             arguments = ("member", "list", f"--consistency={consistency}", "--write-out=json")
             try:
-                response = json.loads(etcdctl.ask(row, arguments, etcdctl.at(access, url)))
+                response = json.loads(etcdctl.ask(etcd, arguments, etcdctl.at(access, url)))
             except (CommandExecutionError, ValueError) as exc:
                 log_ignored(exc)
                 continue
@@ -137,24 +138,24 @@ def _member(listed: dict[str, Any]) -> Member:
     }
 
 
-def _compare(row: Row, access: Access, asked: Answers, scan: bool) -> list[Look]:
+def _compare(etcd: Component, access: Access, asked: Answers, scan: bool) -> list[Look]:
     """Compare the data of the voting members, and look again while that decides nothing. Returns the looks (``survey``)."""
     looks: list[Look] = []
     while True:
         voters = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS and not answer["learner"]]
         looks.append({url: _position(asked[url]) for url in voters})
-        (_hash if scan else _kept_hash)(row, access, asked, voters)
-        if len(looks) == LOOKS or not membership.is_open(asked, looks):
+        (_hash if scan else _kept_hash)(etcd, access, asked, voters)
+        if len(looks) == LOOKS or not faults.is_open(asked, looks):
             return looks
         time.sleep(1)
-        _update_status(row, access, asked, voters)
+        _update_status(etcd, access, asked, voters)
 
 
 def _position(answer: Answer) -> Position:
     return {"member": answer["member"], "revision": answer["revision"], "applied": answer["applied"]}
 
 
-def _hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> None:
+def _hash(etcd: Component, access: Access, asked: Answers, voters: list[str]) -> None:
     """Add ``hash`` to the answers: of all data up to one revision that all have; None, and ``compacted``, if not all do."""
     for answer in asked.values():  # those of the look before were of another revision
         answer.pop("hash", None)
@@ -162,25 +163,25 @@ def _hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> None:
     revision = min((asked[url]["revision"] for url in voters), default=0)
     if len(voters) < 2 or not revision:
         return
-    hashes = _hashes(row, access, voters, revision)
+    hashes = _hashes(etcd, access, voters, revision)
     compacted = {entry.get("compact_revision", 0) for entry in hashes.values()}
     for url in voters:  # a member that has compacted further than another hashes less, or nothing
         asked[url]["hash"] = str(hashes[url]["hash"]) if url in hashes and len(compacted) == 1 else None
         further = url in hashes and hashes[url].get("compact_revision", 0) > min(compacted)
-        asked[url]["compacted"] = further or url not in hashes and _has_compacted(row, access, url, revision)
+        asked[url]["compacted"] = further or url not in hashes and _has_compacted(etcd, access, url, revision)
 
 
-def _kept_hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> None:
+def _kept_hash(etcd: Component, access: Access, asked: Answers, voters: list[str]) -> None:
     """
     Add ``hash`` to the answers if the members computed different ones in the compaction before the last.
 
     A member keeps these in memory. Asked for one that it lacks, it scans its data, unless it has compacted beyond that revision:
     so only such members are asked. One that has restarted since has no hash, which is no difference.
     """
-    revision = _former_compaction(row, etcdctl.at(access, *voters)) if len(voters) > 1 else 0
+    revision = _former_compaction(etcd, etcdctl.at(access, *voters)) if len(voters) > 1 else 0
     if not revision:
         return
-    hashes = _hashes(row, access, [url for url in voters if _has_compacted(row, access, url, revision)], revision)
+    hashes = _hashes(etcd, access, [url for url in voters if _has_compacted(etcd, access, url, revision)], revision)
     starts = [entry.get("compact_revision", 0) for entry in hashes.values()]  # a member that missed a compaction hashes more
     comparable = {
         url: str(entry["hash"])
@@ -192,12 +193,12 @@ def _kept_hash(row: Row, access: Access, asked: Answers, voters: list[str]) -> N
             asked[url]["hash"] = digest
 
 
-def _former_compaction(row: Row, access: Access) -> int:
+def _former_compaction(etcd: Component, access: Access) -> int:
     """Return the revision of the API servers' compaction before the last; 0 if it is not known."""
 
     def compaction(as_of: int) -> int:
         arguments = ["get", COMPACTION, f"--rev={as_of}", "--consistency=s", "--write-out=json"]
-        return int(base64.b64decode(json.loads(etcdctl.ask(row, arguments, access))["kvs"][0]["value"]))
+        return int(base64.b64decode(json.loads(etcdctl.ask(etcd, arguments, access))["kvs"][0]["value"]))
 
     with suppress(CommandExecutionError, KeyError, ValueError):
         last = compaction(0)
@@ -205,16 +206,16 @@ def _former_compaction(row: Row, access: Access) -> int:
     return 0
 
 
-def _hashes(row: Row, access: Access, urls: list[str], revision: int) -> dict[str, dict[str, int]]:
-    entries = _query(row, access, urls, "endpoint", "hashkv", f"--rev={revision}", timeout_s=HASH_S) if urls else []
+def _hashes(etcd: Component, access: Access, urls: list[str], revision: int) -> dict[str, dict[str, int]]:
+    entries = _query(etcd, access, urls, "endpoint", "hashkv", f"--rev={revision}", timeout_s=HASH_S) if urls else []
     return {entry["Endpoint"]: entry["HashKV"] for entry in entries}
 
 
-def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
+def _has_compacted(etcd: Component, access: Access, url: str, revision: int) -> bool:
     """Tell whether a member has compacted a revision away."""
     try:
         arguments = ["get", "any", f"--rev={revision}", "--keys-only", "--consistency=s"]
-        etcdctl.ask(row, arguments, etcdctl.at(access, url))
+        etcdctl.ask(etcd, arguments, etcdctl.at(access, url))
     except CommandExecutionError as exc:
         log_ignored(exc)
         return "compacted" in str(exc)
@@ -222,10 +223,10 @@ def _has_compacted(row: Row, access: Access, url: str, revision: int) -> bool:
 
 
 def _query(
-    row: Row, access: Access, urls: list[str], *arguments: str, timeout_s: float = etcdctl.TIMEOUT_S
+    etcd: Component, access: Access, urls: list[str], *arguments: str, timeout_s: float = etcdctl.TIMEOUT_S
 ) -> list[dict[str, Any]]:
     """Return what etcdctl tells of several endpoints, those left out that do not answer."""
     with suppress(CommandExecutionError, ValueError):
-        output = etcdctl.ask(row, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True, timeout_s=timeout_s)
+        output = etcdctl.ask(etcd, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True, timeout_s=timeout_s)
         return json.loads(output) or []
     return []

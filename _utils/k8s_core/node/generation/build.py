@@ -16,12 +16,12 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, NotYetAvailable, suppress
 from k8s_core.model import encoding, messages
 from k8s_core.model.config import sections
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.encryption import configuration
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.contents import public_part, repaired
-from k8s_core.node.generation import coming, disk, script
+from k8s_core.node.generation import disk, forecast, script
 from k8s_core.node.generation.disk import File, Files
 from k8s_core.system import checksums, files, run
 from k8s_core.system.loader import __opts__, __pillar__
@@ -32,32 +32,32 @@ DIRECTORY_MODE = 0o750
 NO_TEXT = "missing, or not a text."
 
 
-def digest(row: Row) -> str:
+def digest(component: Component) -> str:
     """
-    Return the digest of the generation that ``row`` declares.
+    Return the digest of the generation that ``component`` declares.
 
     Raises FormulaError that names the pillar key or file when something is missing; NotYetAvailable if an earlier
     step of a whole run makes it.
     """
-    return disk.digest_of(contents(row))
+    return disk.digest_of(contents(component))
 
 
-def draft(row: Row) -> str:
+def draft(component: Component) -> str:
     """
-    Write the files of the generation that ``row`` declares to a directory on /run that only root, and the group of the component,
-    may enter; return its path.
+    Write the files of the generation that ``component`` declares to a directory on /run that only root, and the group of the
+    component, may enter; return its path.
 
     There the files name each other in this directory, not below ``live``. So they can be read and tried before they are prepared.
     The caller removes the directory, and ``sweep_drafts`` those that a killed run left.
     """
-    files, directory, group = contents(row), None, group_id(row)
+    files, directory, group = contents(component), None, group_id(component)
     sweep_drafts()
     try:
         directory = tempfile.mkdtemp(prefix=f"{DRAFT}-{os.getpid()}-")
         os.chown(directory, 0, group)
         os.chmod(directory, DIRECTORY_MODE)
         for name, entry in files.items():
-            text = entry.text.replace(f"{row['home']}/live/", f"{directory}/")
+            text = entry.text.replace(f"{component['home']}/live/", f"{directory}/")
             handle = os.open(os.path.join(directory, name), os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600)
             os.fchown(handle, 0, group)
             os.fchmod(handle, 0o640)
@@ -67,16 +67,16 @@ def draft(row: Row) -> str:
         if directory:  # keys may be in it
             shutil.rmtree(directory, ignore_errors=True)
         raise FormulaError(
-            f"{directory or DRAFT}: {exc.strerror}. {row['name']} is drafted there before it is judged; make room in "
+            f"{directory or DRAFT}: {exc.strerror}. {component['name']} is drafted there before it is judged; make room in "
             f"{os.path.dirname(DRAFT)}."
         ) from exc
     return directory
 
 
-def group_id(row: Row) -> int:
+def group_id(component: Component) -> int:
     """Return the number of the group that a component has; before it is made, that of nobody."""
     with suppress(KeyError):
-        return grp.getgrnam(row["group"]).gr_gid
+        return grp.getgrnam(component["group"]).gr_gid
     return run.NOBODY.group
 
 
@@ -86,18 +86,18 @@ def sweep_drafts() -> None:
         shutil.rmtree(path, ignore_errors=True)
 
 
-def contents(row: Row) -> Files:
+def contents(component: Component) -> Files:
     """Return the files of the declared generation."""
     files = {
-        "start": _entry(row, script.start_script(row, _checksum(row)), "0750"),
-        "unit": _entry(row, script.unit_text(row["unit"]), "0644"),
+        "start": _entry(component, script.start_script(component, _checksum(component)), "0750"),
+        "unit": _entry(component, script.unit_text(component["unit"]), "0644"),
     }
-    for name, file in row["files"].items():
-        files.update(_file(row, name, file))
+    for name, file in component["files"].items():
+        files.update(_file(component, name, file))
     return files
 
 
-def as_prepared(row: Row, name: str | None) -> Files:
+def as_prepared(component: Component, name: str | None) -> Files:
     """
     Return a generation from disk. If only owners and modes were changed since it was prepared, it has those of then.
 
@@ -105,49 +105,51 @@ def as_prepared(row: Row, name: str | None) -> Files:
     """
     if not name:
         return {}
-    present = disk.read(os.path.join(row["home"], "generations", name))
+    present = disk.read(os.path.join(component["home"], "generations", name))
     if not present or disk.digest_of(present) == disk.digest_in(name):
         return present
-    groups = {*re.findall(r"^Group=(.*)$", disk.text_of(present, "unit"), re.M), row["group"]}
+    groups = {*re.findall(r"^Group=(.*)$", disk.text_of(present, "unit"), re.M), component["group"]}
     for group in groups:
-        meant = {file: entry._replace(user="root", group=group, mode=_mode(row, file)) for file, entry in present.items()}
+        meant = {file: entry._replace(user="root", group=group, mode=_mode(component, file)) for file, entry in present.items()}
         if disk.digest_of(meant) == disk.digest_in(name):
             return meant
     return present
 
 
-def _checksum(row: Row) -> str:
+def _checksum(component: Component) -> str:
     try:
-        return coming.checksum(row) if coming.absent(row) else checksums.checksum(row["binary"])
+        return forecast.checksum(component) if forecast.absent(component) else checksums.checksum(component["binary"])
     except CommandExecutionError as exc:
-        if row["binary_managed"] and not os.path.lexists(row["binary"]):
+        if component["binary_managed"] and not os.path.lexists(component["binary"]):
             raise NotYetAvailable(
-                f"{row['name']} {row['release']} is fetched first" if __opts__.get("test") else str(exc)
+                f"{component['name']} {component['release']} is fetched first" if __opts__.get("test") else str(exc)
             ) from exc
         raise
 
 
-def _entry(row: Row, text: str, mode: str) -> File:
+def _entry(component: Component, text: str, mode: str) -> File:
     secret = any(mark in text for mark in disk.SECRET_MARKS)
-    return File(text, mode, "root", row["group"], secret)
+    return File(text, mode, "root", component["group"], secret)
 
 
-def _file(row: Row, name: str, file: sections.File) -> Files:
+def _file(component: Component, name: str, file: sections.File) -> Files:
     """Return the entry of one row of files (a kubeconfig that names paths is four)."""
     mode = file.get("mode", "0640")
     references = _made_of(file)
-    if replaced := coming.texts(row, name, references):
-        return {part: _entry(row, text, mode) for part, text in replaced.items()}
+    if replaced := forecast.texts(component, name, references):
+        return {part: _entry(component, text, mode) for part, text in replaced.items()}
     if "pki" in file:
-        text = "".join(_material(row, reference) for reference in file["pki"])
+        text = "".join(_material(component, reference) for reference in file["pki"])
         if "fits" in file:
-            text = pem.fitting(text, _material(row, file["fits"]))
-        return {name: _entry(row, coming.marked_if_pending(row, references, text), mode)}
+            text = pem.fitting(text, _material(component, file["fits"]))
+        return {name: _entry(component, forecast.marked_if_pending(component, references, text), mode)}
     if "kubeconfig" in file:
-        return _kubeconfig(row, name, file["kubeconfig"], mode)
+        return _kubeconfig(component, name, file["kubeconfig"], mode)
     if "encryption" in file:
         text = _yaml(
-            configuration.document(file["encryption"], lambda key: coming.secret(row, key) or _material(row, key).strip())
+            configuration.document(
+                file["encryption"], lambda key: forecast.secret(component, key) or _material(component, key).strip()
+            )
         )
     elif "yaml" in file:
         text = _yaml(file["yaml"])
@@ -156,10 +158,10 @@ def _file(row: Row, name: str, file: sections.File) -> Files:
         if content is None:
             raise FormulaError(f"pillar {file['pillar']}: {NO_TEXT}")
         content = public_part(name, content) if name.endswith("ca.crt") else content  # pods get the controller manager's
-        return {name: _entry(row, content, mode)._replace(secret=True)}
+        return {name: _entry(component, content, mode)._replace(secret=True)}
     else:
         text = file["text"]
-    return {name: _entry(row, text, mode)}
+    return {name: _entry(component, text, mode)}
 
 
 def _made_of(file: sections.File) -> list[str]:
@@ -175,30 +177,30 @@ def _yaml(document: object) -> str:
     return go_yaml.dump(json.loads(json.dumps(document)))
 
 
-def _kubeconfig(row: Row, name: str, asked: sections.Kubeconfig, mode: str) -> Files:
+def _kubeconfig(component: Component, name: str, asked: sections.Kubeconfig, mode: str) -> Files:
     material = {
-        "authority": "".join(_material(row, reference) for reference in asked["authority"]),
-        "certificate": _material(row, asked["certificate"]),
-        "key": _material(row, asked["key"]),
+        "authority": "".join(_material(component, reference) for reference in asked["authority"]),
+        "certificate": _material(component, asked["certificate"]),
+        "key": _material(component, asked["key"]),
     }
     beside, embed = {}, asked.get("embed", True)
     if not embed:
-        beside = {f"{name}.{part}": _entry(row, text, mode) for part, text in material.items()}
-        material = {part: f"{row['home']}/live/{name}.{part}" for part in material}
+        beside = {f"{name}.{part}": _entry(component, text, mode) for part, text in material.items()}
+        material = {part: f"{component['home']}/live/{name}.{part}" for part in material}
     text = kubeconfig.render(asked["server"], asked.get("cluster", "kubernetes"), asked["user"], **material, embed=embed)
-    return {name: _entry(row, text, mode), **beside}
+    return {name: _entry(component, text, mode), **beside}
 
 
-def _material(row: Row, reference: str) -> str:
+def _material(component: Component, reference: str) -> str:
     """Return a piece of certificate material with exactly one line break at its end."""
-    name = row["pki"]["files"].get(reference, reference)
-    text = _pillar(f"{row['pki']['pillar']}:{name}")
+    name = component["pki"]["files"].get(reference, reference)
+    text = _pillar(f"{component['pki']['pillar']}:{name}")
     if text is None:
         renamed = f" ({reference} by kubernetes_controller:pki:files)" if name != reference else ""
         raise NotYetAvailable(
-            f"pillar {row['pki']['pillar']}:{name}{renamed} is missing, {row['name']} needs it. "
+            f"pillar {component['pki']['pillar']}:{name}{renamed} is missing, {component['name']} needs it. "
             f"{messages.make_pki(masterless=__opts__.get('file_client') == 'local')} If "
-            f"it is a file of your own, first put it into {row['pki']['directory']}/brought/ (docs/files.md)."
+            f"it is a file of your own, first put it into {component['pki']['directory']}/brought/ (docs/files.md)."
         )
     return public_part(reference, text).strip() + "\n"  # one file of the share may be both a certificate and its key
 
@@ -218,7 +220,7 @@ def _pillar(reference: str) -> str | None:
     raise FormulaError(f"pillar {reference}: {NO_TEXT}")
 
 
-def _mode(row: Row, file: str) -> str:
+def _mode(component: Component, file: str) -> str:
     """Return the mode of a file of a generation (what lies beside a kubeconfig has the kubeconfig's)."""
-    known: dict[str, sections.File] = {"start": {"mode": "0750"}, "unit": {"mode": "0644"}, **row["files"]}
+    known: dict[str, sections.File] = {"start": {"mode": "0750"}, "unit": {"mode": "0644"}, **component["files"]}
     return known.get(file, known.get(file.rpartition(".")[0], {})).get("mode", "0640")

@@ -8,7 +8,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.model.config import releases
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
 from k8s_core.node.generation import build, disk
 from k8s_core.node.generation.disk import File, Files
@@ -26,24 +26,24 @@ PAIR = re.compile(r"client-(?:certificate|key)-data: .*")  # in a kubeconfig
 VARIABLE = re.compile(r"^(Environment|SetCredential\w*)=.*$", re.M)
 
 
-def differences(row: Row) -> dict[str, Any]:
+def differences(component: Component) -> dict[str, Any]:
     """
     Return how the declared generation differs from the live one; {} when it does not.
 
     The answer is fit for a state's ``changes``: flags old and new, files by description or diff, secrets never. Owners and
     modes that somebody changed are no difference: they are put right where they are (``owners``).
     """
-    live = disk.target(row["home"], "live")
-    wanted, present = build.contents(row), build.as_prepared(row, live)
+    live = disk.target(component["home"], "live")
+    wanted, present = build.contents(component), build.as_prepared(component, live)
     if present and disk.digest_of(wanted) == disk.digest_of(present):
         return {}
     changes: dict[str, Any] = {"generation": {"old": live, "new": disk.digest_of(wanted)}}
     old_start, new_start = disk.text_of(present, "start"), wanted["start"].text
     old, new = disk.flags_in(old_start), disk.flags_in(new_start)
     if not present:
-        return changes | {"release": {"old": None, "new": row["release"]}}
+        return changes | {"release": {"old": None, "new": component["release"]}}
     if _head(old_start) != _head(new_start):
-        changes["release"] = {"old": releases.of_start(old_start), "new": row["release"]}
+        changes["release"] = {"old": releases.of_start(old_start), "new": component["release"]}
     flag_changes = {k: {"old": old.get(k), "new": new.get(k)} for k in sorted({*old, *new}) if old.get(k) != new.get(k)}
     if flag_changes:
         changes["flags"] = flag_changes
@@ -62,13 +62,15 @@ def differences(row: Row) -> dict[str, Any]:
     return changes
 
 
-def only_renews(row: Row) -> bool:
+def only_renews(component: Component) -> bool:
     """
     Tell whether the declared generation differs from the live one in nothing but certificates that were renewed, and their keys.
 
     They are for the same names and uses. A certificate with another name is another change, and so is another CA.
     """
-    return _without_renewable(build.contents(row)) == _without_renewable(build.as_prepared(row, disk.target(row["home"], "live")))
+    return _without_renewable(build.contents(component)) == _without_renewable(
+        build.as_prepared(component, disk.target(component["home"], "live"))
+    )
 
 
 def _without_renewable(files: Files) -> dict[str, File]:

@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple, TypedDict
 
 from k8s_core.errors import suppress
 from k8s_core.model.config import releases
-from k8s_core.model.config.rows import Settings
+from k8s_core.model.config.types import Settings
 from k8s_core.model.formats import shell
 from k8s_core.node.generation import script
 from k8s_core.system import files
@@ -64,17 +64,17 @@ def flags(home: str, link: str = "live") -> Settings:
     return flags_in(_start(home, link))
 
 
-def staged_flags(row: Staged, directory: str) -> Settings:
+def staged_flags(component: Staged, directory: str) -> Settings:
     """
-    Return the flags that ``row`` declares, with the paths that its files have in ``directory``.
+    Return the flags that ``component`` declares, with the paths that its files have in ``directory``.
 
     directory
         Where its generation is drafted or prepared, but not live.
     """
-    old, new = f"{row['home']}/live/", f"{directory}/"
+    old, new = f"{component['home']}/live/", f"{directory}/"
     return {
         flag: [part.replace(old, new) for part in value] if isinstance(value, list) else value.replace(old, new)
-        for flag, value in row["settings"].items()
+        for flag, value in component["settings"].items()
     }
 
 

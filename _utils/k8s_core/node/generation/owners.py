@@ -21,7 +21,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.paths import holds
 from k8s_core.node.generation import build, disk
 from k8s_core.system import files
@@ -67,38 +67,38 @@ def make(path: str, mode: str = "0755") -> None:
         files.sync(os.path.dirname(directory))
 
 
-def provide(row: Row) -> None:
+def provide(component: Component) -> None:
     """
     Make the directories of a component that are missing, for the account that is live, or else declared. Those that exist stay as
     they are.
     """
-    for directory in (row["home"], f"{row['home']}/generations"):
+    for directory in (component["home"], f"{component['home']}/generations"):
         make(directory, f"{PASSABLE:04o}")
-    for directory, mode in row["directories"].items():
+    for directory, mode in component["directories"].items():
         if not os.path.isdir(directory):
-            user, group = ids(_account(row))
+            user, group = ids(_account(component))
             make(directory, "0700")
             os.chown(directory, user, group)
             os.chmod(directory, int(mode, 8))
 
 
-def restore(row: Row, name: str) -> None:
+def restore(component: Component, name: str) -> None:
     """Restore the owners and modes of a generation and its files, if their content has not changed."""
-    for drift in _generation(row, name):
+    for drift in _generation(component, name):
         drift.fix()
 
 
-def drift_of(row: Row) -> dict[str, Any]:
+def drift_of(component: Component) -> dict[str, Any]:
     """
     Return the paths of a component's live generation that have a wrong owner or mode: {path: {"old": …, "new": …}}.
 
     These are its home, the generation and its files (if their content is as prepared), the directories that it writes to,
     and what is in them. Nothing is read but the generation, and no more than the first thousand entries are looked at.
     """
-    if not _knowable(row):
+    if not _knowable(component):
         return {}
     changes: dict[str, Any] = {
-        drift.path: {"old": drift.old, "new": drift.new} for drift in itertools.islice(_drifts(row, MOST), MOST)
+        drift.path: {"old": drift.old, "new": drift.new} for drift in itertools.islice(_drifts(component, MOST), MOST)
     }
     if len(changes) > SHOWN:
         rest = len(changes) - SHOWN
@@ -106,14 +106,14 @@ def drift_of(row: Row) -> dict[str, Any]:
     return changes
 
 
-def fix_ownership(row: Row) -> list[str]:
+def fix_ownership(component: Component) -> list[str]:
     """
     Correct owners and modes: of all that ``drift_of`` looks for, however much it is. Returns the paths.
 
     What can be corrected is, before CommandExecutionError names the rest.
     """
     fixed, faults = [], []
-    for path, old, new, fix in _drifts(row):
+    for path, old, new, fix in _drifts(component):
         try:
             fix()
             fixed.append(path)
@@ -128,38 +128,38 @@ def fix_ownership(row: Row) -> list[str]:
     return fixed
 
 
-def _knowable(row: Row) -> bool:
+def _knowable(component: Component) -> bool:
     """Tell whether there is a live generation whose account is there, or is declared and so about to be."""
-    if not disk.links(row["home"])["live"]:
+    if not disk.links(component["home"])["live"]:
         return False
-    user = _account(row).user
-    return user in (row["unit"]["Service"].get("User"), row["user"]) or _id(pwd.getpwnam, user) is not None
+    user = _account(component).user
+    return user in (component["unit"]["Service"].get("User"), component["user"]) or _id(pwd.getpwnam, user) is not None
 
 
-def _drifts(row: Row, most: int | None = None) -> Iterator[Drift]:
+def _drifts(component: Component, most: int | None = None) -> Iterator[Drift]:
     """Yield path, what it is, what it has to be, and the function that fixes it."""
-    home, owner = row["home"], _account(row)
+    home, owner = component["home"], _account(component)
     live = disk.links(home)["live"]
     if not live:
         return
-    yield from _generation(row, live)
+    yield from _generation(component, live)
     opened = list(_judge(home, ROOT, PASSABLE))
     if opened:
-        yield from _beside(home, row["directories"])
+        yield from _beside(home, component["directories"])
     yield from opened
     yield from _judge(f"{home}/generations", ROOT, PASSABLE)
     needed = _named_by_flags(home)
-    for directory, mode in row["directories"].items():
+    for directory, mode in component["directories"].items():
         yield from _judge(directory, owner, int(mode, 8))
         yield from _below(directory, owner, needed, most)
 
 
-def _generation(row: Row, name: str) -> Iterator[Drift]:
+def _generation(component: Component, name: str) -> Iterator[Drift]:
     """
     Yield the directory and the files of a generation whose owner or mode is not as they were prepared. That is not known if their
     content has changed.
     """
-    directory, prepared = f"{row['home']}/generations/{name}", build.as_prepared(row, name)
+    directory, prepared = f"{component['home']}/generations/{name}", build.as_prepared(component, name)
     if not prepared or disk.digest_of(prepared) != disk.digest_in(name):
         return
     for part, file in {"": prepared["start"]._replace(mode=f"{build.DIRECTORY_MODE:04o}"), **prepared}.items():
@@ -243,12 +243,12 @@ def _is_foreign_link(path: str) -> bool:
     return os.path.islink(path) and os.lstat(path).st_uid != 0
 
 
-def _account(row: Row) -> Account:
+def _account(component: Component) -> Account:
     """Return the account that the unit of the live generation has, or of the declared one if there is none."""
-    service = row["unit"]["Service"]
-    if unit := files.text(f"{row['home']}/live/unit"):
+    service = component["unit"]["Service"]
+    if unit := files.text(f"{component['home']}/live/unit"):
         service = dict(re.findall(r"^(User|Group)=(.*)$", unit, re.M))
-    return Account((service.get("User") or "root").strip(), (service.get("Group") or "").strip() or row["group"])
+    return Account((service.get("User") or "root").strip(), (service.get("Group") or "").strip() or component["group"])
 
 
 def _id(look_up: Callable[[str], pwd.struct_passwd | grp.struct_group], name: str) -> int | None:

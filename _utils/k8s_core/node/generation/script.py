@@ -4,7 +4,7 @@ from typing import Any
 
 from k8s_core.model.config import schema
 from k8s_core.model.config.flags import as_text
-from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.formats import shell, systemd
 
 SECRET_SOURCES = ("encryption", "kubeconfig", "pillar")
@@ -15,14 +15,14 @@ def arguments(flags: Settings) -> list[str]:
     return [f"--{flag}={part}" for flag, value in flags.items() for part in schema.listed(value)]
 
 
-def start_script(row: Row, checksum: str) -> str:
+def start_script(component: Component, checksum: str) -> str:
     """
     Return the text of a generation's ``start``: the exact binary and one flag per line. The binary's ``checksum`` is in it, so
     that the digest covers it.
     """
-    secret = " ".join(sorted(name for name, file in row["files"].items() if set(file) & set(SECRET_SOURCES)))
-    head = f"#!/bin/sh\n# {row['name']} {row['release']} sha256:{checksum}\n# never shown: {secret}\n"
-    return head + shell.exec_command([row["binary"], *arguments(row["settings"])])
+    secret = " ".join(sorted(name for name, file in component["files"].items() if set(file) & set(SECRET_SOURCES)))
+    head = f"#!/bin/sh\n# {component['name']} {component['release']} sha256:{checksum}\n# never shown: {secret}\n"
+    return head + shell.exec_command([component["binary"], *arguments(component["settings"])])
 
 
 def unit_text(unit: dict[str, dict[str, Any]]) -> str:

@@ -12,14 +12,14 @@ import tempfile
 from collections.abc import Callable
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.node.generation import build, disk, owners
 from k8s_core.system import files
 
 FAILED = "failed.json"
 
 
-def prepare(row: Row) -> str:
+def prepare(component: Component) -> str:
     """
     Write the declared generation beside the others, in a directory of its own, and return its name.
 
@@ -28,17 +28,17 @@ def prepare(row: Row) -> str:
     has only other owners or modes gets its own again. Directories that the component writes to are made where they are
     missing, and left as they are otherwise. Of generations that were never promoted no more are left than the pillar keeps.
     """
-    wanted, home = build.contents(row), row["home"]
+    wanted, home = build.contents(component), component["home"]
     try:
-        owners.provide(row)
-        name = name_for(home, wanted, functools.partial(build.as_prepared, row))
+        owners.provide(component)
+        name = name_for(home, wanted, functools.partial(build.as_prepared, component))
         if os.path.isdir(os.path.join(home, "generations", name)):
-            owners.restore(row, name)
+            owners.restore(component, name)
             return name
     except OSError as exc:
         raise FormulaError(f"{exc.filename or home}: {exc.strerror}. Nothing was promoted.") from exc
-    write(home, name, wanted, row["group"])
-    prune(home, max(row["keep_generations"], 2) + 1)
+    write(home, name, wanted, component["group"])
+    prune(home, max(component["keep_generations"], 2) + 1)
     return name
 
 

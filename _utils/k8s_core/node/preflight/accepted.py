@@ -8,8 +8,8 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.model import messages
-from k8s_core.model.config.rows import Row, Settings
-from k8s_core.node.generation import coming, disk
+from k8s_core.model.config.types import Component, Settings
+from k8s_core.node.generation import disk, forecast
 from k8s_core.node.preflight import dry_run
 from k8s_core.node.preflight.dry_run import Flag, Known
 from k8s_core.system import confined
@@ -63,60 +63,60 @@ def options(binary: str) -> Known:
     }
 
 
-def problems(row: Row, directory: str) -> Problems:
+def problems(component: Component, directory: str) -> Problems:
     """
-    Return what the binary of ``row`` does not accept of its flags, and what it accepts but warns of.
+    Return what the binary of ``component`` does not accept of its flags, and what it accepts but warns of.
 
     directory
         Where the files of its generation are staged (``build.draft``); the dry run reads them there.
 
     A test run finds nothing for a binary that is yet to be fetched.
     """
-    if coming.absent(row):
+    if forecast.absent(component):
         return {"errors": [], "warnings": []}
     try:
-        known = options(row["binary"])
-        strange = _other_release(row)
+        known = options(component["binary"])
+        strange = _other_release(component)
         if strange:
             return {"errors": [strange], "warnings": []}
-        errors, settings = _by_help(row, known)
-        rejected, warnings = dry_run.problems(row, directory, settings, known)
+        errors, settings = _by_help(component, known)
+        rejected, warnings = dry_run.problems(component, directory, settings, known)
     except CommandExecutionError as exc:
-        way_out = _way_out(row) if isinstance(exc, confined.Damaged) else ""
-        return {"errors": [f"{dry_run.who(row)}: {exc}{way_out}"], "warnings": []}
-    return {"errors": [*errors, *rejected], "warnings": [*_deprecated(row, known), *warnings]}
+        way_out = _way_out(component) if isinstance(exc, confined.Damaged) else ""
+        return {"errors": [f"{dry_run.who(component)}: {exc}{way_out}"], "warnings": []}
+    return {"errors": [*errors, *rejected], "warnings": [*_deprecated(component, known), *warnings]}
 
 
-def _way_out(row: Row) -> str:
+def _way_out(component: Component) -> str:
     """Return what to do with the file of a binary that is at fault; one that a generation needs to start again stays."""
-    if not row["binary_managed"]:
+    if not component["binary_managed"]:
         return " Replace it; the formula does not manage it (kubernetes_controller:binaries:names)."
     for link in ("live", "good"):
-        if _starts_from(row, link):
+        if _starts_from(component, link):
             return (
-                f" Keep the file: {row['home']}/{link} starts from it, and it has not changed since. Run this again. If that "
-                f"does not help, see what `{row['binary']} --version` says on this node, or declare another release."
+                f" Keep the file: {component['home']}/{link} starts from it, and it has not changed since. Run this again. If "
+                f"that does not help, see what `{component['binary']} --version` says on this node, or declare another release."
             )
-    return f" Remove {row['binary']}, and the next run fetches it again."
+    return f" Remove {component['binary']}, and the next run fetches it again."
 
 
-def _starts_from(row: Row, link: str) -> bool:
+def _starts_from(component: Component, link: str) -> bool:
     """Tell whether the generation of this link starts from the binary as it is now; its content is read for that."""
-    used = disk.binary(row["home"], link)
-    if not used or used.path != row["binary"]:
+    used = disk.binary(component["home"], link)
+    if not used or used.path != component["binary"]:
         return False
     with suppress(OSError):
         return str(salt.utils.hashutils.get_hash(used.path, "sha256")) == used.sha256
     return False
 
 
-def _other_release(row: Row) -> str | None:
+def _other_release(component: Component) -> str | None:
     """Return a sentence when the binary says that it is of another release than its path and the pillar say."""
-    output = confined.run([row["binary"], "--version"])["said"]
+    output = confined.run([component["binary"], "--version"])["said"]
     match = re.search(r"(?:Kubernetes v|etcd Version: )(\d+\.\d+\.\d+\S*)", output)
-    if match is None or match[1] == row["release"]:
+    if match is None or match[1] == component["release"]:
         return None
-    return f"{row['binary']} says that it is release {match[1]}, not {row['release']}.{_way_out(row)}"
+    return f"{component['binary']} says that it is release {match[1]}, not {component['release']}.{_way_out(component)}"
 
 
 def is_hidden(binary: str, flag: str) -> bool:
@@ -125,47 +125,52 @@ def is_hidden(binary: str, flag: str) -> bool:
     return not re.search(r"unknown flag|not defined", output)
 
 
-def _by_help(row: Row, known: Known) -> tuple[list[str], Settings]:
+def _by_help(component: Component, known: Known) -> tuple[list[str], Settings]:
     """Return sentences for what --help shows to be unknown, and the settings without it."""
-    errors, settings = [], dict(row["settings"])
-    for flag in [flag for flag in settings if flag not in known["flags"] and not is_hidden(row["binary"], flag)]:
+    errors, settings = [], dict(component["settings"])
+    for flag in [flag for flag in settings if flag not in known["flags"] and not is_hidden(component["binary"], flag)]:
         hint = messages.hint(flag, known["flags"])
-        errors.append(f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} has no such flag{hint}. Remove it or set it to null.")
+        errors.append(
+            f"{dry_run.pillar_key(component, flag)}: {dry_run.who(component)} has no such flag{hint}. Remove it or set it to "
+            "null."
+        )
         del settings[flag]
     for flag in ADMISSION if known["plugins"] else ():
         plugins = [name for name in settings.get(flag, "").split(",") if name]
         for name in plugins:
             if name not in known["plugins"]:
                 errors.append(
-                    f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} has no admission plugin {name}"
+                    f"{dry_run.pillar_key(component, flag)}: {dry_run.who(component)} has no admission plugin {name}"
                     f"{messages.hint(name, known['plugins'])}. Remove it."
                 )
         if plugins:
             settings[flag] = ",".join(name for name in plugins if name in known["plugins"])
-    return errors + _not_lists(row, known["flags"]), settings
+    return errors + _not_lists(component, known["flags"]), settings
 
 
-def _not_lists(row: Row, known: dict[str, Flag]) -> list[str]:
+def _not_lists(component: Component, known: dict[str, Flag]) -> list[str]:
     """Return a sentence for each list that was joined by commas for a flag of one value, which would take it for that."""
     return [
-        f"{dry_run.pillar_key(row, flag)}: {dry_run.who(row)} takes one value, found several, which it would read as one. Give "
-        "one."
-        for flag in row["joined"]
-        if flag in known and not _takes_several(row, flag, known[flag])
+        f"{dry_run.pillar_key(component, flag)}: {dry_run.who(component)} takes one value, found several, which it would read as "
+        "one. Give one."
+        for flag in component["joined"]
+        if flag in known and not _takes_several(component, flag, known[flag])
     ]
 
 
-def _takes_several(row: Row, flag: str, known: Flag) -> bool:
+def _takes_several(component: Component, flag: str, known: Flag) -> bool:
     """Tell whether a flag splits its value at commas, or says by itself that it cannot."""
-    if row["name"] == "etcd":
+    if component["name"] == "etcd":
         return flag in SEVERAL or flag.endswith("-urls") or bool(OF_ETCD.search(known["help"]))
     return known["type"] not in ONE_VALUE or flag in FAMILIES or "comma" in known["help"].lower()
 
 
-def _deprecated(row: Row, known: Known) -> list[str]:
+def _deprecated(component: Component, known: Known) -> list[str]:
     return [
-        f"{dry_run.pillar_key(row, flag)}: {row['name']} {row['release']} calls the flag deprecated: "
+        f"{dry_run.pillar_key(component, flag)}: {component['name']} {component['release']} calls the flag deprecated: "
         f"{known['flags'][flag]['help'].removeprefix('DEPRECATED').lstrip(': ')[:200]}"
-        for flag in row["settings"]
-        if flag in known["flags"] and known["flags"][flag]["deprecated"] and (row["name"], flag) not in DEPRECATED_ON_PURPOSE
+        for flag in component["settings"]
+        if flag in known["flags"]
+        and known["flags"][flag]["deprecated"]
+        and (component["name"], flag) not in DEPRECATED_ON_PURPOSE
     ]

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 
 from k8s_core.model import messages
-from k8s_core.node.component import shared
+from k8s_core.node.probe import vip
 from k8s_core.system import link, run
 
 KEY = "kubernetes_controller:endpoint:address"
@@ -47,7 +47,7 @@ def _moved_port(address: str, port: int, live_port: int | None) -> list[str]:
 
 def _not_free(address: str, interface: str, controllers: Collection[str], may_be_held: bool) -> list[str]:
     """Return a list with a sentence if the address is not in the controllers' network, or if somebody else has it."""
-    if shared.is_here(address):
+    if vip.is_here(address):
         return []
     try:
         route = link.route(address)

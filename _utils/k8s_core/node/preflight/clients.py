@@ -12,10 +12,10 @@ from k8s_core.errors import suppress
 from k8s_core.model import messages, net
 from k8s_core.model.config import schema
 from k8s_core.model.config.flags import is_on
-from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.pki import pem
-from k8s_core.node.component import adoption, endpoint
-from k8s_core.node.generation import disk
+from k8s_core.node.clients import readiness
+from k8s_core.node.generation import adoption, disk
 from k8s_core.system import files
 
 KINDS = ("issuers", "audiences", "service-cidr", "pod-cidr")  # also what rollout:ignore calls them
@@ -84,9 +84,9 @@ def refusals(
     return [f"{error} {messages.override(kind)}" for kind, error in errors.items() if kind not in ignore]
 
 
-def cut_off(row: Row, directory: str) -> list[str]:
+def cut_off(component: Component, directory: str) -> list[str]:
     """
-    Return a sentence for each way in which the declared ``row`` would cut off clients of the good generation on this node.
+    Return a sentence for each way in which the declared ``component`` would cut off clients of the good generation on this node.
 
     directory
         Where its generation is drafted (``build.draft``).
@@ -94,30 +94,32 @@ def cut_off(row: Row, directory: str) -> list[str]:
     A process that is to be adopted counts with its flags. Without a good generation there is nothing to protect, but pods have to
     be able to ask the first one.
     """
-    known, after = before(row), disk.staged_flags(row, directory)
+    known, after = before(component), disk.staged_flags(component, directory)
     if not known:
-        return _unknown_to_pods(row, after) if row["name"] == schema.API else []
-    old, new = held({row["name"]: known}), held({row["name"]: after})
-    if row["name"] != schema.API:
-        return refusals(old, new, row["ignore"]) + _taken_pods(row, old, new)
+        return _unknown_to_pods(component, after) if component["name"] == schema.API else []
+    old, new = held({component["name"]: known}), held({component["name"]: after})
+    if component["name"] != schema.API:
+        return refusals(old, new, component["ignore"]) + _taken_pods(component, old, new)
     services = old["service-cidr"]
     if not _is_extended(services, new["service-cidr"]):
-        stored = endpoint.get_json(row, RANGES) or {}
+        stored = readiness.get_json(component, RANGES) or {}
         if stored.get("metadata", {}).get("deletionTimestamp"):
             del old["service-cidr"]  # the operator has the cluster leave it
         else:
             old["service-cidr"] = stored.get("spec", {}).get("cidrs") or services  # not what a flag made of it
-    errors = refusals(old, new, row["ignore"]) + _lost_key(row, known, after) + _lost_authorities(row, known, after)
-    return errors + _moved_port(row, known, after) + _lost_names(row, known, after, services)
+    errors = (
+        refusals(old, new, component["ignore"]) + _lost_key(component, known, after) + _lost_authorities(component, known, after)
+    )
+    return errors + _moved_port(component, known, after) + _lost_names(component, known, after, services)
 
 
-def bind_address_warnings(row: Row, directory: str) -> list[str]:
+def bind_address_warnings(component: Component, directory: str) -> list[str]:
     """
     Return a sentence, as a list, if the API server listens at all addresses of the node now, and would only at one. Clients that
     use the others cannot be known, so it is a warning.
     """
-    known = before(row) if row["name"] == schema.API else {}
-    old, new = (flags.get("bind-address", "") for flags in (known, disk.staged_flags(row, directory)))
+    known = before(component) if component["name"] == schema.API else {}
+    old, new = (flags.get("bind-address", "") for flags in (known, disk.staged_flags(component, directory)))
     if not known or old not in net.WILDCARDS or new in net.WILDCARDS:
         return []
     return [
@@ -127,15 +129,15 @@ def bind_address_warnings(row: Row, directory: str) -> list[str]:
     ]
 
 
-def before(row: Row) -> Settings:
+def before(component: Component) -> Settings:
     """
     Return the flags by which clients know a component: those of the good generation, or of the process that is to be adopted; {}
     for none.
     """
-    good = disk.flags(row["home"], link="good")
+    good = disk.flags(component["home"], link="good")
     if good:
-        return disk.staged_flags({"home": row["home"], "settings": good}, os.path.join(row["home"], "good"))
-    return adoption.adopted(row)
+        return disk.staged_flags({"home": component["home"], "settings": good}, os.path.join(component["home"], "good"))
+    return adoption.adopted(component)
 
 
 def others(components: Components, drafts: dict[str, str], records: dict[str, dict[str, list[str]]]) -> list[str]:
@@ -147,9 +149,9 @@ def others(components: Components, drafts: dict[str, str], records: dict[str, di
     records
         {minion: what ``trust.accepts`` returned there}, of controllers that serve.
     """
-    flags = {name: disk.staged_flags(row, drafts[name]) for name, row in components.items()}
+    flags = {name: disk.staged_flags(component, drafts[name]) for name, component in components.items()}
     errors: dict[str, str] = {}
-    ignore: Collection[str] = next((row["ignore"] for row in components.values()), [])
+    ignore: Collection[str] = next((component["ignore"] for component in components.values()), [])
     for minion, record in records.items():
         anonymous, named = (refusals(record, held(flags), ignore, where) for where in ("", f"is live on {minion}"))
         for refusal, message in zip(anonymous, named, strict=True):
@@ -165,20 +167,20 @@ def untrusted_by_pods(components: Components, drafts: dict[str, str]) -> list[st
     drafts
         {component: directory} where the declared generations of those that are to change are drafted.
     """
-    rows = [components[name] for name in (schema.API, schema.MANAGER) if name in components]
-    if len(rows) < 2 or "client-ca" in rows[1]["ignore"]:
+    selected = [components[name] for name in (schema.API, schema.MANAGER) if name in components]
+    if len(selected) < 2 or "client-ca" in selected[1]["ignore"]:
         return []
-    present = [before(row) for row in rows]
+    present = [before(component) for component in selected]
     declared = [
-        disk.staged_flags(row, drafts[row["name"]]) if row["name"] in drafts else flags
-        for row, flags in zip(rows, present, strict=True)
+        disk.staged_flags(component, drafts[component["name"]]) if component["name"] in drafts else flags
+        for component, flags in zip(selected, present, strict=True)
     ]
     if _vouches(*declared) or not _vouches(*present):
         return []
     return [
         "kubernetes_controller:controller_manager:settings:root-ca-file: pods get this file as the API server's CA, but no CA "
         "in it signed the API server's certificate, so each pod that starts would refuse its answers. Add that CA "
-        "(kubernetes-ca.crt) to the `pki` of this file's row in kubernetes_controller:controller_manager:files. "
+        "(kubernetes-ca.crt) to the `pki` of this file's component in kubernetes_controller:controller_manager:files. "
         f"{messages.override('client-ca')}"
     ]
 
@@ -244,13 +246,13 @@ def _contains(old: list[str], new: list[str]) -> bool:
     return len(before) <= len(after) and all(network[0] in other and network[-1] in other for network, other in pairs)
 
 
-def _taken_pods(row: Row, old: dict[str, list[str]], new: dict[str, list[str]]) -> list[str]:
+def _taken_pods(component: Component, old: dict[str, list[str]], new: dict[str, list[str]]) -> list[str]:
     """Return a list with a sentence if nodes get ranges again, and one node has addresses from another range."""
-    if "pod-cidr" in old or "pod-cidr" not in new or not row["api"]:
+    if "pod-cidr" in old or "pod-cidr" not in new or not component["api"]:
         return []
-    for node in (endpoint.get_json(row["api"], NODES) or {}).get("items", []):
+    for node in (readiness.get_json(component["api"], NODES) or {}).get("items", []):
         ranges = {"pod-cidr": node.get("spec", {}).get("podCIDRs", [])}
-        if errors := refusals(ranges, new, row["ignore"], f"is what node {node['metadata']['name']} has"):
+        if errors := refusals(ranges, new, component["ignore"], f"is what node {node['metadata']['name']} has"):
             return errors
     return []
 
@@ -261,13 +263,13 @@ def _networks(ranges: list[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6N
     return None  # the binary reports it
 
 
-def _lost_key(row: Row, before: Settings, after: Settings) -> list[str]:
+def _lost_key(component: Component, before: Settings, after: Settings) -> list[str]:
     """Return a list with a sentence if the key that signs tokens now would no longer be accepted."""
     public_keys = pem.public_keys
     signs = public_keys(files.text(before.get("service-account-signing-key-file", "")))[:1]
     paths = schema.listed(after.get("service-account-key-file") or after.get("tls-private-key-file", ""))
     accepted = [key for path in paths for key in public_keys(files.text(path))]
-    if "service-account-key" in row["ignore"] or not signs or signs[0] in accepted:
+    if "service-account-key" in component["ignore"] or not signs or signs[0] in accepted:
         return []
     return [
         f"{SETTINGS}:service-account-key-file: the key that signs service account tokens now is not among the declared ones, so "
@@ -277,10 +279,10 @@ def _lost_key(row: Row, before: Settings, after: Settings) -> list[str]:
     ]
 
 
-def _lost_authorities(row: Row, before: Settings, after: Settings) -> list[str]:
+def _lost_authorities(component: Component, before: Settings, after: Settings) -> list[str]:
     """Return a list with a sentence if the API server would no longer trust CAs that it trusts now."""
     errors = []
-    for flag, harm in TRUSTS.items() if "client-ca" not in row["ignore"] else ():
+    for flag, harm in TRUSTS.items() if "client-ca" not in component["ignore"] else ():
         present, declared = (schema.listed(flags.get(flag, ""))[-1] for flags in (before, after))
         text = files.text(declared)
         if declared and not text or not declared and flag == "kubelet-certificate-authority":
@@ -290,18 +292,18 @@ def _lost_authorities(row: Row, before: Settings, after: Settings) -> list[str]:
     if not errors:
         return []
     return [
-        f"kubernetes_controller:pki ({row['name']}): {'; '.join(errors)}. Let both CAs be trusted until nobody has a certificate "
-        "from the former one. If the master made the CA, `salt-run k8s_rollout.rotate_ca NAME` does this. If you bring it, put "
-        "both into its one file in brought/. If you disable it, put it into brought/ under another name, and add that name to "
-        "kubernetes_controller:apiserver:files:client-ca.crt:pki (and kubelet-ca.crt). "
+        f"kubernetes_controller:pki ({component['name']}): {'; '.join(errors)}. Let both CAs be trusted until nobody has a "
+        "certificate from the former one. If the master made the CA, `salt-run k8s_rollout.rotate_ca NAME` does this. If you "
+        "bring it, put both into its one file in brought/. If you disable it, put it into brought/ under another name, and add "
+        "that name to kubernetes_controller:apiserver:files:client-ca.crt:pki (and kubelet-ca.crt). "
         f"{messages.override('client-ca')}"
     ]
 
 
-def _moved_port(row: Row, before: Settings, after: Settings) -> list[str]:
+def _moved_port(component: Component, before: Settings, after: Settings) -> list[str]:
     """Return a list with a sentence if clients would no longer find the API server at its port."""
     old, new = (schema.listed(flags.get("secure-port", PORT))[-1] for flags in (before, after))
-    if old == new or "api-port" in row["ignore"]:
+    if old == new or "api-port" in component["ignore"]:
         return []
     return [
         f"kubernetes_controller:apiserver:port: {new} is declared, {old} is live: nothing would listen there any more, and each "
@@ -311,35 +313,35 @@ def _moved_port(row: Row, before: Settings, after: Settings) -> list[str]:
     ]
 
 
-def _lost_names(row: Row, before: Settings, after: Settings, services: list[str]) -> list[str]:
+def _lost_names(component: Component, before: Settings, after: Settings, services: list[str]) -> list[str]:
     """Return a list with a sentence if the declared certificate lacks names that the node needs, or that the present one has."""
     present, declared = ([files.text(path) for path in _certificates(flags)] for flags in (before, after))
     own = {before.get(flag) for flag in ("advertise-address", "bind-address")}  # of a node that has another one now
     lost, first = [name for name in pem.lost_names(present, declared) if name not in own], _first(services)
-    addresses = lost and (endpoint.get_json(row, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
+    addresses = lost and (readiness.get_json(component, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
     kept = [name for name in lost if name in addresses]  # pods ask there
-    return _unnamed(row, declared[0], kept, [name for name in lost if name not in [*kept, *first]])
+    return _unnamed(component, declared[0], kept, [name for name in lost if name not in [*kept, *first]])
 
 
-def _unknown_to_pods(row: Row, after: Settings) -> list[str]:
+def _unknown_to_pods(component: Component, after: Settings) -> list[str]:
     """Return a list with a sentence if the first API server of a node has no certificate for the node, or for pods."""
     text = files.text(after.get("tls-cert-file", ""))
     address = _first(_split(after.get("service-cluster-ip-range", [])))[:1]  # the Service `kubernetes` has no second family
-    return _unnamed(row, text, [], pem.lacks(text, address))
+    return _unnamed(component, text, [], pem.lacks(text, address))
 
 
-def _unnamed(row: Row, text: str, kept: list[str], others: list[str]) -> list[str]:
+def _unnamed(component: Component, text: str, kept: list[str], others: list[str]) -> list[str]:
     """
     Return a list with one sentence on all names that the API server's certificate lacks; it is the same on each node.
 
     kept, others
         What it lacks beside what the node itself needs; ``others`` may be overridden.
     """
-    needed = pem.lacks(text, [san for san in row["pairs"].get("tls.crt", {}).get("sans") or [] if san]) + kept
-    lacking = dict.fromkeys([*needed, *(others if "names" not in row["ignore"] else [])])
+    needed = pem.lacks(text, [san for san in component["pairs"].get("tls.crt", {}).get("sans") or [] if san]) + kept
+    lacking = dict.fromkeys([*needed, *(others if "names" not in component["ignore"] else [])])
     if not lacking:
         return []
-    own = {row["address"]: "{address}", row["minion"]: "{id}"}  # as the list has them
+    own = {component["address"]: "{address}", component["minion"]: "{id}"}  # as the list has them
     names = messages.some([own.get(name, name) for name in lacking], SOME)
     way = NAMES_WAY if needed else f"{NAMES_WAY} {messages.override('names')}"
     return [f"{NAMES}: the declared certificate is not valid for {names}, so clients would refuse it. {way}"]

@@ -10,7 +10,7 @@ from typing import Any, TypedDict
 from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.config.types import Component, Settings
 from k8s_core.node.generation import build, disk, script
 from k8s_core.system import confined, run
 
@@ -46,46 +46,46 @@ class Known(TypedDict):
     plugins: list[str]  # of admission
 
 
-def pillar_key(row: Row, flag: str | None = None) -> str:
-    if flag == "config" and row["name"] == "kube-scheduler":
+def pillar_key(component: Component, flag: str | None = None) -> str:
+    if flag == "config" and component["name"] == "kube-scheduler":
         return "kubernetes_controller:scheduler:config"  # where the content of that file is declared
-    return f"kubernetes_controller:{row['key']}:settings" + (f":{flag}" if flag else "")
+    return f"kubernetes_controller:{component['key']}:settings" + (f":{flag}" if flag else "")
 
 
-def who(row: Row) -> str:
-    return f"{row['name']} {row['release']}"
+def who(component: Component) -> str:
+    return f"{component['name']} {component['release']}"
 
 
-def problems(row: Row, directory: str, settings: Settings, known: Known) -> tuple[list[str], list[str]]:
+def problems(component: Component, directory: str, settings: Settings, known: Known) -> tuple[list[str], list[str]]:
     """Return sentences for what the binary refuses when it starts, and for what it warns of."""
     errors: list[str] = []
     warnings: list[str] = []
     seen: set[str] = set()
     for _ in range(TRIES):
-        output = _start(row, directory, settings)
+        output = _start(component, directory, settings)
         if output is None:
             lost = "this node cannot create namespaces, so values and feature gates are not checked before the rehearsal."
-            return errors, [f"{who(row)}: {lost}"]
+            return errors, [f"{who(component)}: {lost}"]
         warnings += re.findall(r"^(Flag --.* has been deprecated, .*)$", output, re.M)
         complaint = _complaint(output)
         if not complaint or complaint in seen:
             break
         seen.add(complaint)
-        error, rest = _fault(row, settings, known, complaint)
+        error, rest = _fault(component, settings, known, complaint)
         errors.append(error)
         if rest is None:
             break
         settings = rest
-    warnings = [f"{pillar_key(row, _blamed(line, settings))}: {line}" for line in dict.fromkeys(warnings)]
+    warnings = [f"{pillar_key(component, _blamed(line, settings))}: {line}" for line in dict.fromkeys(warnings)]
     unlisted = _gates(settings) - set(known["gates"]) if known["gates"] and not errors else set()
     return errors, warnings + [
-        f"{pillar_key(row, 'feature-gates')}: {who(row)} does not list {name} any more{messages.hint(name, known['gates'])}, and "
-        "a later release will refuse it."
+        f"{pillar_key(component, 'feature-gates')}: {who(component)} does not list {name} any "
+        f"more{messages.hint(name, known['gates'])}, and a later release will refuse it."
         for name in sorted(unlisted)
     ]
 
 
-def _fault(row: Row, settings: Settings, known: Known, complaint: str) -> tuple[str, Settings | None]:
+def _fault(component: Component, settings: Settings, known: Known, complaint: str) -> tuple[str, Settings | None]:
     """
     Return a sentence for a complaint, and the settings without what it is about; None instead of them if the complaint hides what
     else is wrong.
@@ -93,14 +93,14 @@ def _fault(row: Row, settings: Settings, known: Known, complaint: str) -> tuple[
     gate = re.search(r"unrecognized feature gate: (\w+)|cannot set feature gate (\w+)|invalid value of (\w+)=", complaint)
     if gate and "feature-gates" in settings:
         name, pairs = next(filter(None, gate.groups())), settings["feature-gates"].split(",")
-        unknown = f"{who(row)} has no feature gate {name}{messages.hint(name, known['gates'])}. Remove it"
+        unknown = f"{who(component)} has no feature gate {name}{messages.hint(name, known['gates'])}. Remove it"
         kept = [pair for pair in pairs if _gate(pair) != name]
         rest = {**settings, "feature-gates": ",".join(kept)} if kept != pairs else None
-        return f"{pillar_key(row, 'feature-gates')}: {unknown if gate[1] else complaint}.", rest
+        return f"{pillar_key(component, 'feature-gates')}: {unknown if gate[1] else complaint}.", rest
     flag = _blamed(complaint, settings)
     is_of_form = "invalid argument" in complaint or "invalid value" in complaint
     others = {name: value for name, value in settings.items() if name != flag}
-    return f"{pillar_key(row, flag)}: {who(row)} refuses it: {complaint}.", others if flag and is_of_form else None
+    return f"{pillar_key(component, flag)}: {who(component)} refuses it: {complaint}.", others if flag and is_of_form else None
 
 
 def _gate(pair: str) -> str:
@@ -111,37 +111,37 @@ def _gates(settings: Settings) -> set[str]:
     return {_gate(pair) for pair in settings.get("feature-gates", "").split(",") if pair}
 
 
-def _start(row: Row, directory: str, settings: Settings) -> str | None:
+def _start(component: Component, directory: str, settings: Settings) -> str | None:
     """
     Start the binary where it can reach, bind and write nothing; return what it said, or None if that is not possible.
 
     The directories that it writes to need not be there yet: each has a place in the draft, and so have pipes and devices.
     """
-    moved = [*_no_files(settings), *sorted(row["directories"], reverse=True)]
+    moved = [*_no_files(settings), *sorted(component["directories"], reverse=True)]
     places = {path: f"{directory}/.place-{number:02}" for number, path in enumerate(moved)}
-    account = run.Account(run.NOBODY.user, build.group_id(row))
+    account = run.Account(run.NOBODY.user, build.group_id(component))
     for path, place in {**places, "": f"{directory}/{CERTIFICATES}"}.items():
-        if path in row["directories"] or not path:
+        if path in component["directories"] or not path:
             os.makedirs(place, mode=0o700, exist_ok=True)
         else:
             os.close(os.open(place, os.O_CREAT | os.O_WRONLY, 0o600))
         os.chown(place, *account)  # the directory above it is root's, so it cannot be exchanged
-    arguments = script.arguments(_without_effect(row, directory, settings, places))
+    arguments = script.arguments(_without_effect(component, directory, settings, places))
     try:
-        output = confined.run([row["binary"], *arguments], writable=directory, account=account)["said"]
+        output = confined.run([component["binary"], *arguments], writable=directory, account=account)["said"]
     except subprocess.SubprocessError as exc:
         log_ignored(exc)
         return None
     for path, place in places.items():
         output = output.replace(place, path)
-    return output.replace(directory, f"{row['home']}/live")
+    return output.replace(directory, f"{component['home']}/live")
 
 
-def _without_effect(row: Row, directory: str, settings: Settings, places: dict[str, str]) -> Settings:
+def _without_effect(component: Component, directory: str, settings: Settings, places: dict[str, str]) -> Settings:
     """Return the settings with files where they are staged, others where they may be written, and no address to bind."""
-    staged = disk.staged_flags({"home": row["home"], "settings": settings}, directory)
+    staged = disk.staged_flags({"home": component["home"], "settings": settings}, directory)
     changed = {flag: _moved(value, places) for flag, value in staged.items()}
-    if row["name"] == "etcd":
+    if component["name"] == "etcd":
         for flag in ("listen-peer-urls", "listen-client-urls"):
             if flag in changed:
                 changed[flag] = EVERYWHERE_URL.sub(rf"\g<1>{confined.NOWHERE}", changed[flag])

@@ -6,45 +6,45 @@ import socket
 from k8s_core.errors import suppress
 from k8s_core.model import messages
 from k8s_core.model.config.flags import is_on
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
-from k8s_core.node.component import endpoint
+from k8s_core.node.clients import readiness
 from k8s_core.node.generation import disk
 from k8s_core.system import files, link, run
 
 
-def refusals(row: Row, directory: str) -> list[str]:
+def refusals(etcd: Component, directory: str) -> list[str]:
     """
     Return an error for each source address that the peer certificate drafted in ``directory`` does not cover.
 
     etcd checks a peer's certificate against the address that the connection comes from (``checkCertSAN``). The kernel picks
     that address by route, so on an interface with several it need not be the declared one.
     """
-    flags = disk.staged_flags(row, directory)
-    if "source-address" in row["ignore"] or is_on(flags.get("peer-skip-client-san-verification")):
+    flags = disk.staged_flags(etcd, directory)
+    if "source-address" in etcd["ignore"] or is_on(flags.get("peer-skip-client-san-verification")):
         return []
     certificate = files.text(flags.get("peer-client-cert-file") or flags.get("peer-cert-file", ""))
     sans = pem.valid_for(certificate)
-    neighbours = _by_source(row)
+    neighbours = _by_source(etcd)
     # A machine resolves its own name to all its addresses. Only a member that serves shows that the others do so, too.
-    own_name = f"DNS:{socket.gethostname()}" if neighbours and not endpoint.serves(row) else None
+    own_name = f"DNS:{socket.gethostname()}" if neighbours and not readiness.serves(etcd) else None
     return [
-        f"kubernetes_controller:controllers: this node is declared as {row['address']}, but connects to {', '.join(minions)} "
-        f"from {source}. Its etcd peer certificate does not cover that address, so they would reject it. Make {row['address']} "
-        f"the source address of the route (`ip route get {row['neighbours'][minions[0]]}`), declare {source} instead, or add it "
+        f"kubernetes_controller:controllers: this node is declared as {etcd['address']}, but connects to {', '.join(minions)} "
+        f"from {source}. Its etcd peer certificate does not cover that address, so they would reject it. Make {etcd['address']} "
+        f"the source address of the route (`ip route get {etcd['neighbours'][minions[0]]}`), declare {source} instead, or add it "
         f"to kubernetes_controller:pki:certificates:etcd-peer:sans. {messages.override('source-address')}"
         for source, minions in neighbours.items()
         if sans and not _covers([san for san in sans if san != own_name], source)
     ]
 
 
-def _by_source(row: Row) -> dict[str, list[str]]:
+def _by_source(etcd: Component) -> dict[str, list[str]]:
     """Group the other controllers by the source address of the route to them, where that is not the declared address."""
     neighbours: dict[str, list[str]] = {}
-    for minion, address in row["neighbours"].items():
+    for minion, address in etcd["neighbours"].items():
         with suppress(run.Failed):  # other checks report a missing route or address
-            source = link.route(address).get("prefsrc", row["address"])
-            if source != row["address"] and link.interface_of(row["address"]):
+            source = link.route(address).get("prefsrc", etcd["address"])
+            if source != etcd["address"] and link.interface_of(etcd["address"]):
                 neighbours.setdefault(source, []).append(minion)
     return neighbours
 

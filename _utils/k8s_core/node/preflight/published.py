@@ -11,10 +11,9 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import log_ignored
 from k8s_core.model import messages
-from k8s_core.model.config.rows import Components, Row
-from k8s_core.node.component import endpoint
-from k8s_core.node.component.neighbours import Neighbour
-from k8s_core.node.etcd import etcdctl
+from k8s_core.model.config.types import Component, Components
+from k8s_core.node.clients import etcdctl, readiness
+from k8s_core.node.clients.neighbours import Neighbour
 from k8s_core.node.generation import build, disk
 from k8s_core.node.preflight import trust
 from k8s_core.node.preflight.trust import Thing
@@ -29,20 +28,20 @@ OWN = ("service-account", "client-ca")
 
 def publish(components: Components | None = None) -> bool:
     """Tell the other controllers what the live generations of this node accept; see ``k8s_preflight.publish``."""
-    rows = pillar.valid()["components"] if components is None else components
-    row = rows.get("kube-apiserver")
-    live = {name: disk.links(component["home"])["live"] for name, component in rows.items()}
-    if not row or not live["kube-apiserver"]:
+    selected = pillar.valid()["components"] if components is None else components
+    subject = selected.get("kube-apiserver")
+    live = {name: disk.links(component["home"])["live"] for name, component in selected.items()}
+    if not subject or not live["kube-apiserver"]:
         return False
-    memory = os.path.join(row["home"], PUBLISHED)
+    memory = os.path.join(subject["home"], PUBLISHED)
     known = files.load(memory)
     same = known.get("live") == live and known.get("edition") == EDITION
     if components is not None and same and time.time() - known.get("at", 0) < REPUBLISH_S:
         return True
-    text = json.dumps(trust.accepts(rows), sort_keys=True)
-    key = _record(row, row["minion"])
-    if etcdctl.get(row, key).get(key) != text:
-        etcdctl.put(row, key, text)
+    text = json.dumps(trust.accepts(selected), sort_keys=True)
+    key = _record(subject, subject["minion"])
+    if etcdctl.get(subject, key).get(key) != text:
+        etcdctl.put(subject, key, text)
     files.write(memory, json.dumps({"live": live, "edition": EDITION, "at": time.time()}))
     return True
 
@@ -57,48 +56,52 @@ def not_accepted(components: Components, others: dict[str, Neighbour], drafts: d
     Only what differs from what this node's live generations write is asked. Every declared controller that published what
     it accepts counts, whether it runs or not; one that serves without having published is a refusal, too.
     """
-    row = components.get("kube-apiserver") or next(iter(components.values()), None)
-    if row is None or "overlap" in row["ignore"] or not row["api"]:
+    component = components.get("kube-apiserver") or next(iter(components.values()), None)
+    if component is None or "overlap" in component["ignore"] or not component["api"]:
         return []
-    live = disk.links(row["api"]["home"])["live"]
+    live = disk.links(component["api"]["home"])["live"]
     things = _newly_written(components, drafts, live)
     if not things:
         return []
-    if refused := _not_accepted_here(row, things, drafts):
+    if refused := _not_accepted_here(component, things, drafts):
         return refused
-    if not row["neighbours"]:
+    if not component["neighbours"]:
         return []
     serving = [minion for minion, answer in others.items() if answer.serves]
     if not live and not serving:
         return []  # nothing to protect
-    return _refused(row, things, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else TIMEOUT_S)
+    return _refused(component, things, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else TIMEOUT_S)
 
 
 def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Thing]:
     """Return what the declared generations write or sign; if an API server is live, what differs from the live ones."""
     new: dict[str, Thing] = {}
     old: dict[str, Thing] = {}
-    for name, row in components.items():
-        new |= trust.writes(row, drafts[name])
-        old |= trust.writes(row)
+    for name, component in components.items():
+        new |= trust.writes(component, drafts[name])
+        old |= trust.writes(component)
     return trust.differing(new, old) if live else new
 
 
-def _not_accepted_here(row: Row, things: dict[str, Thing], drafts: dict[str, str]) -> list[str]:
+def _not_accepted_here(component: Component, things: dict[str, Thing], drafts: dict[str, str]) -> list[str]:
     """Return the refusals for ``things`` by this node's own API server: what it does not take, no other does."""
-    if row["name"] != "kube-apiserver":
+    if component["name"] != "kube-apiserver":
         return []
     own = {what: thing for what, thing in things.items() if thing.kind in OWN}
-    return trust.refusals(own, {f"this node ({row['minion']})": trust.accepts({row["name"]: row}, drafts)})
+    return trust.refusals(own, {f"this node ({component['minion']})": trust.accepts({component["name"]: component}, drafts)})
 
 
-def read_records(row: Row, directory: str | None) -> dict[str, dict[str, list[str]]]:
+def read_records(component: Component, directory: str | None) -> dict[str, dict[str, list[str]]]:
     """Return what the other controllers published: {minion: what ``trust.accepts`` returned there}."""
-    values = etcdctl.get(row, _record(row, ""), directory)
-    records = {minion: json.loads(values[_record(row, minion)]) for minion in row["neighbours"] if _record(row, minion) in values}
+    values = etcdctl.get(component, _record(component, ""), directory)
+    records = {
+        minion: json.loads(values[_record(component, minion)])
+        for minion in component["neighbours"]
+        if _record(component, minion) in values
+    }
     for minion, record in records.items():
         if not isinstance(record, dict) or not all(map(_is_list_of_texts, record.values())):
-            raise ValueError(f"{_record(row, minion)} is not a record")
+            raise ValueError(f"{_record(component, minion)} is not a record")
     return records
 
 
@@ -107,35 +110,41 @@ def _is_list_of_texts(value: object) -> bool:
 
 
 @contextlib.contextmanager
-def drafted(rows: Components) -> Iterator[dict[str, str]]:
+def drafted(components: Components) -> Iterator[dict[str, str]]:
     """Hold the declared files of ``rows`` in directories of root's alone; give {component: directory}."""
     directories = {}
     try:
-        for name, row in rows.items():
-            directories[name] = build.draft(row)
+        for name, component in components.items():
+            directories[name] = build.draft(component)
         yield directories
     finally:
         for directory in directories.values():
             shutil.rmtree(directory, ignore_errors=True)
 
 
-def _refused(row: Row, things: dict[str, Thing], serving: list[str], directory: str | None, timeout_s: float) -> list[str]:
+def _refused(
+    component: Component, things: dict[str, Thing], serving: list[str], directory: str | None, timeout_s: float
+) -> list[str]:
     """Return the refusals for ``things`` by what the others published; etcd is asked for it."""
     deadline = time.monotonic() + timeout_s
     kinds = {thing.kind for thing in things.values()}
-    alike = trust.before_adoption(row) if row["name"] == "kube-apiserver" else {}
+    alike = trust.before_adoption(component) if component["name"] == "kube-apiserver" else {}
     while True:
         try:
-            records = read_records(row, directory)
+            records = read_records(component, directory)
         except (CommandExecutionError, ValueError) as exc:
             log_ignored(exc)
-            if row["api"] and not serving and not endpoint.serves({**row, **row["api"], "probe": {"path": "/readyz"}}):
+            if (
+                component["api"]
+                and not serving
+                and not readiness.serves({**component, **component["api"], "probe": {"path": "/readyz"}})
+            ):
                 return []  # a cluster that is down can always be repaired
             again = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."
             way = again if isinstance(exc, ValueError) else etcdctl.must_answer()
             return [f"etcd did not return which new keys or CAs the other controllers accept: {exc}. {way}"]
         unknown = [minion for minion in serving if kinds - set(records.get(minion, {}))]
-        if row["adopt"]:
+        if component["adopt"]:
             records |= {minion: alike for minion in unknown if minion not in records}
             unknown = []
         if not unknown or time.monotonic() > deadline:  # one that was just installed publishes after its gate
@@ -152,5 +161,5 @@ def _refused(row: Row, things: dict[str, Thing], serving: list[str], directory: 
     return refusals
 
 
-def _record(row: Row, minion: str) -> str:
-    return f"{os.path.dirname(row['turn']['key'])}/accepts/{minion}"
+def _record(component: Component, minion: str) -> str:
+    return f"{os.path.dirname(component['turn']['key'])}/accepts/{minion}"

@@ -14,13 +14,12 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Components, Row, Settings
+from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
 from k8s_core.model.status import ROTATED_KINDS, TrustReport, trust_fingerprint
-from k8s_core.node.component import adoption
-from k8s_core.node.encryption import stored
-from k8s_core.node.generation import disk
+from k8s_core.node.cluster import stored
+from k8s_core.node.generation import adoption, disk
 from k8s_core.node.preflight import clients
 from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig
@@ -76,11 +75,16 @@ class Thing(NamedTuple):
 
 def report(components: Components) -> TrustReport:
     accepted = accepts(components)
-    signs = {thing.fingerprint for row in components.values() for thing in writes(row).values() if thing.kind in ROTATED_KINDS}
+    signs = {
+        thing.fingerprint
+        for component in components.values()
+        for thing in writes(component).values()
+        if thing.kind in ROTATED_KINDS
+    }
     return {"accepts": {kind: accepted[kind] for kind in ROTATED_KINDS}, "signs": sorted(signs)}
 
 
-def writes(row: Row, directory: str | None = None) -> dict[str, Thing]:
+def writes(component: Component, directory: str | None = None) -> dict[str, Thing]:
     """
     Return what a generation writes or signs that other controllers have to accept.
 
@@ -90,21 +94,21 @@ def writes(row: Row, directory: str | None = None) -> dict[str, Thing]:
 
     The names say what it is, such as ``encryption secrets``.
     """
-    flags = _flags(row, directory)
+    flags = _flags(component, directory)
     things = {}
-    if row["name"] == "kube-apiserver":
-        for resource, keys in encryption(row, directory).items():
+    if component["name"] == "kube-apiserver":
+        for resource, keys in encryption(component, directory).items():
             message = f"the first key for {resource} ({f'{keys[0].kind} {keys[0].name}'.strip()})"
             things[f"encryption {resource}"] = Thing("encryption", keys[0].fingerprint, message, resource)
-        for issuer in clients.held({row["name"]: flags}).get("issuers", [])[:1]:
+        for issuer in clients.held({component["name"]: flags}).get("issuers", [])[:1]:
             things["issuer"] = Thing("issuers", issuer, f"the issuer of service account tokens ({issuer})")
-    key = files.text(flags.get(SIGNS.get(row["name"], ""), ""))
+    key = files.text(flags.get(SIGNS.get(component["name"], ""), ""))
     for fingerprint in pem.public_keys(key)[:1] if key else []:
-        message = f"the key with which {row['name']} signs service account tokens"
-        things[f"service-account {row['name']}"] = Thing(
+        message = f"the key with which {component['name']} signs service account tokens"
+        things[f"service-account {component['name']}"] = Thing(
             "service-account", trust_fingerprint("service-account", fingerprint), message
         )
-    return things | _presented(row, flags, directory or os.path.join(row["home"], "live"))
+    return things | _presented(component, flags, directory or os.path.join(component["home"], "live"))
 
 
 def accepts(components: Components, drafts: dict[str, str] | None = None) -> dict[str, list[str]]:
@@ -117,7 +121,7 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
         {component: directory} of declared generations that count in the place of the live ones.
     """
     drafts = drafts or {}
-    flags = {name: _flags(row, drafts.get(name)) for name, row in components.items()}
+    flags = {name: _flags(component, drafts.get(name)) for name, component in components.items()}
     api = flags.get("kube-apiserver", {})
     encrypted = encryption(components["kube-apiserver"], drafts.get("kube-apiserver")) if api else {}
     etcd = [
@@ -128,8 +132,8 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
     ]
     # With these a node asks whether its neighbours are ready.
     serving = [
-        set(_authorities("serving-ca", os.path.join(drafts.get(name) or f"{row['home']}/live", "ca.crt")))
-        for name, row in components.items()
+        set(_authorities("serving-ca", os.path.join(drafts.get(name) or f"{component['home']}/live", "ca.crt")))
+        for name, component in components.items()
         if name != "etcd" and flags[name]
     ]
     return {
@@ -147,29 +151,29 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
     }
 
 
-def before_adoption(row: Row) -> dict[str, list[str]]:
+def before_adoption(component: Component) -> dict[str, list[str]]:
     """
     Return of what ``accepts`` returns that which the API server accepts that is to be adopted here. Controllers that were not
     adopted yet are like it. A kind that cannot be told is left out; {} if there is no such process.
     """
-    flags = adoption.adopted(row)
+    flags = adoption.adopted(component)
     if not flags:
         return {}
-    known = accepts({row["name"]: row})
+    known = accepts({component["name"]: component})
     return {kind: known[kind] for kind in SHARED if known[kind] or kind == "encryption" and stored.FLAG not in flags}
 
 
-def encryption(row: Row, directory: str | None = None) -> dict[str, list[Key]]:
+def encryption(component: Component, directory: str | None = None) -> dict[str, list[Key]]:
     """
     Return what a generation of kube-apiserver reads stored objects with: {resource: list of kind, name and fingerprint}.
 
     The first of a resource is what it writes with. Raises FormulaError if the declared file is not an
     EncryptionConfiguration. If the live one is not, the answer is {}.
     """
-    path = _flags(row, directory).get(stored.FLAG, "")
+    path = _flags(component, directory).get(stored.FLAG, "")
     text, name = files.text(path), os.path.basename(path)
     by_resource: dict[str, list[Key]] = {}
-    where = f"kubernetes_controller:{row['key']}:files:{name}" if directory and name in row["files"] else path
+    where = f"kubernetes_controller:{component['key']}:files:{name}" if directory and name in component["files"] else path
     try:
         entries = configuration.parse(text, where) if text else []
     except CommandExecutionError as exc:
@@ -227,10 +231,10 @@ def refusals(things: dict[str, Thing], records: dict[str, dict[str, list[str]]])
     return errors
 
 
-def _flags(row: Row, directory: str | None) -> Settings:
+def _flags(component: Component, directory: str | None) -> Settings:
     if directory:
-        return disk.staged_flags(row, directory)
-    return disk.flags(row["home"]) or adoption.adopted(row)
+        return disk.staged_flags(component, directory)
+    return disk.flags(component["home"]) or adoption.adopted(component)
 
 
 def _authorities(kind: str, path: str) -> list[str]:
@@ -245,23 +249,23 @@ def _keys(kind: str, options: dict[str, Any]) -> list[Key]:
     return [Key(kind, key["name"], trust_fingerprint("encryption", f"{kind}\0{key['name']}\0{key['secret']}")) for key in keys]
 
 
-def _presented(row: Row, flags: Settings, directory: str) -> dict[str, Thing]:
+def _presented(component: Component, flags: Settings, directory: str) -> dict[str, Thing]:
     """Return the CAs that signed the certificates which a generation presents to other controllers."""
     known = {path: files.text(path) for path in sorted(glob.glob(os.path.join(glob.escape(directory), "*")))}
     certificates = {
         (flag, kind): files.text(flags[flag])
-        for flag, kind in PRESENTS.get(row["name"], {}).items()
-        if flags.get(flag) and (row["etcd_managed"] or kind != "etcd-ca")  # an external etcd is asked itself
+        for flag, kind in PRESENTS.get(component["name"], {}).items()
+        if flags.get(flag) and (component["etcd_managed"] or kind != "etcd-ca")  # an external etcd is asked itself
     }
-    for name, file in row["files"].items():
+    for name, file in component["files"].items():
         if "kubeconfig" in file:
             certificates[name, "client-ca"] = kubeconfig.certificate(known.get(os.path.join(directory, name), ""))
     things = {}
     for (name, kind), text in certificates.items():
         signer = pem.signed_by(text, list(known.values())) if text else None
         if signer:
-            message = f"the CA that signed the certificate of {row['name']} ({name})"
-            things[f"{kind} {row['name']} {name}"] = Thing(kind, trust_fingerprint(kind, signer), message)
+            message = f"the CA that signed the certificate of {component['name']} ({name})"
+            things[f"{kind} {component['name']} {name}"] = Thing(kind, trust_fingerprint(kind, signer), message)
     return things
 
 

@@ -6,7 +6,7 @@ import re
 from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config import predictions
-from k8s_core.model.config.rows import Components, Row
+from k8s_core.model.config.types import Component, Components
 from k8s_core.node.generation import script
 from k8s_core.system import processes, run
 
@@ -16,14 +16,14 @@ FOR_ALL = "service.d"  # drop-ins of every service: a rehearsal's has them, too
 def refusals(components: Components) -> list[str]:
     """Return a sentence for each thing that makes the units of components differ from what is declared and rehearsed."""
     errors = masked(components)
-    for row in components.values():
-        shown = processes.systemctl("show", "--property=DropInPaths", f"{row['name']}.service", check=False)
+    for component in components.values():
+        shown = processes.systemctl("show", "--property=DropInPaths", f"{component['name']}.service", check=False)
         facts = dict(line.split("=", 1) for line in shown.splitlines() if "=" in line)
         added = [path for path in facts.get("DropInPaths", "").split() if os.path.basename(os.path.dirname(path)) != FOR_ALL]
-        if added and "drop-ins" not in row["ignore"]:
+        if added and "drop-ins" not in component["ignore"]:
             errors.append(
-                f"{row['name']}: {', '.join(added)} changes its unit, and a rehearsal does not know that. Write it as "
-                f"kubernetes_controller:{row['key']}:unit, remove the file, and run `systemctl daemon-reload`. "
+                f"{component['name']}: {', '.join(added)} changes its unit, and a rehearsal does not know that. Write it as "
+                f"kubernetes_controller:{component['key']}:unit, remove the file, and run `systemctl daemon-reload`. "
                 f"{messages.override('drop-ins')}"
             )
     return errors + (_variables() if "etcd" in components else [])
@@ -32,20 +32,20 @@ def refusals(components: Components) -> list[str]:
 def masked(components: Components) -> list[str]:
     return [
         f"{name}: its unit is masked, so somebody disabled it. Run `systemctl unmask {name}.service`, or, for all controllers, "
-        f"set kubernetes_controller:{row['key']}:{'managed' if name == 'etcd' else 'enabled'}: false."
-        for name, row in components.items()
+        f"set kubernetes_controller:{component['key']}:{'managed' if name == 'etcd' else 'enabled'}: false."
+        for name, component in components.items()
         if "LoadState=masked" in processes.systemctl("show", "--property=LoadState", f"{name}.service", check=False)
     ]
 
 
-def misread(row: Row, directory: str) -> list[str]:
+def misread(component: Component, directory: str) -> list[str]:
     """
     Return a sentence for each option of a component's unit that the operator declares and that systemd would ignore.
 
     directory
         Where its generation is drafted; the unit is written there to ask systemd.
     """
-    path, text = f"{directory}/{row['name']}.service", script.unit_text(row["unit"])
+    path, text = f"{directory}/{component['name']}.service", script.unit_text(component["unit"])
     with open(path, "w", encoding="utf-8") as handle:
         handle.write(text)
     try:
@@ -58,15 +58,17 @@ def misread(row: Row, directory: str) -> list[str]:
     errors, lines = [], text.splitlines()
     for number, reason in re.findall(rf"^{re.escape(path)}:(\d+): (.*ignoring.*)$", output, re.M):
         above = [line for line in lines[: int(number)] if line.startswith("[")]
-        place = row["own_options"].get(f"{above[-1].strip('[]')}:{lines[int(number) - 1].partition('=')[0]}") if above else None
+        place = (
+            component["own_options"].get(f"{above[-1].strip('[]')}:{lines[int(number) - 1].partition('=')[0]}") if above else None
+        )
         if place:
             errors.append(f"{place}: systemd would ignore it ({reason.rstrip('.')}). Correct it, or remove it.")
     return list(dict.fromkeys(errors))
 
 
-def unwritable(row: Row) -> list[str]:
+def unwritable(component: Component) -> list[str]:
     """Return a sentence for each flag by which a component would write to a place that its unit makes read-only."""
-    return [message for path, message in predictions.unwritable(row).items() if not _is_open(path)]
+    return [message for path, message in predictions.unwritable(component).items() if not _is_open(path)]
 
 
 def _is_open(path: str) -> bool:

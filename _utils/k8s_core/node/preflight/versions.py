@@ -5,11 +5,11 @@ from collections.abc import Collection, Mapping
 
 from k8s_core.model import messages
 from k8s_core.model.config.releases import minor
-from k8s_core.model.config.rows import Row
 from k8s_core.model.config.schema import API, API_CLIENTS
-from k8s_core.node.component import neighbours
-from k8s_core.node.component.neighbours import Neighbour
-from k8s_core.node.etcd import etcdctl, survey
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import etcdctl, neighbours
+from k8s_core.node.clients.neighbours import Neighbour
+from k8s_core.node.etcd import survey
 from k8s_core.node.generation import disk
 
 # The oldest release from which etcd's upgrade guides allow a rolling upgrade to a minor release.
@@ -53,14 +53,14 @@ def version_refusals(
     return errors
 
 
-def check_etcd_upgrade(row: Row) -> list[str]:
+def check_etcd_upgrade(component: Component) -> list[str]:
     """Return ``etcd_upgrade_refusals`` for this node's member and the others that answer, if its minor release is to change."""
-    live = disk.release(row["home"])
-    if not live or minor(live) >= minor(row["release"]):
+    live = disk.release(component["home"])
+    if not live or minor(live) >= minor(component["release"]):
         return []
-    urls = [url for url in etcdctl.others(row) if not etcdctl.closed(url)]
-    others = {url: status["version"] for url, status in survey.statuses(row, etcdctl.environment(row), urls).items()}
-    return etcd_upgrade_refusals(row["release"], {row["minion"]: live, **others}, row["ignore"])
+    urls = [url for url in etcdctl.others(component) if not etcdctl.closed(url)]
+    others = {url: status["version"] for url, status in survey.statuses(component, etcdctl.environment(component), urls).items()}
+    return etcd_upgrade_refusals(component["release"], {component["minion"]: live, **others}, component["ignore"])
 
 
 def etcd_upgrade_refusals(release: str, members: Mapping[str, str], ignore: Collection[str] = ()) -> list[str]:
@@ -107,18 +107,18 @@ def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[st
     ]
 
 
-def newer_than_api(row: Row) -> str | None:
+def newer_than_api(component: Component) -> str | None:
     """
     Return why a component must not start yet: it would be newer than its node's API server is (a sentence), or None. Only what is
     live counts, so an API server has to be first.
     """
-    if row["name"] in (API, "etcd") or not row["api"] or "skew" in row["ignore"]:
+    if component["name"] in (API, "etcd") or not component["api"] or "skew" in component["ignore"]:
         return None
-    live = disk.release(row["api"]["home"])
-    if live is None or minor(row["release"]) <= minor(live):
+    live = disk.release(component["api"]["home"])
+    if live is None or minor(component["release"]) <= minor(live):
         return None
     return (
-        f"{row['name']} {row['release']} would be newer than this node's kube-apiserver {live}; apply "
+        f"{component['name']} {component['release']} would be newer than this node's kube-apiserver {live}; apply "
         f"kubernetes_controller.apiserver first. {messages.override('skew')}"
     )
 

@@ -16,10 +16,10 @@ import yaml
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Row, Settings
+from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.paths import holds
-from k8s_core.node.component import endpoint
+from k8s_core.node.clients import readiness
 from k8s_core.node.generation import disk
 from k8s_core.system import files, https
 
@@ -33,7 +33,7 @@ def changed(flags: Settings) -> Settings:
     return {AUDIT: "batch"} if str(flags.get(AUDIT, "")).startswith("blocking") else {}
 
 
-def shut(api: Row) -> Row:
+def shut(api: Component) -> Component:
     """
     Keep an API server in the sandbox from asking anybody outside. Returns the row to start it with.
 
@@ -44,7 +44,7 @@ def shut(api: Row) -> Row:
     sockets by which an egress selector leads to the cluster's network are hidden; it leads directly to the etcd on the sandbox.
     The socket of a KMS plugin stays: without it nobody could read the data.
     """
-    flags = endpoint.live_flags(api)
+    flags = readiness.live_flags(api)
     authorization = _document(flags.get(AUTHORIZATION, ""))
     webhooks = _webhooks(authorization)
     for webhook in webhooks:
@@ -66,7 +66,7 @@ def shut(api: Row) -> Row:
     return {**api, "unit": unit}
 
 
-def unreached(row: Row, directory: str) -> list[str]:
+def unreached(component: Component, directory: str) -> list[str]:
     """
     Return a sentence for each webhook that does not answer, and without which the declared API server would serve nobody.
 
@@ -75,8 +75,12 @@ def unreached(row: Row, directory: str) -> list[str]:
 
     Nothing is known of webhooks that it reaches by a proxy or an egress selector.
     """
-    flags = disk.staged_flags(row, directory)
-    if row["name"] != schema.API or flags.get(EGRESS) or "proxy" in str(row["unit"]["Service"].get("Environment")).lower():
+    flags = disk.staged_flags(component, directory)
+    if (
+        component["name"] != schema.API
+        or flags.get(EGRESS)
+        or "proxy" in str(component["unit"]["Service"].get("Environment")).lower()
+    ):
         return []
     asked = []
     if changed(flags):
@@ -131,7 +135,7 @@ def _entries(document: dict[str, Any], key: str) -> list[dict[str, Any]]:
     return [entry for entry in entries if isinstance(entry, dict)] if isinstance(entries, list) else []
 
 
-def _admit_images(api: Row, path: str) -> None:
+def _admit_images(api: Component, path: str) -> None:
     """Let an ImagePolicyWebhook that does not answer admit each pod, in the admission configuration or the file that it names."""
     admission = _document(path)
     for plugin in _entries(admission, "plugins"):
@@ -146,7 +150,7 @@ def _admit_images(api: Row, path: str) -> None:
             _rewrite(api, *((path, admission) if plugin.get("configuration") else (own, options)))
 
 
-def _rewrite(api: Row, path: str, document: dict[str, Any]) -> None:
+def _rewrite(api: Component, path: str, document: dict[str, Any]) -> None:
     """Replace a file of the copy, and keep its owner and mode; a file outside of the copy stays as it is."""
     if holds(api["home"], path):
         with open(path, "r+", encoding="utf-8") as handle:

@@ -6,13 +6,13 @@ import time
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config.releases import minor
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.resources import Resource
-from k8s_core.node.component import endpoint
+from k8s_core.node.clients import readiness
+from k8s_core.node.cluster.inventory import Refused, Server
 from k8s_core.node.generation import disk
 from k8s_core.node.rehearsal import sandbox
-from k8s_core.node.rehearsal.checks import Failed
-from k8s_core.node.rehearsal.inventory import Refused, Server
+from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import https
 
 PAGE, NAMED = 500, 10
@@ -24,12 +24,12 @@ NO_TIME = "kubernetes_controller:rollout:rehearsal:timeout_s has passed"
 NO_LIVE = "the live API server does not answer"
 
 
-def changes(api: Row, live: Row) -> bool:
+def changes(api: Component, live: Component) -> bool:
     """``api`` is the row of the API server in the sandbox."""
     return disk.release(live["home"]) not in (None, disk.release(api["home"]))
 
 
-def read_all(api: Row, live: Row, revision: int, deadline: float) -> list[str]:
+def read_all(api: Component, live: Component, revision: int, deadline: float) -> list[str]:
     """
     Let the API server in the sandbox read all objects as of ``revision``. Returns warnings on what could not be checked.
 
@@ -37,7 +37,7 @@ def read_all(api: Row, live: Row, revision: int, deadline: float) -> list[str]:
     """
     release, unchecked = disk.release(api["home"]), collections.defaultdict[str, list[str]](list)
     with https.Session() as sandboxed, https.Session() as direct:
-        new, old = Server(api, sandboxed, revision), Server(live, direct) if endpoint.serves(live) else None
+        new, old = Server(api, sandboxed, revision), Server(live, direct) if readiness.serves(live) else None
         try:
             served, unchecked[AGGREGATED] = new.inventory()
         except Refused as exc:
@@ -91,13 +91,13 @@ def _check(resource: Resource, new: Server, old: Server | None, deadline: float)
         return UNREADABLE
     if not present:
         return UNREADABLE
-    message = f"{disk.release(new.row['home'])} cannot read the stored {resource.name}, which the live release can"
-    raise Failed(new.row["name"], f"{message}: {error.status} {error.reason}")
+    message = f"{disk.release(new.component['home'])} cannot read the stored {resource.name}, which the live release can"
+    raise Failed(new.component["name"], f"{message}: {error.status} {error.reason}")
 
 
 def _read(server: Server, resource: Resource, deadline: float) -> bool:
     """Tell whether all objects were read in time. The server decodes each, and sends only its metadata."""
-    objects = server.items(resource.path(resource.versions[0]), accept=endpoint.HEADS, limit=PAGE)
+    objects = server.items(resource.path(resource.versions[0]), accept=readiness.HEADS, limit=PAGE)
     return time.monotonic() < deadline and all(time.monotonic() < deadline for _ in objects)
 
 
@@ -108,5 +108,5 @@ def _dropped(served: list[Resource], old: Server) -> list[str]:
         resource.name
         for resource in old.inventory().resources
         if not resource.custom and resource.name not in names
-        if any(old.items(resource.path(resource.versions[0]), accept=endpoint.HEADS, limit=1))
+        if any(old.items(resource.path(resource.versions[0]), accept=readiness.HEADS, limit=1))
     ]

@@ -21,9 +21,9 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.formats import systemd
-from k8s_core.node.etcd import etcdctl
+from k8s_core.node.clients import etcdctl
 from k8s_core.node.etcd import snapshot as etcd_snapshot
 from k8s_core.node.generation import disk, owners, script
 from k8s_core.node.rehearsal import scratch
@@ -143,20 +143,20 @@ def leave() -> None:
         lock.close()
 
 
-def restore(row: Row, snapshot: str | None, member: str, peer_url: str = PEER_URL) -> str:
+def restore(component: Component, snapshot: str | None, member: str, peer_url: str = PEER_URL) -> str:
     """
     Make the data directory of the rehearsal's etcd from a snapshot (None: an empty one).
 
-    row
+    component
         The row of the component as whose user that etcd will run.
     """
-    account, place = run.Account(*owners.ids(owners.Account(row["user"], row["group"]))), f"{scratch.WHERE}/copy"
+    account, place = run.Account(*owners.ids(owners.Account(component["user"], component["group"]))), f"{scratch.WHERE}/copy"
     os.mkdir(place, mode=0o700)
     os.chown(place, *account)
     if not snapshot:
         return place
     os.chown(snapshot, *account)
-    command = [etcd_snapshot.etcdutl(row), "snapshot", "restore", snapshot]
+    command = [etcd_snapshot.etcdutl(component), "snapshot", "restore", snapshot]
     command += ["--data-dir=data", f"--name={member}", f"--initial-cluster={member}={peer_url}"]
     with scratch.moved(snapshot, f"{place}/data/member/snap/db"):
         _bounded([*command, f"--initial-advertise-peer-urls={peer_url}"], account=account, directory=place)
@@ -186,7 +186,7 @@ def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: li
     return int(done["header"]["revision"]) - deleted
 
 
-def adapt(row: Row, generation: str, changed: dict[str, str | None]) -> Row:
+def adapt(component: Component, generation: str, changed: dict[str, str | None]) -> Component:
     """
     Put a copy of a prepared generation on the sandbox, its flags changed as asked. Returns the row that stands for it.
 
@@ -195,15 +195,15 @@ def adapt(row: Row, generation: str, changed: dict[str, str | None]) -> Row:
 
     The row that is returned can be asked with ``gate.probe`` and started with ``start``.
     """
-    home = f"{PLACE}/{row['name']}"
-    source, target = f"{row['home']}/generations/{generation}", f"{home}/generations/{generation}"
+    home = f"{PLACE}/{component['name']}"
+    source, target = f"{component['home']}/generations/{generation}", f"{home}/generations/{generation}"
     os.makedirs(f"{home}/generations")
     shutil.copytree(source, target)
-    for name, content in row.get("replaced", {}).items():
+    for name, content in component.get("replaced", {}).items():
         files.write(f"{target}/{name}", content, "0640")
     for path in [home, f"{home}/generations", target, *(entry.path for entry in os.scandir(target))]:
         os.chmod(path, 0o750 if os.path.isdir(path) else os.stat(path).st_mode & 0o750)
-        shutil.chown(path, "root", row["group"])
+        shutil.chown(path, "root", component["group"])
     os.symlink(f"generations/{generation}", f"{home}/live")
     start = f"{target}/start"
     with open(start, "r+", encoding="utf-8", newline="") as handle:
@@ -211,10 +211,16 @@ def adapt(row: Row, generation: str, changed: dict[str, str | None]) -> Row:
         handle.seek(0)
         handle.truncate()
         handle.write(text)
-    return {**row, "home": home, "stands_for": row["home"], "unit_name": UNIT.format(row["name"]), "since": time.monotonic() - 1}
+    return {
+        **component,
+        "home": home,
+        "stands_for": component["home"],
+        "unit_name": UNIT.format(component["name"]),
+        "since": time.monotonic() - 1,
+    }
 
 
-def start(row: Row, data: str | None = None, environment: dict[str, str] | None = None) -> str:
+def start(component: Component, data: str | None = None, environment: dict[str, str] | None = None) -> str:
     """
     Start a component on the sandbox, without waiting for it.
 
@@ -225,11 +231,11 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
 
     The unit is the component's own, with the sandbox in the place of its home, its log directories and its network.
     """
-    unit = copy.deepcopy(dict(row["unit"]))
+    unit = copy.deepcopy(dict(component["unit"]))
     service = dict(unit["Service"])
-    binds, replaced = [systemd.bind(row["home"], row["stands_for"])], list(row["directories"])
+    binds, replaced = [systemd.bind(component["home"], component["stands_for"])], list(component["directories"])
     if data:
-        kept = disk.flags(row["home"])["data-dir"]
+        kept = disk.flags(component["home"])["data-dir"]
         service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), systemd.bind(data, kept)]
         replaced = [path for path in replaced if path != kept]
     if environment:
@@ -248,25 +254,25 @@ def start(row: Row, data: str | None = None, environment: dict[str, str] | None 
         ],
         "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",
         "Restart": "no",
-        **_low_priority(row),
+        **_low_priority(component),
     }
     service = {key: value for key, value in service.items() if value != []}
-    unit = {"Unit": {"Description": f"Rehearsal of {row['name']}"}, "Service": service}
-    return _start_unit(row["unit_name"], script.unit_text(unit))
+    unit = {"Unit": {"Description": f"Rehearsal of {component['name']}"}, "Service": service}
+    return _start_unit(component["unit_name"], script.unit_text(unit))
 
 
-def start_plain_etcd(row: Row, data: str) -> str:
+def start_plain_etcd(component: Component, data: str) -> str:
     """
     Start a throw-away etcd without TLS on the sandbox's loopback, for a cluster whose etcd this formula does not manage.
 
-    row
+    component
         The row of kube-apiserver: its user and its sandbox are used.
 
     A snapshot carries etcd's users and whether it authenticates them, and a client without TLS has no user. So authentication is
     disabled in the copy, through a second listener, as the user root, which every etcd with authentication has.
     """
-    etcd = os.path.join(os.path.dirname(row["etcdctl"]), "etcd")
-    certificate, key = _root_credentials(row["group"])
+    etcd = os.path.join(os.path.dirname(component["etcdctl"]), "etcd")
+    certificate, key = _root_credentials(component["group"])
     flags = {
         "data-dir": data,
         "listen-client-urls": f"{ETCD_URL},{ADMIN_URL}",
@@ -283,19 +289,19 @@ def start_plain_etcd(row: Row, data: str) -> str:
     service = {
         "Type": "notify",
         "ExecStart": systemd.command([etcd, *(f"--{flag}={value}" for flag, value in flags.items())]),
-        "User": row["user"],
-        "Group": row["group"],
+        "User": component["user"],
+        "Group": component["group"],
         "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",
         "PrivateTmp": True,
         "ProtectSystem": "full",
         "NoNewPrivileges": True,
-        **_low_priority(row),
+        **_low_priority(component),
     }
     unit = {"Unit": {"Description": "Rehearsal of an etcd"}, "Service": service}
     name = _start_unit(UNIT.format("etcd"), script.unit_text(unit))
     access = etcdctl.access_to(ADMIN_URL, None, certificate, key)
     options = ["--insecure-skip-tls-verify", f"--dial-timeout={START_S}s", f"--command-timeout={START_S}s"]
-    _bounded([*_etcdctl(row["etcdctl"], access), "auth", "disable", *options], access)
+    _bounded([*_etcdctl(component["etcdctl"], access), "auth", "disable", *options], access)
     return name
 
 
@@ -324,9 +330,9 @@ def _allow(settings: dict[str, str]) -> None:
             handle.write(value)
 
 
-def _low_priority(row: Row) -> dict[str, Any]:
+def _low_priority(component: Component) -> dict[str, Any]:
     """Return the settings of a unit that give it less priority than what serves, and a time limit."""
-    lifetime_s = sum(row["rehearsal"][key] for key in ("timeout_s", "window_s")) + SPARE_S
+    lifetime_s = sum(component["rehearsal"][key] for key in ("timeout_s", "window_s")) + SPARE_S
     limits = {"TimeoutStartSec": lifetime_s, "RuntimeMaxSec": lifetime_s}  # a start takes longer there than in earnest
     return {"Slice": SLICE, "OOMScoreAdjust": run.FIRST_TO_GO, **limits}
 

@@ -8,9 +8,9 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model.config.rows import ApiRow, Components, Row
 from k8s_core.model.config.schema import API, API_CLIENTS
-from k8s_core.node.component import endpoint
+from k8s_core.model.config.types import Component, Components, Instance
+from k8s_core.node.clients import readiness
 from k8s_core.node.generation import build, difference, disk, store
 from k8s_core.system import files, pillar
 
@@ -26,12 +26,12 @@ def due(components: Components) -> dict[str, str]:
     One that failed its gate is not tried again, so it takes no part. Nothing is due on a node where nothing of it runs yet,
     nor a controller if there is no API server for it.
     """
-    if not any(disk.links(row["home"])["live"] for row in components.values()):
+    if not any(disk.links(component["home"])["live"] for component in components.values()):
         return {}
     pending = {}
-    for name, row in components.items():
-        changes = difference.differences(row) if row["rehearsal"]["enabled"] else {}
-        if changes and not _failed(row, changes["generation"]["new"]):
+    for name, component in components.items():
+        changes = difference.differences(component) if component["rehearsal"]["enabled"] else {}
+        if changes and not _failed(component, changes["generation"]["new"]):
             pending[name] = changes["generation"]["new"]
     if API not in pending:
         pending = {name: generation for name, generation in pending.items() if not _is_without_api(components[name])}
@@ -40,36 +40,36 @@ def due(components: Components) -> dict[str, str]:
     return {} if together and all(_still_holds(components, stamp) for stamp in stamps) else pending
 
 
-def needed(row: Row, generation: str) -> bool:
+def needed(component: Component, generation: str) -> bool:
     """
     Tell whether a prepared generation must pass a rehearsal before it may be promoted.
 
     It need not if nothing of the component is live that a fault could stop, if it is live itself, if it passed before with the
     others as they are or are declared, on the data that what is live has written, or if it is a controller without an API server.
     """
-    live = disk.links(row["home"])["live"]
-    if not row["rehearsal"]["enabled"] or not live or live == generation:
+    live = disk.links(component["home"])["live"]
+    if not component["rehearsal"]["enabled"] or not live or live == generation:
         return False
-    return not _is_without_api(row) and not _still_holds(with_neighbours(row), _stamp_of(row, generation))
+    return not _is_without_api(component) and not _still_holds(with_neighbours(component), _stamp_of(component, generation))
 
 
-def with_neighbours(row: Row) -> Components:
+def with_neighbours(component: Component) -> Components:
     """Return the configuration's rows of components with this one as it is given."""
-    return {**pillar.components(), row["name"]: row}
+    return {**pillar.components(), component["name"]: component}
 
 
-def sources(components: Components) -> list[Row]:
+def sources(components: Components) -> list[Component]:
     """Return the rows by which the real data can be copied: the API server's, and etcd's if it is managed."""
-    rows = [components[name] for name in (API, "etcd") if name in components]
-    return [row for row in rows if disk.links(row["home"])["live"]]
+    staged = [components[name] for name in (API, "etcd") if name in components]
+    return [component for component in staged if disk.links(component["home"])["live"]]
 
 
 def data_serves(components: Components) -> bool:
-    return any(endpoint.serves(row) for row in sources(components))
+    return any(readiness.serves(component) for component in sources(components))
 
 
-def live_name(row: Row | ApiRow) -> str:
-    return disk.digest_in(disk.links(row["home"])["live"] or "")
+def live_name(component: Component | Instance) -> str:
+    return disk.digest_in(disk.links(component["home"])["live"] or "")
 
 
 def record(components: Components, generations: dict[str, str], names: list[str], data: str | None) -> None:
@@ -91,9 +91,9 @@ def record(components: Components, generations: dict[str, str], names: list[str]
             raise FormulaError(f"{home}/{STAMPS}: {exc.strerror}. Nothing was promoted.") from exc
 
 
-def _is_without_api(row: Row) -> bool:
+def _is_without_api(component: Component) -> bool:
     """Tell whether this is a controller that has no API server beside it to be rehearsed with."""
-    return row["name"] in API_CLIENTS and not (row["api"] and live_name(row["api"]))
+    return component["name"] in API_CLIENTS and not (component["api"] and live_name(component["api"]))
 
 
 def _stamps(home: str) -> dict[str, Stamp]:
@@ -102,12 +102,12 @@ def _stamps(home: str) -> dict[str, Stamp]:
     return {digest: {"generations": stamp.get("cast", {}), **stamp} for digest, stamp in stamps.items()}
 
 
-def _stamp_of(row: Row, generation: str) -> Stamp:
+def _stamp_of(component: Component, generation: str) -> Stamp:
     """
     Return how a generation passed: ``generations``, the digests of all that took part, ``live``, of those that were live, and
     ``data``: snapshot or empty.
     """
-    return _stamps(row["home"]).get(disk.digest_in(generation), {"generations": {}, "live": {}})
+    return _stamps(component["home"]).get(disk.digest_in(generation), {"generations": {}, "live": {}})
 
 
 def _still_holds(components: Components, stamp: Stamp) -> bool:
@@ -128,17 +128,17 @@ def _still_holds(components: Components, stamp: Stamp) -> bool:
         return True
     if API not in components:
         return not data_serves(components)
-    return stamp["generations"].get(API) == live_name(components[API]) or not endpoint.serves(components[API])
+    return stamp["generations"].get(API) == live_name(components[API]) or not readiness.serves(components[API])
 
 
-def _is_as_then(row: Row, generation: str, before: str | None) -> bool:
-    live = live_name(row)
-    if live == generation or live != before or _failed(row, generation):
+def _is_as_then(component: Component, generation: str, before: str | None) -> bool:
+    live = live_name(component)
+    if live == generation or live != before or _failed(component, generation):
         return live == generation
     with suppress(CommandExecutionError):
-        return build.digest(row) == generation
+        return build.digest(component) == generation
     return False
 
 
-def _failed(row: Row, generation: str) -> bool:
-    return generation in store.failures(row["home"])
+def _failed(component: Component, generation: str) -> bool:
+    return generation in store.failures(component["home"])

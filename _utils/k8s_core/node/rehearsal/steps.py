@@ -13,17 +13,17 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config import schema
-from k8s_core.model.config.rows import Components, Row, Settings
 from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
+from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.status import same_data
-from k8s_core.node.component import endpoint, gate, identity, process
-from k8s_core.node.diagnosis import storage
-from k8s_core.node.encryption import stored
-from k8s_core.node.etcd import etcdctl, quota, snapshot
-from k8s_core.node.etcd.etcdctl import Access
-from k8s_core.node.generation import disk, store
-from k8s_core.node.rehearsal import checks, outside, release, sandbox, stamps
-from k8s_core.node.rehearsal.checks import Failed
+from k8s_core.node.clients import etcdctl, readiness
+from k8s_core.node.clients.etcdctl import Access
+from k8s_core.node.cluster import identity, stored
+from k8s_core.node.etcd import quota, snapshot
+from k8s_core.node.generation import disk, service, store
+from k8s_core.node.probe import gate, storage
+from k8s_core.node.rehearsal import exercises, outside, release, sandbox, stamps
+from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import processes
 from k8s_core.system.loader import __salt__
 
@@ -45,15 +45,15 @@ class NoSandbox(FormulaError):
     """The rehearsal could not be held, and nothing was judged."""
 
 
-def alone(row: Row) -> Passed:
+def alone(component: Component) -> Passed:
     """
     Rehearse the declared generation of one component, with the others as they are live.
 
     Returns and raises what ``perform`` does.
     """
-    passed = perform(stamps.with_neighbours(row), [row["name"]])
+    passed = perform(stamps.with_neighbours(component), [component["name"]])
     for warning in passed["warnings"]:  # no state of the rehearsal's own reports them
-        process.tell(row["name"], "rehearsal", warning)
+        service.tell(component["name"], "rehearsal", warning)
     return passed
 
 
@@ -82,7 +82,7 @@ def perform(components: Components, names: list[str]) -> Passed:
 def _fails_as_live(components: Components, name: str) -> str:
     """Return why the component would fail with its live generation, too; "" if it would not, or if that is not known."""
     live = _taking_part(components, [])
-    if name not in live or not endpoint.serves(components[name]):  # then the change may be meant to repair it
+    if name not in live or not readiness.serves(components[name]):  # then the change may be meant to repair it
         return ""
     if name == API and (finding := storage.unreadable_object(components[API])):
         first = min([components[API]["minion"], *components[API]["neighbours"]])  # the same text on all controllers
@@ -116,17 +116,17 @@ def on_snapshot(components: Components, path: str, look: Callable[[Access], None
 @contextlib.contextmanager
 def serving(
     components: Components, path: str, look: Callable[[Access], None], flags: Settings
-) -> Iterator[tuple[Row, Access, int]]:
+) -> Iterator[tuple[Component, Access, int]]:
     """
     Run the live API server on a snapshot with other ``flags``, and check nothing but that it is ready.
 
     Yields its row, the access to its etcd, and the revision at which that has all objects. See ``on_snapshot`` for the rest.
     """
-    generations, rows = _taking_part(components, []), dict[str, Row]()
+    generations, staged = _taking_part(components, []), dict[str, Component]()
     with _sandbox(components, API, lambda place: shutil.copy(path, f"{place}/snapshot.db")) as (data, deadline):
-        access = _start_etcd(components, generations, data, deadline, rows)
+        access = _start_etcd(components, generations, data, deadline, staged)
         look(access)
-        api, revision = _start_apiserver(components[API], generations[API], access, [], deadline, rows, flags)
+        api, revision = _start_apiserver(components[API], generations[API], access, [], deadline, staged, flags)
         yield api, access, revision
 
 
@@ -163,7 +163,7 @@ def _rehearse(
     Hold a rehearsal on the data that ``copy`` puts into the sandbox's directory, and clear up. Returns what ``perform`` does, and
     the path of the data.
     """
-    tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else process.tell
+    tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else service.tell
     started = time.monotonic()
     tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
     try:
@@ -190,11 +190,11 @@ def explain(error: Exception) -> str:
 
 def data_mib(components: Components) -> int:
     """Return the size in MiB of the data that a rehearsal would copy to memory; 0 for none, also if etcd does not say."""
-    for row in stamps.sources(components):
-        if row["rehearsal"]["data"] == "empty" or row["rehearsal"]["directory"]:
+    for component in stamps.sources(components):
+        if component["rehearsal"]["data"] == "empty" or component["rehearsal"]["directory"]:
             return 0
         with suppress(CommandExecutionError):
-            if size := snapshot.size_mib(row):
+            if size := snapshot.size_mib(component):
                 return size
     return 0
 
@@ -213,7 +213,7 @@ def _taking_part(components: Components, names: list[str]) -> dict[str, str]:
 def _addresses(components: Components) -> list[str]:
     """Return the addresses for the sandbox: all of the node, as a component may listen at any of them."""
     own = [*__salt__["network.ip_addrs"](), *__salt__["network.ip_addrs6"]()]
-    addresses = {row["address"] for row in components.values()} | set(own)
+    addresses = {component["address"] for component in components.values()} | set(own)
     return sorted(address for address in addresses if not address.lower().startswith("fe80"))
 
 
@@ -235,10 +235,10 @@ def _data(components: Components, generations: dict[str, str], names: list[str],
     asked, reasons = components[names[0]]["rehearsal"], []
     if asked["data"] == "empty":
         return None
-    for row in stamps.sources(components):  # if the API server's identity has ended, a member's own may serve
-        declared = f"{row['home']}/generations/{generations[API]}" if row["name"] == API and API in names else None
+    for component in stamps.sources(components):  # if the API server's identity has ended, a member's own may serve
+        declared = f"{component['home']}/generations/{generations[API]}" if component["name"] == API and API in names else None
         try:
-            return snapshot.save(row, f"{place}/snapshot.db", asked["max_mib"], directory=declared)
+            return snapshot.save(component, f"{place}/snapshot.db", asked["max_mib"], directory=declared)
         except CommandExecutionError as exc:
             log_ignored(exc)
             reasons.append(exc)
@@ -271,87 +271,87 @@ def _run(
     look: Callable[[Access], None] | None = None,
 ) -> tuple[str, list[str]]:
     """Start the generations in their order and check each. Returns what passed, and warnings. Raises Failed with the reason."""
-    rows: Components = {}
+    staged: Components = {}
     ready, warnings, read_all = {}, list[str](), ""
-    environment = _start_etcd(components, generations, data, deadline, rows)
+    environment = _start_etcd(components, generations, data, deadline, staged)
     ready["etcd"] = time.monotonic()
     if look:
         look(environment)
     if "kube-apiserver" in generations:
         leases = _leases(components, generations)
         live = components["kube-apiserver"]
-        api, revision = _start_apiserver(live, generations["kube-apiserver"], environment, leases, deadline, rows)
+        api, revision = _start_apiserver(live, generations["kube-apiserver"], environment, leases, deadline, staged)
         ready["kube-apiserver"] = time.monotonic()
         for name in [name for name in API_CLIENTS if name in generations]:
-            rows[name] = {**sandbox.adapt(components[name], generations[name], {}), "api": api}
-            sandbox.start(rows[name])
+            staged[name] = {**sandbox.adapt(components[name], generations[name], {}), "api": api}
+            sandbox.start(staged[name])
         if data:
             _serves_the_same(components["kube-apiserver"], api)
         if data and not look:  # in a copy of the present data are the accounts that have tokens now
-            checks.tokens(api, components["kube-apiserver"])
-        checks.apiserver(api, _encrypted(components["kube-apiserver"]), revision)
+            exercises.tokens(api, components["kube-apiserver"])
+        exercises.apiserver(api, _encrypted(components["kube-apiserver"]), revision)
         if look:  # a snapshot has to be readable as a whole
-            checks.wildcards(api, _encrypted(components["kube-apiserver"], wildcards=True), revision)
+            exercises.wildcards(api, _encrypted(components["kube-apiserver"], wildcards=True), revision)
         for name in [name for name in API_CLIENTS if name in generations]:
-            _wait(rows[name], deadline)
+            _wait(staged[name], deadline)
             ready[name] = time.monotonic()
-        checks.controllers(api, rows, deadline - time.monotonic())
+        exercises.controllers(api, staged, deadline - time.monotonic())
         if data and release.changes(api, live):
             warnings = release.read_all(api, live, revision, deadline)
             read_all = "; the new release read the stored objects" + " that could be checked" * bool(warnings)
-    _stay(rows, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
+    _stay(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
     others = [name for name in generations if name not in names]
     beside = f", with {', '.join(others)} as live" if others else ""
     return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{beside}{read_all}", warnings
 
 
 def _start_etcd(
-    components: Components, generations: dict[str, str], data: str | None, deadline: float, rows: Components
+    components: Components, generations: dict[str, str], data: str | None, deadline: float, staged: Components
 ) -> Access:
     """Start the throw-away etcd: from etcd's own generation if it is managed. Return what etcdctl needs to reach it."""
     if "etcd" not in generations:
-        row = components["kube-apiserver"]
-        sandbox.start_plain_etcd(row, sandbox.restore(row, data, "default"))
+        component = components["kube-apiserver"]
+        sandbox.start_plain_etcd(component, sandbox.restore(component, data, "default"))
         return etcdctl.access_to(sandbox.ETCD_URL)
-    row = components["etcd"]
-    flags = disk.flags(row["home"], link=f"generations/{generations['etcd']}")
-    member, peer = flags["name"], row["first_start"].get("initial-advertise-peer-urls") or flags["listen-peer-urls"]
+    component = components["etcd"]
+    flags = disk.flags(component["home"], link=f"generations/{generations['etcd']}")
+    member, peer = flags["name"], component["first_start"].get("initial-advertise-peer-urls") or flags["listen-peer-urls"]
     # A generation of an earlier release of the formula has flags of a first start; those of this one come from the environment.
     alone = {"initial-cluster": f"{member}={peer}", "initial-cluster-state": "new", "initial-advertise-peer-urls": peer}
-    changed = {**{flag: None for flag in (*row["first_start"], *alone) if flag in flags}, **sandbox.THROW_AWAY}
-    rows["etcd"] = staged = quota.with_its_alarms(sandbox.adapt(row, generations["etcd"], changed))
-    sandbox.start(staged, environment=alone, data=sandbox.restore(row, data, member, peer))
-    _wait(staged, deadline)
+    changed = {**{flag: None for flag in (*component["first_start"], *alone) if flag in flags}, **sandbox.THROW_AWAY}
+    staged["etcd"] = copy = quota.with_its_alarms(sandbox.adapt(component, generations["etcd"], changed))
+    sandbox.start(copy, environment=alone, data=sandbox.restore(component, data, member, peer))
+    _wait(copy, deadline)
     files = [
-        flags[name].replace(row["home"], staged["home"], 1) for name in ("trusted-ca-file", "peer-cert-file", "peer-key-file")
+        flags[name].replace(component["home"], copy["home"], 1) for name in ("trusted-ca-file", "peer-cert-file", "peer-key-file")
     ]
     return etcdctl.access_to(flags["advertise-client-urls"], *files)
 
 
 def _start_apiserver(
-    row: Row,
+    component: Component,
     generation: str,
     environment: Access,
     leases: list[str],
     deadline: float,
-    rows: Components,
+    components: Components,
     extra: Settings | None = None,
-) -> tuple[Row, int]:
+) -> tuple[Component, int]:
     """
     Start the API server against the throw-away etcd and wait until it is ready. Return the row to ask it by, and the revision
     at which etcd still has what was left out.
     """
-    declared = disk.flags(row["home"], link=f"generations/{generation}")
+    declared = disk.flags(component["home"], link=f"generations/{generation}")
     changed = {
         "etcd-servers": ",".join(etcdctl.servers(environment)),
         "etcd-servers-overrides": None,
         **outside.changed(declared),
         **(extra or {}),
     }
-    staged = outside.shut(sandbox.adapt(row, generation, changed))
+    staged = outside.shut(sandbox.adapt(component, generation, changed))
     flags = disk.flags(staged["home"])
-    revision = sandbox.leave_out(environment, row["etcdctl"], schema.prefix(flags), leases)
-    rows["kube-apiserver"] = staged
+    revision = sandbox.leave_out(environment, component["etcdctl"], schema.prefix(flags), leases)
+    components["kube-apiserver"] = staged
     sandbox.start(staged)
     while True:
         try:
@@ -362,48 +362,54 @@ def _start_apiserver(
             # One that cannot decrypt what is stored is alive and never ready: its answer to a list says why.
             if not processes.of_unit(staged["unit_name"]).pid:
                 raise
-            checks.kms(staged)
+            exercises.kms(staged)
             if time.monotonic() > deadline:
                 raise
-            if why := checks.unreadable(staged, _encrypted(row), revision):
+            if why := exercises.unreadable(staged, _encrypted(component), revision):
                 raise Failed(staged["name"], why) from None
 
 
 def _leases(components: Components, generations: dict[str, str]) -> list[str]:
     """Return the leases that the copy has of who leads the cluster: the generations would wait until they end."""
-    leases = [endpoint.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations]
+    leases = [
+        readiness.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations
+    ]
     return [lease for lease in leases if lease]
 
 
-def _encrypted(row: Row, wildcards: bool = False) -> list[str]:
+def _encrypted(component: Component, wildcards: bool = False) -> list[str]:
     """Return the resources of the declared and of the live encryption configuration, whose objects must all be readable."""
-    listed = [name for file in row["files"].values() for entry in file.get("encryption") or [] for name in entry["resources"]]
-    listed += stored.resources(row)
+    listed = [
+        name for file in component["files"].values() for entry in file.get("encryption") or [] for name in entry["resources"]
+    ]
+    listed += stored.resources(component)
     return [name for name in dict.fromkeys(["secrets", *listed]) if ("*" in name) == wildcards]
 
 
-def _serves_the_same(row: Row, api: Row) -> None:
+def _serves_the_same(component: Component, api: Component) -> None:
     """Raise Failed if the copy of the data, as the API server on the sandbox reads it, is not that of this cluster."""
-    known = identity.remembered(row)
+    known = identity.remembered(component)
     served = sandbox.inside(identity.served, api)
-    if "identity" not in row["ignore"] and not same_data(known, served):
-        raise Failed(row["name"], f"on a copy of the data it serves other data than this cluster's: {served} instead of {known}")
+    if "identity" not in component["ignore"] and not same_data(known, served):
+        raise Failed(
+            component["name"], f"on a copy of the data it serves other data than this cluster's: {served} instead of {known}"
+        )
 
 
-def _wait(row: Row, deadline: float) -> None:
+def _wait(component: Component, deadline: float) -> None:
     """Wait until a component passes the gate on the sandbox."""
     timeout_s = max(1, deadline - time.monotonic())
-    answer = sandbox.inside(gate.wait, row, since=row["since"], timeout_s=timeout_s, consecutive=1, thorough=True)
+    answer = sandbox.inside(gate.wait, component, since=component["since"], timeout_s=timeout_s, consecutive=1, thorough=True)
     if not answer.ok:
-        raise Failed(row["name"], answer.message)
+        raise Failed(component["name"], answer.message)
 
 
-def _stay(rows: Components, names: list[str], until: float) -> None:
+def _stay(components: Components, names: list[str], until: float) -> None:
     """Watch the rehearsed components for a while: some faults show only after a component was ready."""
     while True:
         for name in names:
-            if not processes.of_unit(rows[name]["unit_name"]).pid:
-                complaint = processes.complaint(rows[name]["unit_name"], since=rows[name]["since"])
+            if not processes.of_unit(components[name]["unit_name"]).pid:
+                complaint = processes.complaint(components[name]["unit_name"], since=components[name]["since"])
                 raise Failed(name, f"was ready and ended again: {complaint or 'its journal does not say why'}")
         if time.monotonic() > until:
             return

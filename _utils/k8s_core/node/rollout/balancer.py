@@ -19,12 +19,13 @@ import salt.utils.templates
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model.config.rows import Row
+from k8s_core.model.config.types import Component
 from k8s_core.model.formats import keepalived
-from k8s_core.node.component import process, restart_lock, shared
-from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.generation import difference, disk, store
+from k8s_core.node.clients.readiness import Answer
+from k8s_core.node.etcd import restart_lock
+from k8s_core.node.generation import difference, disk, service, store
 from k8s_core.node.generation.disk import Files
+from k8s_core.node.probe import vip
 from k8s_core.system import files, pillar, processes, run
 from k8s_core.system.loader import __salt__
 
@@ -38,19 +39,19 @@ FIRST_S, CHANGE_S = 75, 20  # how long the gate waits; shorter if clients may be
 Verb = Literal["start", "restart", "reload", "enable"]  # of systemctl
 
 
-def contents(api: Row, words: dict[str, Any]) -> Files:
+def contents(api: Component, words: dict[str, Any]) -> Files:
     """
     Return the files of the declared generation.
 
     Raises FormulaError if a template is missing or cannot be rendered.
     """
-    saltenv, values = pillar.saltenv(), {**words, "directory": f"{shared.home(api)}/live", "keepalived_word": keepalived.word}
+    saltenv, values = pillar.saltenv(), {**words, "directory": f"{vip.home(api)}/live", "keepalived_word": keepalived.word}
     if match := keepalived.UNREADABLE.search(words["interface"]):
         raise FormulaError(
             f"kubernetes_controller:interface: keepalived cannot read a name with {match[0]!r}. Rename the interface. "
             "Nothing was changed."
         )
-    texts = {shared.FACTS: json.dumps({key: words[key] for key in ("address", "port", "peers")}) + "\n"}
+    texts = {vip.FACTS: json.dumps({key: words[key] for key in ("address", "port", "peers")}) + "\n"}
     for name in [name for program in CHECKS for name in (f"{program}.conf", _unit_file(program))]:
         template = __salt__["cp.get_file_str"](f"{TEMPLATES}/{name}", saltenv=saltenv)
         if not template:
@@ -64,14 +65,14 @@ def contents(api: Row, words: dict[str, Any]) -> Files:
     return {name: disk.File(text, "0600", "root", "root", secret=False) for name, text in texts.items()}
 
 
-def compare(api: Row, wanted: Files) -> dict[str, Any]:
+def compare(api: Component, wanted: Files) -> dict[str, Any]:
     """Return what has to change, fit for a state's ``changes``; {} for nothing."""
-    home = shared.home(api)
+    home = vip.home(api)
     links, live = disk.links(home), disk.read(f"{home}/live")
     changes: dict[str, Any] = {}
     if live != wanted or links["live"] != links["good"]:
         changes["generation"] = {"old": links["good"], "new": disk.digest_of(wanted)}
-    diffs = {name: difference.diff(disk.text_of(live, name), file.text) for name, file in wanted.items() if name != shared.FACTS}
+    diffs = {name: difference.diff(disk.text_of(live, name), file.text) for name, file in wanted.items() if name != vip.FACTS}
     if live and any(diffs.values()):
         changes["files"] = {name: diff for name, diff in diffs.items() if diff}
     if plans := _plans(home, wanted):
@@ -79,13 +80,13 @@ def compare(api: Row, wanted: Files) -> dict[str, Any]:
     return changes
 
 
-def refuse(api: Row, wanted: Files, test: bool) -> None:
+def refuse(api: Component, wanted: Files, test: bool) -> None:
     """
     Raise FormulaError if a generation failed its gate before, or if a program rejects its configuration.
 
     A test run skips a program that is not installed yet.
     """
-    if reason := store.failures(shared.home(api)).get(disk.digest_of(wanted)):
+    if reason := store.failures(vip.home(api)).get(disk.digest_of(wanted)):
         raise FormulaError(
             f"generation {disk.digest_of(wanted)} failed before and is not tried again: {reason}. Change the declaration, or run "
             f"`salt {api['minion']} k8s_component.retry endpoint`. Nothing was changed."
@@ -104,20 +105,20 @@ def refuse(api: Row, wanted: Files, test: bool) -> None:
                 )
 
 
-def change(api: Row, wanted: Files) -> str:
+def change(api: Component, wanted: Files) -> str:
     """
     Let both programs run from a generation, under the restart lock if they serve. Returns what the gate said.
 
     Raises FormulaError if it does not pass its gate, with what runs now, and OSError if it cannot be written.
     """
-    home = shared.home(api)
+    home = vip.home(api)
     os.makedirs(f"{home}/generations", mode=0o700, exist_ok=True)
     name = store.name_for(home, wanted, lambda other: disk.read(f"{home}/generations/{other}"))
     if not os.path.isdir(f"{home}/generations/{name}"):
         store.write(home, name, wanted, "root")
     good = disk.links(home)["good"]
     former = good if good != name else None
-    served = bool(shared.live(api)) and shared.wait(shared.live_address(api), api, MOVE_S).ok
+    served = bool(vip.live(api)) and vip.wait(vip.live_address(api), api, MOVE_S).ok
     with restart_lock.held(api) if served and api["neighbours"] else contextlib.nullcontext():
         answer = _promote_and_gate(api, name, CHANGE_S if former else FIRST_S, served)
         if not answer.ok:
@@ -146,7 +147,7 @@ def _plans(home: str, wanted: Files) -> dict[str, Verb]:
         present, unit = processes.of_unit(f"kubernetes-{program}"), _unit_file(program)
         if not present.pid:
             plans[program] = "start"
-        elif unit in other or files.text(f"{process.UNITS}/{unit}") != disk.text_of(wanted, unit):
+        elif unit in other or files.text(f"{service.UNITS}/{unit}") != disk.text_of(wanted, unit):
             plans[program] = "restart"
         elif f"{program}.conf" in other or program == "haproxy" and not _haproxy_has(wanted):
             plans[program] = "reload"
@@ -155,26 +156,26 @@ def _plans(home: str, wanted: Files) -> dict[str, Verb]:
     return plans
 
 
-def _promote_and_gate(api: Row, name: str, timeout_s: float, served: bool) -> Answer:
+def _promote_and_gate(api: Component, name: str, timeout_s: float, served: bool) -> Answer:
     """Let both programs run from a generation, and return what the gate says; an error on the way is a failed gate, too."""
-    home, since = shared.home(api), time.monotonic()
+    home, since = vip.home(api), time.monotonic()
     wanted = disk.read(f"{home}/generations/{name}")
     plans = _plans(home, wanted)
     try:
         store.promote(home, name)
         for unit in map(_unit_file, CHECKS):
-            files.write(f"{process.UNITS}/{unit}", disk.text_of(wanted, unit), mode="0644")
-        processes.systemctl("enable", "--quiet", *shared.UNITS)  # which reloads systemd, too
+            files.write(f"{service.UNITS}/{unit}", disk.text_of(wanted, unit), mode="0644")
+        processes.systemctl("enable", "--quiet", *vip.UNITS)  # which reloads systemd, too
         for program, how in plans.items():
             processes.systemctl(how, _unit_file(program))
         answer = _gate(api, wanted, time.monotonic() + timeout_s, served)
     except (CommandExecutionError, OSError) as exc:
         answer = Answer(False, " ".join(str(exc).split()).rstrip("."), blameless=isinstance(exc, OSError))
-    complaints = [] if answer.ok else [line for unit in shared.UNITS if (line := processes.complaint(unit, since))]
+    complaints = [] if answer.ok else [line for unit in vip.UNITS if (line := processes.complaint(unit, since))]
     return answer._replace(message=answer.message + "".join(f" (journal: {line})" for line in complaints))
 
 
-def _gate(api: Row, wanted: Files, deadline: float, served: bool) -> Answer:
+def _gate(api: Component, wanted: Files, deadline: float, served: bool) -> Answer:
     """
     Wait until HAProxy has the live configuration and answers, and both programs keep running.
 
@@ -184,8 +185,8 @@ def _gate(api: Row, wanted: Files, deadline: float, served: bool) -> Answer:
         if time.monotonic() > deadline:
             return Answer(False, "HAProxy did not take up its configuration")
         time.sleep(api["gate"]["interval_s"])
-    answer = shared.wait(shared.live_address(api), api, deadline - time.monotonic(), others=served)
-    before = {unit: processes.of_unit(unit).pid for unit in shared.UNITS}
+    answer = vip.wait(vip.live_address(api), api, deadline - time.monotonic(), others=served)
+    before = {unit: processes.of_unit(unit).pid for unit in vip.UNITS}
     time.sleep(api["gate"]["window_s"] if answer.ok else 0)
     ended = [unit for unit, pid in before.items() if not pid or processes.of_unit(unit).pid != pid]
     return Answer(False, f"{' and '.join(ended)} ended again") if answer.ok and ended else answer
@@ -205,11 +206,11 @@ def _haproxy_has(wanted: Files) -> bool:
         return False
 
 
-def _rollback(api: Row, failed: str, good: str, answer: Answer, served: bool) -> str:
+def _rollback(api: Component, failed: str, good: str, answer: Answer, served: bool) -> str:
     """Put the good generation back, and return a sentence on it. Only if it serves was the other one at fault."""
     back = _promote_and_gate(api, good, CHANGE_S, served)
     if not back.ok:
         return f"Generation {good} is back, but does not serve either: {back.message}"
     if not answer.blameless:
-        store.record_failure(shared.home(api), failed, answer.message)
+        store.record_failure(vip.home(api), failed, answer.message)
     return f"Generation {good} is back and serves: {back.message}"

@@ -16,13 +16,14 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
 from k8s_core.model import causes, messages, restore
-from k8s_core.model.config.rows import Row
-from k8s_core.node.backup import data
-from k8s_core.node.component import admission, adoption, endpoint, gate, identity, process, restart_lock
-from k8s_core.node.component.endpoint import Answer
-from k8s_core.node.etcd import etcdctl, members, quota, snapshot
-from k8s_core.node.generation import disk, owners, store
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import etcdctl, readiness
+from k8s_core.node.clients.readiness import Answer
+from k8s_core.node.cluster import admission, identity
+from k8s_core.node.etcd import exchange, members, quota, restart_lock, snapshot
+from k8s_core.node.generation import adoption, disk, owners, service, store
 from k8s_core.node.preflight import published, versions
+from k8s_core.node.probe import gate
 from k8s_core.node.rehearsal import stamps, steps
 from k8s_core.node.rollout import decision
 from k8s_core.node.rollout.decision import Changes, Plan
@@ -67,159 +68,159 @@ class Lock(NamedTuple):
     holder: restart_lock.Holder | None  # None if the operator said to ignore it
 
 
-def run(row: Row, test: bool) -> Outcome:
+def run(component: Component, test: bool) -> Outcome:
     """Bring one component to its declared generation."""
-    if error := restore.refusal(data.last_note({row["name"]: row})) or adoption.foreign(row):
+    if error := restore.refusal(exchange.last_note({component["name"]: component})) or adoption.foreign(component):
         return {"result": False, "comment": error}
-    owned, fault = _fix_owners(row, test)
+    owned, fault = _fix_owners(component, test)
     if fault:
-        return {"result": False, "comment": f"{row['name']}: {fault}"}
-    answer: Outcome = {"result": True, "changes": {}, **_run(row, owned, test)}
+        return {"result": False, "comment": f"{component['name']}: {fault}"}
+    answer: Outcome = {"result": True, "changes": {}, **_run(component, owned, test)}
     if owned and answer["result"] and test:
         answer["result"] = None
     return {**answer, "changes": {**owned, **answer["changes"]}}
 
 
-def restart(row: Row) -> str:
+def restart(component: Component) -> str:
     """Restart the live generation as a rollout would, and return what its gate says. Raises FormulaError if it fails."""
     plan = Plan("restart", "repair")
-    with _lock(row, plan, disk.links(row["home"])["live"] or "") as lock:
-        before, since = _facts(row), time.monotonic()
-        _activate(row, plan, since, lock)
-        answer = _gate(row, plan, since)
+    with _lock(component, plan, disk.links(component["home"])["live"] or "") as lock:
+        before, since = _facts(component), time.monotonic()
+        _activate(component, plan, since, lock)
+        answer = _gate(component, plan, since)
         if not answer.ok:
-            _report(row, plan, answer, before, "not serving", answer.message)
+            _report(component, plan, answer, before, "not serving", answer.message)
             raise FormulaError(answer.message)
-        _settle(row, plan, lock)
-    _report(row, plan, answer, before, "new serving", answer.message)
+        _settle(component, plan, lock)
+    _report(component, plan, answer, before, "new serving", answer.message)
     return answer.message
 
 
-def _fix_owners(row: Row, test: bool) -> tuple[Changes, str]:
+def _fix_owners(component: Component, test: bool) -> tuple[Changes, str]:
     """
     Give the live generation's files the declared owners and modes, whatever else is declared or refused. No restart is needed.
 
     Returns them for ``changes``, and what prevented it. Owners change with a promotion. So a promotion that was cut off, whose
     process may still be the former account's, is completed first.
     """
-    links = disk.links(row["home"])
+    links = disk.links(component["home"])
     if links["live"] != links["good"]:
         return {}, ""
     try:
-        drift = owners.drift_of(row)
+        drift = owners.drift_of(component)
         if drift and not test:
-            owners.fix_ownership(row)
+            owners.fix_ownership(component)
     except (CommandExecutionError, OSError) as exc:
         return {}, str(exc)
     return ({"owners": drift} if drift else {}), ""
 
 
-def _run(row: Row, owned: Changes, test: bool) -> Outcome:
+def _run(component: Component, owned: Changes, test: bool) -> Outcome:
     """Compare, refuse, change; return what is then known of a state's answer."""
-    name = row["name"]
+    name = component["name"]
     try:
-        plan, changes = decision.compare(row)
+        plan, changes = decision.compare(component)
     except (CommandExecutionError, OSError) as exc:
         if test and isinstance(exc, NotYetAvailable):
             return {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
         return {"result": False, "comment": f"{name}: {exc}"}
     if plan is None and not owned:
-        return _still_serves(row, test)
+        return _still_serves(component, test)
     plan = plan or Plan("none", "owners")
     changes = {**changes, "process": str(plan)}
-    before = disk.links(row["home"])["live"]
+    before = disk.links(component["home"])["live"]
     try:
-        _refuse(row, plan, changes, test)
-        if test and decision.needs_manual_promotion(row, plan, changes):
-            return _await_manual_promotion(row, plan, changes, test=True)
+        _refuse(component, plan, changes, test)
+        if test and decision.needs_manual_promotion(component, plan, changes):
+            return _await_manual_promotion(component, plan, changes, test=True)
         if test:
             return {"result": None, "changes": changes, "comment": f"{name} would change: {plan}."}
-        return _change(row, plan, changes)
+        return _change(component, plan, changes)
     except (CommandExecutionError, OSError) as exc:
-        moved = disk.links(row["home"])["live"] != before
+        moved = disk.links(component["home"])["live"] != before
         return {"result": False, "changes": changes if moved else {}, "comment": f"{name}: {exc}"}
 
 
-def _change(row: Row, plan: Plan, changes: Changes) -> Outcome:
+def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
     """Bring the declared generation to the process, under the restart lock; raise if it does not pass its gate."""
-    before = _facts(row)
-    generation = _prepare(row, plan)
-    _rehearse(row, generation)
-    if decision.needs_manual_promotion(row, plan, changes):
-        return _await_manual_promotion(row, plan, changes, test=False)
-    _snapshot(row, changes)
-    with _lock(row, plan, generation) as lock, _join(row, generation):
-        answer = _promote_and_gate(row, plan, generation, lock)
+    before = _facts(component)
+    generation = _prepare(component, plan)
+    _rehearse(component, generation)
+    if decision.needs_manual_promotion(component, plan, changes):
+        return _await_manual_promotion(component, plan, changes, test=False)
+    _snapshot(component, changes)
+    with _lock(component, plan, generation) as lock, _join(component, generation):
+        answer = _promote_and_gate(component, plan, generation, lock)
         if not answer.ok:
-            raise FormulaError(_rollback(row, generation, plan, answer, before, lock))
-        _mark_good(row, generation)
-        _settle(row, plan, lock)
-    _report(row, plan, answer, before, "new serving", answer.message)
-    return {"changes": changes, "comment": f"{row['name']} serves after {answer.seconds} s: {answer.message}"}
+            raise FormulaError(_rollback(component, generation, plan, answer, before, lock))
+        _mark_good(component, generation)
+        _settle(component, plan, lock)
+    _report(component, plan, answer, before, "new serving", answer.message)
+    return {"changes": changes, "comment": f"{component['name']} serves after {answer.seconds} s: {answer.message}"}
 
 
-def _promote_and_gate(row: Row, plan: Plan, generation: str, lock: Lock | None) -> Answer:
+def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: Lock | None) -> Answer:
     """Let the process run from the generation, and return what the gate says; an error on the way is a failed gate, too."""
     try:
-        since = _promote(row, generation)
-        _activate(row, plan, since, lock)
-        answer = _gate(row, plan, since)
-        if answer.ok and row["name"] == "etcd":
-            members.complete(row, functools.partial(_begin, row, Step.JOIN))
+        since = _promote(component, generation)
+        _activate(component, plan, since, lock)
+        answer = _gate(component, plan, since)
+        if answer.ok and component["name"] == "etcd":
+            members.complete(component, functools.partial(_begin, component, Step.JOIN))
         return answer
     except restart_lock.LockLost:
         raise  # a rollback would restart it, too; the next run completes the promotion
     except Exception as exc:  # noqa: BLE001 (whatever it is, what did not pass its gate must not stay)
-        if disk.links(row["home"])["live"] != generation:
+        if disk.links(component["home"])["live"] != generation:
             raise  # nothing was promoted, and the former process runs
         return Answer(False, str(exc), blameless=True)
 
 
-def _refuse(row: Row, plan: Plan, changes: Changes, test: bool) -> None:
+def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> None:
     """Refuse a generation that failed its gate before by its own fault, and a component that is newer than its API server."""
     # In test mode the API server, which comes first in a whole run, is still the old one. So it is if both wait for the operator.
-    waits = test or decision.needs_manual_promotion(row, plan, changes)
-    newer = "release" in changes and not waits and versions.newer_than_api(row)
+    waits = test or decision.needs_manual_promotion(component, plan, changes)
+    newer = "release" in changes and not waits and versions.newer_than_api(component)
     if newer:
         raise FormulaError(newer)
     wanted = changes.get("generation", {}).get("new") or ""
-    reason = store.failures(row["home"]).get(disk.digest_in(wanted))
+    reason = store.failures(component["home"]).get(disk.digest_in(wanted))
     if reason:
-        revived = None if test else _revive(row)
+        revived = None if test else _revive(component)
         raise FormulaError(
             f"generation {wanted} failed before and is not tried again: {reason}. Change the declaration, or run "
-            f"`salt {row['minion']} k8s_component.retry {row['name']}`. "
+            f"`salt {component['minion']} k8s_component.retry {component['name']}`. "
             f"{revived.message if revived else 'The good generation keeps running.'}"
         )
 
 
-def _revive(row: Row) -> Answer | None:
+def _revive(component: Component) -> Answer | None:
     """Start the good generation if nothing runs, whatever is declared; return what its gate says, or None if it runs."""
-    present, links = processes.of_unit(row["name"]), disk.links(row["home"])
+    present, links = processes.of_unit(component["name"]), disk.links(component["home"])
     good = links["good"] or links["live"]
     if present.pid or present.state == "activating" or not good:
         return None
     plan = Plan("start", f"unit was {present.state}")
-    since = _promote(row, good)
-    _activate(row, plan, since)
-    answer = _gate(row, plan, since)
+    since = _promote(component, good)
+    _activate(component, plan, since)
+    answer = _gate(component, plan, since)
     serves = "serves" if answer.ok else "does not serve"
     return answer._replace(message=f"The component was down: generation {good} was started and {serves}: {answer.message}")
 
 
-def _still_serves(row: Row, test: bool) -> Outcome:
+def _still_serves(component: Component, test: bool) -> Outcome:
     """Answer for a component that is as declared: it must also pass a short gate. A test run only waits out a stall."""
     timeout_s = SILENCE_S if test else CATCH_UP_S
-    answer = gate.wait(row, timeout_s=timeout_s, consecutive=1)
+    answer = gate.wait(component, timeout_s=timeout_s, consecutive=1)
     if answer.ok:
         if not test:
-            identity.learn(row)
-            if row["name"] == "kube-apiserver":
+            identity.learn(component)
+            if component["name"] == "kube-apiserver":
                 _publish()
-        return {"comment": f"{row['name']} runs as declared: {answer.message}"}
+        return {"comment": f"{component['name']} runs as declared: {answer.message}"}
     reason = answer.message if answer.finding else f"{answer.message}. Next: `salt-run k8s_rollout.status`"
-    message = f"{row['name']} is as declared but does not serve: {reason}"
-    if test and not (answer.finding and causes.TABLE[answer.finding.cause].final) and _dependency_is_down(row):
+    message = f"{component['name']} is as declared but does not serve: {reason}"
+    if test and not (answer.finding and causes.TABLE[answer.finding.cause].final) and _dependency_is_down(component):
         return {
             "result": None,
             "comment": f"{message}. Nor does a component that it needs; a real run would start that one first.",
@@ -227,96 +228,100 @@ def _still_serves(row: Row, test: bool) -> Outcome:
     return {"result": False, "comment": message}
 
 
-def _dependency_is_down(row: Row) -> bool:
+def _dependency_is_down(component: Component) -> bool:
     """Tell whether a component does not serve because something is missing that a real run would have repaired before."""
     try:
-        if row["name"] == "etcd":
-            return any(map(etcdctl.closed, etcdctl.neighbours(row)))
-        if row["name"] == "kube-apiserver":
-            return row["etcd_managed"] and any(error is not None for error in etcdctl.complaints(row).values())
-        return row["api"] is not None and endpoint.api(row["api"], "/readyz", probe=True)["status"] != 200
+        if component["name"] == "etcd":
+            return any(map(etcdctl.closed, etcdctl.neighbours(component)))
+        if component["name"] == "kube-apiserver":
+            return component["etcd_managed"] and any(error is not None for error in etcdctl.complaints(component).values())
+        return component["api"] is not None and readiness.api(component["api"], "/readyz", probe=True)["status"] != 200
     except Exception as exc:  # noqa: BLE001 (whatever it is, what it needs does not answer)
         log_ignored(exc)
         return True
 
 
-def _begin(row: Row, step: Step, message: str = "") -> None:
+def _begin(component: Component, step: Step, message: str = "") -> None:
     """Tell the master at once that a step begins; the return of a run comes only at its end."""
-    process.tell(row["name"], step.value, message)
+    service.tell(component["name"], step.value, message)
 
 
-def _facts(row: Row) -> dict[str, str | None]:
-    return {"generation": disk.links(row["home"])["live"], "release": disk.release(row["home"])}
+def _facts(component: Component) -> dict[str, str | None]:
+    return {"generation": disk.links(component["home"])["live"], "release": disk.release(component["home"])}
 
 
-def _report(row: Row, plan: Plan, answer: Answer, before: dict[str, str | None], result: Result, message: str) -> None:
+def _report(
+    component: Component, plan: Plan, answer: Answer, before: dict[str, str | None], result: Result, message: str
+) -> None:
     """Tell the master how it ended: what from, what to, how long, and how long without serving."""
-    facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(row)}
+    facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(component)}
     facts |= {"seconds": answer.seconds, "away_s": answer.downtime_s}
-    process.tell(row["name"], "done" if result == "new serving" else "failed", message, **facts)
+    service.tell(component["name"], "done" if result == "new serving" else "failed", message, **facts)
 
 
-def _prepare(row: Row, plan: Plan) -> str:
+def _prepare(component: Component, plan: Plan) -> str:
     """Write the declared generation beside the others; nothing that runs reads it yet."""
-    _begin(row, Step.PREPARE, str(plan))
-    return store.prepare(row)
+    _begin(component, Step.PREPARE, str(plan))
+    return store.prepare(component)
 
 
-def _rehearse(row: Row, generation: str) -> None:
+def _rehearse(component: Component, generation: str) -> None:
     """Rehearse a generation that has not passed yet, with the other components as they are live; raise if it fails."""
-    if not stamps.needed(row, generation):
+    if not stamps.needed(component, generation):
         return
-    _begin(row, Step.REHEARSE, generation)
+    _begin(component, Step.REHEARSE, generation)
     try:
-        steps.alone(row)
+        steps.alone(component)
     except CommandExecutionError as exc:
         raise FormulaError(f"the rehearsal failed: {steps.explain(exc)}") from exc
 
 
-def _await_manual_promotion(row: Row, plan: Plan, changes: Changes, test: bool) -> Outcome:
+def _await_manual_promotion(component: Component, plan: Plan, changes: Changes, test: bool) -> Outcome:
     """Answer for a generation that is ready, if only the operator promotes."""
     generation, verb = changes.get("generation", {}).get("new", "as live"), "would be" if test else "is"
     message = (
-        f"{row['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is manual "
-        f"({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this node alone with "
+        f"{component['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is "
+        f"manual ({plan}). Promote it with `salt-run k8s_rollout.deploy`, or on this node alone with "
         f"{messages.once({'mode': 'automatic'})}."
     )
-    revived = None if test else _revive(row)
+    revived = None if test else _revive(component)
     if revived:
         message = f"{message} {revived.message}"
         return {"comment": message, "warnings": [message], "changes": {"process": "start"}, "result": revived.ok}
     return {"comment": message, "warnings": [message]}
 
 
-def _snapshot(row: Row, changes: Changes) -> None:
+def _snapshot(component: Component, changes: Changes) -> None:
     """Keep a verified copy of etcd's data from before another release writes to it."""
-    if "release" in changes and changes["release"]["old"] and row["name"] in ("etcd", "kube-apiserver"):
-        _begin(row, Step.SNAPSHOT, f"of etcd, before {row['name']} {row['release']}")
-        snapshot.keep(row, f"{row['name']}-{row['release']}")
+    if "release" in changes and changes["release"]["old"] and component["name"] in ("etcd", "kube-apiserver"):
+        _begin(component, Step.SNAPSHOT, f"of etcd, before {component['name']} {component['release']}")
+        snapshot.keep(component, f"{component['name']}-{component['release']}")
 
 
 @contextlib.contextmanager
-def _join(row: Row, generation: str) -> Iterator[None]:
+def _join(component: Component, generation: str) -> Iterator[None]:
     """
     Let a member of etcd without data join the cluster, as a learner, or found it with all others; raise if it must not start.
 
     The permission lasts as long as this change, however it ends.
     """
-    if row["name"] != "etcd":
+    if component["name"] != "etcd":
         yield
         return
     try:
-        tell = functools.partial(_begin, row, Step.JOIN)
-        how = members.allow_first_start(row, f"{row['home']}/generations/{generation}", tell)
+        tell = functools.partial(_begin, component, Step.JOIN)
+        how = members.allow_first_start(component, f"{component['home']}/generations/{generation}", tell)
         if how != "data":
-            _begin(row, Step.JOIN, {"join": "joining the existing members", "found": "all controllers create the cluster"}[how])
+            _begin(
+                component, Step.JOIN, {"join": "joining the existing members", "found": "all controllers create the cluster"}[how]
+            )
         yield
     finally:
         members.forbid_first_start()
 
 
 @contextlib.contextmanager
-def _lock(row: Row, plan: Plan, generation: str) -> Iterator[Lock | None]:
+def _lock(component: Component, plan: Plan, generation: str) -> Iterator[Lock | None]:
     """
     Hold the restart lock while something that serves is interrupted, and only while all neighbours are ready.
 
@@ -324,91 +329,93 @@ def _lock(row: Row, plan: Plan, generation: str) -> Iterator[Lock | None]:
     and its neighbours are asked with the identity of the generation that will replace it. A member that joins holds the restart
     lock until it has its vote; it interrupts nobody, and whether the others are well is asked before each change of membership.
     """
-    directory = f"{row['home']}/generations/{generation}"
-    change = members.pending_change(row, directory)
+    directory = f"{component['home']}/generations/{generation}"
+    change = members.pending_change(component, directory)
     staged = directory if plan.adopted or change else None
-    alone = not row["neighbours"] and row["name"] != "etcd"  # etcd may have members that the pillar does not name
-    if not change and (plan.how == "none" or alone or not _serves(row, staged)):
+    alone = not component["neighbours"] and component["name"] != "etcd"  # etcd may have members that the pillar does not name
+    if not change and (plan.how == "none" or alone or not _serves(component, staged)):
         yield None
         return
-    if not change and not row["neighbours"]:
-        restart_lock.neighbours_ready(row, staged)
+    if not change and not component["neighbours"]:
+        restart_lock.neighbours_ready(component, staged)
         yield None
         return
-    _begin(row, Step.LOCK)
-    with restart_lock.held(row, staged) as holder:
+    _begin(component, Step.LOCK)
+    with restart_lock.held(component, staged) as holder:
         if change in (None, "move"):
-            restart_lock.neighbours_ready(row, staged)
+            restart_lock.neighbours_ready(component, staged)
         if holder:
             holder.confirm()
         yield Lock(holder)
 
 
-def _serves(row: Row, staged: str | None) -> bool:
+def _serves(component: Component, staged: str | None) -> bool:
     """Tell whether there is something to protect: a component that runs and is silent for a moment is asked again."""
     if staged:
-        return endpoint.foreign_serves(row, staged)
-    return endpoint.serves(row, timeout_s=SILENCE_S)
+        return readiness.foreign_serves(component, staged)
+    return readiness.serves(component, timeout_s=SILENCE_S)
 
 
-def _promote(row: Row, generation: str) -> float:
+def _promote(component: Component, generation: str) -> float:
     """
     Let ``live`` lead to the generation, and give its account what it writes to. Returns the time (of ``time.monotonic``) that the
     new process must have started after.
     """
-    _begin(row, Step.PROMOTE, generation)
-    home = row["home"]
+    _begin(component, Step.PROMOTE, generation)
+    home = component["home"]
     since = disk.promoted_at(home)
     if disk.links(home)["live"] != generation or since is None:
         since = time.monotonic()
         store.promote(home, generation)
-    if process.unit_differs(row):  # whatever runs was started by another unit
+    if service.unit_differs(component):  # whatever runs was started by another unit
         since = time.monotonic()
-    process.install_unit(row)
-    owners.fix_ownership(row)
+    service.install_unit(component)
+    owners.fix_ownership(component)
     return since
 
 
-def _activate(row: Row, plan: Plan, since: float, lock: Lock | None = None) -> None:
+def _activate(component: Component, plan: Plan, since: float, lock: Lock | None = None) -> None:
     """Make the process use the live generation: touch the files that it watches, or restart it."""
-    _begin(row, Step.ACTIVATE, str(plan))
+    _begin(component, Step.ACTIVATE, str(plan))
     if plan.how == "reload":
-        store.touch(row["home"])
+        store.touch(component["home"])
     elif plan.starts:
-        present = processes.of_unit(row["name"])
+        present = processes.of_unit(component["name"])
         if plan == Plan("restart", cut_off=True) and (present.started or 0) > since:
             return
-        if plan.how == "restart" and row["name"] == "etcd":
-            etcdctl.hand_over(row)
+        if plan.how == "restart" and component["name"] == "etcd":
+            etcdctl.hand_over(component)
         if plan.how == "restart" and lock and lock.holder:
             lock.holder.confirm()
-        processes.restart(row["name"])
+        processes.restart(component["name"])
 
 
-def _gate(row: Row, plan: Plan, since: float) -> Answer:
+def _gate(component: Component, plan: Plan, since: float) -> Answer:
     """Wait until the component serves as declared; after a start or restart, by a process that started after ``since``."""
-    _begin(row, Step.GATE)
+    _begin(component, Step.GATE)
     # A first start has nothing to protect: it need not prove that it is steady.
     consecutive = 1 if plan == Plan("start") else None
-    tell = functools.partial(_begin, row, Step.GATE)
+    tell = functools.partial(_begin, component, Step.GATE)
     wait = functools.partial(gate.wait, since=since if plan.starts else None, tell=tell)
     # Without a quorum of complete controllers, a restore leaves the first start on its data to the rollout.
-    if restored := row["name"] == "etcd" and data.may_have_alarms(row):
-        if not (answer := wait(quota.with_its_alarms(row), consecutive=1)).ok:
+    if restored := component["name"] == "etcd" and exchange.may_have_alarms(component):
+        if not (answer := wait(quota.with_its_alarms(component), consecutive=1)).ok:
             return answer
         with suppress(CommandExecutionError):  # the gate reports an alarm that is left
-            data.disarm(row)
-    answer = wait(row, consecutive=consecutive)
+            exchange.disarm(component)
+    answer = wait(component, consecutive=consecutive)
     if restored and answer.ok:
-        data.note_served(row)
-    other = identity.differs(row) if answer.ok and plan.starts else None
+        exchange.note_served(component)
+    other = identity.differs(component) if answer.ok and plan.starts else None
     return answer._replace(ok=False, message=other) if other else answer
 
 
-def _rollback(row: Row, generation: str, plan: Plan, answer: Answer, before: dict[str, str | None], lock: Lock | None) -> str:
+def _rollback(
+    component: Component, generation: str, plan: Plan, answer: Answer, before: dict[str, str | None], lock: Lock | None
+) -> str:
     """Put the good generation back and prove that it serves. Returns what was tried, why it failed, and what runs now."""
-    home = row["home"]
-    _begin(row, Step.ROLLBACK, answer.message)
+    home = component["home"]
+    _begin(component, Step.ROLLBACK, answer.message)
     good = disk.links(home)["good"]
     tried = f"generation {generation} ({plan}) did not pass its gate in {answer.seconds} s: {answer.message}"
     if good in (None, generation):
@@ -416,18 +423,18 @@ def _rollback(row: Row, generation: str, plan: Plan, answer: Answer, before: dic
         return f"{tried}. There is no other generation to go back to."
     since = None if plan.how == "reload" else time.monotonic()
     try:
-        _restore_good(row, good, since)
+        _restore_good(component, good, since)
     except (CommandExecutionError, OSError) as exc:
         message = f"{tried}. Generation {good} could not be put back: {exc}. Repair that and run this again, which puts it back"
-        _report(row, plan, answer, before, "not serving", message)
+        _report(component, plan, answer, before, "not serving", message)
         return message
-    back = gate.wait(row, since=since)
+    back = gate.wait(component, since=since)
     both = back._replace(
         seconds=round(answer.seconds + back.seconds, 1), downtime_s=round(answer.downtime_s + back.downtime_s, 1)
     )
     if not back.ok:
         message = f"{tried}. Generation {good} is back, but does not serve either: {back.message}"
-        _report(row, plan, both, before, "not serving", message)
+        _report(component, plan, both, before, "not serving", message)
         return message
     message = f"{tried}. Generation {good} is back and serves: {back.message}"
     if answer.blameless:
@@ -441,32 +448,32 @@ def _rollback(row: Row, generation: str, plan: Plan, answer: Answer, before: dic
             store.record_failure(home, generation, answer.message)
         except OSError as exc:
             message += f". The next run tries the failed one again, as its failure could not be recorded: {exc}"
-    _settle(row, plan, lock)
-    _report(row, plan, both, before, "old serving", message)
+    _settle(component, plan, lock)
+    _report(component, plan, both, before, "old serving", message)
     return message
 
 
-def _restore_good(row: Row, good: str, since: float | None) -> None:
+def _restore_good(component: Component, good: str, since: float | None) -> None:
     """Let the process run from the good generation; without ``since`` it only has to read its files again."""
-    store.promote(row["home"], good)
-    process.install_unit(row)
+    store.promote(component["home"], good)
+    service.install_unit(component)
     try:
-        owners.fix_ownership(row)
+        owners.fix_ownership(component)
     finally:  # it may serve even if something could not be given back
         if since is None:
-            store.touch(row["home"])
+            store.touch(component["home"])
         else:
-            if row["name"] == "etcd":
-                etcdctl.hand_over(row)
-            processes.restart(row["name"])
+            if component["name"] == "etcd":
+                etcdctl.hand_over(component)
+            processes.restart(component["name"])
 
 
-def _mark_good(row: Row, generation: str) -> None:
+def _mark_good(component: Component, generation: str) -> None:
     """Let ``good`` lead to what passed its gate. Nothing else moves it."""
-    _begin(row, Step.MARK_GOOD)
-    store.promote(row["home"], generation, link="good")
-    store.prune(row["home"], row["keep_generations"])
-    identity.remember(row)
+    _begin(component, Step.MARK_GOOD)
+    store.promote(component["home"], generation, link="good")
+    store.prune(component["home"], component["keep_generations"])
+    identity.remember(component)
     _publish()
 
 
@@ -476,9 +483,9 @@ def _publish() -> None:
         published.publish(pillar.components())
 
 
-def _settle(row: Row, plan: Plan, lock: Lock | None) -> None:
+def _settle(component: Component, plan: Plan, lock: Lock | None) -> None:
     """Keep the restart lock until load balancers, which poll, use a restarted API server, and it admits all."""
-    restarted = lock and row["name"] == "kube-apiserver" and plan.starts
-    if restarted and (settle_s := max(row["turn"]["settle_s"], admission.delay_s(row))):
-        _begin(row, Step.SETTLE, f"{settle_s} s")
+    restarted = lock and component["name"] == "kube-apiserver" and plan.starts
+    if restarted and (settle_s := max(component["turn"]["settle_s"], admission.delay_s(component))):
+        _begin(component, Step.SETTLE, f"{settle_s} s")
         time.sleep(settle_s)

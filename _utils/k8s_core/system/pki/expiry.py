@@ -6,7 +6,7 @@ import os
 from typing import Any, TypedDict
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model.config.rows import Components
+from k8s_core.model.config.types import Components
 from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig
@@ -25,7 +25,9 @@ class End(TypedDict):
 
 def expiry(components: Components, within_days: float | None = None, short_lived: bool = False) -> dict[str, dict[str, End]]:
     """Return when the certificates end that this node's components run with: {component: what ``ends`` returns}."""
-    by_component = {name: ends(os.path.join(row["home"], "live"), within_days, short_lived) for name, row in components.items()}
+    by_component = {
+        name: ends(os.path.join(component["home"], "live"), within_days, short_lived) for name, component in components.items()
+    }
     return {name: ending for name, ending in by_component.items() if ending}
 
 

@@ -12,7 +12,7 @@ import os
 from collections.abc import Iterator, Mapping
 
 from k8s_core.model import encoding
-from k8s_core.model.config.rows import Pki
+from k8s_core.model.config.types import Pki
 from k8s_core.model.pki import contents, pairs, pem
 from k8s_core.model.pki.pairs import InUse
 from k8s_core.system import files

@@ -13,8 +13,8 @@ from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import encoding
-from k8s_core.model.config.rows import Certificate, Pki
 from k8s_core.model.config.sections import KeyType, Usage
+from k8s_core.model.config.types import Certificate, Pki
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
 

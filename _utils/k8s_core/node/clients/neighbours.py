@@ -1,0 +1,99 @@
+"""Ask the other API servers for their release and time, or for an object."""
+
+import concurrent.futures
+import email.utils
+import json
+import os
+import time
+from typing import NamedTuple
+
+from k8s_core.errors import suppress
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import readiness
+from k8s_core.node.generation import disk
+from k8s_core.system import https
+
+
+class Neighbour(NamedTuple):
+    """What the API server of another controller says."""
+
+    release: str | None = None  # None if it is not known
+    clock: float | None = None  # its ``Date``, in seconds since the epoch
+    here: float = 0  # this node's clock then
+    serves: bool = False  # anything answered
+    message: str = ""  # why not
+
+    @property
+    def behind_s(self) -> float:
+        """By how many seconds its clock is behind this node's; 0 if it is not known."""
+        return 0 if self.clock is None else self.here - self.clock - 0.5  # a ``Date`` is known to the second only
+
+
+def neighbours(component: Component, directory: str | None = None) -> dict[str, Neighbour]:
+    """
+    Return what the API servers of the other controllers say: {minion: answer}. All are asked at once, with this node's front
+    proxy identity.
+
+    directory
+        Where the API server's declared generation is staged; for a node on which none is live yet.
+    """
+    access = _access(component, directory)
+    if access is None:
+        return {}
+    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
+        answers = pool.map(lambda address: _ask(address, *access), component["neighbours"].values())
+        return dict(zip(component["neighbours"], answers, strict=True))
+
+
+def read(component: Component, path: str) -> dict[str, https.Answer | None]:
+    """Return each other API server's answer for the metadata of one object, by minion; None if it gives none."""
+    access, headers = _access(component, None), {**readiness.FORMULA_USER, "Accept": readiness.HEAD}
+
+    def get(address: str) -> https.Answer | None:
+        with suppress(OSError):
+            return access and https.request(address, access[0], path, access[1], access[2], headers=headers)
+        return None
+
+    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
+        return dict(zip(component["neighbours"], pool.map(get, component["neighbours"].values()), strict=True))
+
+
+def clock_faults(answers: dict[str, Neighbour], limit_s: float, here: str) -> dict[str, str]:
+    """Return {minion: sentence} of the neighbours whose clock differs from this node's by more than ``limit_s`` seconds."""
+    return {
+        minion: f"the clock of {here} is {abs(answer.behind_s):.0f} s {'ahead of' if answer.behind_s > 0 else 'behind'} that of "
+        f"{minion} (at most {limit_s} s, kubernetes_controller:rollout:preflight:max_clock_skew_s): certificates, tokens and "
+        "leases would be judged differently. Correct the wrong clock, and let both run NTP."
+        for minion, answer in answers.items()
+        if abs(answer.behind_s) > limit_s + 0.5
+    }
+
+
+def _access(component: Component, directory: str | None) -> tuple[int, str, tuple[str, str]] | None:
+    """Return port, CA file and client pair for the neighbours' API servers: the live ones, or those that are staged."""
+    if not component["api"]:
+        return None
+    flags, home = disk.flags(component["api"]["home"]), os.path.join(component["api"]["home"], "live")
+    if not flags and directory and component["name"] == "kube-apiserver":
+        flags, home = disk.staged_flags(component, directory), directory
+    pair = flags.get("proxy-client-cert-file", ""), flags.get("proxy-client-key-file", "")
+    authority = os.path.join(home, "ca.crt")
+    if not all(map(os.path.exists, (*pair, authority))):
+        return None
+    return int(flags.get("secure-port", component["api"]["port"])), authority, pair
+
+
+def _ask(address: str, port: int, authority: str, pair: tuple[str, str]) -> Neighbour:
+    answer = Neighbour()
+    try:
+        got = https.request(address, port, "/version", authority, pair, headers=readiness.FORMULA_USER)
+        answer = answer._replace(serves=True, here=time.time())
+        if got["date"]:
+            answer = answer._replace(clock=email.utils.parsedate_to_datetime(got["date"]).timestamp())
+        if got["status"] == 200:
+            answer = answer._replace(release=json.loads(got["body"])["gitVersion"].removeprefix("v"))
+        else:
+            answer = answer._replace(message=f"/version said {got['status']}")
+    except (OSError, ValueError, KeyError) as exc:
+        answer = answer._replace(message=str(exc) or type(exc).__name__)
+    return answer

@@ -1,0 +1,66 @@
+"""CertificateSigningRequests that are approved and wait for a signature, and the answer to one."""
+
+import base64
+import json
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.types import Instance
+from k8s_core.model.pki.csr import USAGE, Request
+from k8s_core.node.clients import readiness
+from k8s_core.node.cluster import objects
+
+REQUESTS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+
+
+def waiting(api: Instance) -> list[Request]:
+    """
+    Return the approved requests that nobody has signed or refused yet, to the signers of Kubernetes for clients and kubelets.
+
+    Raises FormulaError if the API server does not answer.
+    """
+    return [_request(item) for item in objects.listed(api, REQUESTS) if _waits(item)]
+
+
+def answer(api: Instance, name: str, certificate: str, refusal: str) -> None:
+    """
+    Store the certificate of a request, or why it gets none, as the controller manager does.
+
+    certificate
+        PEM; "" if it gets none.
+    refusal
+        The reason then.
+
+    Raises FormulaError if the API server does not take it.
+    """
+    path = f"{REQUESTS}/{name}"
+    item = readiness.get_json(api, path)
+    if not item or not _waits(item):
+        return  # it was deleted, or somebody else was faster
+    status = item["status"]
+    if certificate:
+        status["certificate"] = base64.b64encode(certificate.encode()).decode()
+    else:
+        failed = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": refusal}
+        status["conditions"] = [*status["conditions"], failed]
+    response = readiness.api(api, f"{path}/status", method="PUT", body=json.dumps(item))
+    if response["status"] != 200:
+        raise FormulaError(f"{name}: the API server said {response['status']}: {response['body'][:300]}")
+
+
+def _waits(item: dict[str, Any]) -> bool:
+    status = item.get("status") or {}
+    conditions = {condition["type"] for condition in status.get("conditions") or []}
+    return item["spec"]["signerName"] in USAGE and not status.get("certificate") and conditions == {"Approved"}
+
+
+def _request(item: dict[str, Any]) -> Request:
+    spec = item["spec"]
+    return {
+        "name": item["metadata"]["name"],
+        "signer": spec["signerName"],
+        "user": spec.get("username", ""),
+        "usages": spec.get("usages") or [],
+        "expires_s": spec.get("expirationSeconds"),
+        "request": base64.b64decode(spec["request"]).decode(errors="replace"),
+    }

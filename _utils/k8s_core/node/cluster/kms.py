@@ -1,0 +1,81 @@
+"""The keys of a KMS of version 2: it exchanges them by itself, under one name, so the name does not say what is under which."""
+
+import hashlib
+import re
+import time
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import readiness
+from k8s_core.system import protobuf
+
+# What the API server tells of the key id that the plugin named last, each minute: k8s.io/apiserver 0.37.2,
+# pkg/storage/value/encrypt/envelope/metrics. Its label has the hash of ``fingerprint``.
+KEY_METRIC = re.compile(r"^apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds\{(.*)\} (\S+)$", re.M)
+TIMEOUT_S, PAUSE_S = 120, 2  # it asks the plugin each minute, and for /readyz if its last answer is 20 s old
+KEY_ID = 2  # field of EncryptedObject in pkg/storage/value/encrypt/envelope/kmsv2/v2/api.proto
+
+
+def in_use(api: Component, name: str, since: float) -> str:
+    """
+    Return the fingerprint of the key under which this node's API server has a KMS write now.
+
+    name
+        Of the provider in the encryption configuration.
+    since
+        A moment (seconds since 1970). What the API server learned of the plugin before it does not count, as the plugin may have
+        exchanged its key since, so this waits until the API server has asked again.
+
+    Raises FormulaError if the API server does not tell.
+    """
+    deadline = time.monotonic() + TIMEOUT_S
+    while True:
+        when, key = _last_reported(api, name)
+        if when > since:
+            return key
+        if time.monotonic() > deadline:
+            raise FormulaError(
+                f"the API server got no answer from KMS {name} for {time.time() - when:.0f} s, so nobody knows which key is in "
+                "use. Repair the plugin on this node, and run this again."
+            )
+        with suppress(OSError):
+            readiness.api(api, "/readyz")
+        time.sleep(PAUSE_S)
+
+
+def _last_reported(api: Component, name: str) -> tuple[float, str]:
+    """Return when the plugin last told this node's API server its key, and the fingerprint of that."""
+    samples = []
+    try:
+        answer = readiness.api(api, "/metrics")
+    except OSError as exc:
+        raise FormulaError(f"the API server does not tell the key of KMS {name}: {exc}") from exc
+    for labels, when in KEY_METRIC.findall(answer["body"]):
+        known = dict(re.findall(r'(\w+)="([^"]*)"', labels))
+        if known.get("provider_name") == name and known.get("key_id_hash"):
+            samples.append((float(when), known["key_id_hash"]))
+    if not samples:
+        raise FormulaError(
+            f"the API server does not tell the key of KMS {name} in /metrics ({answer['status']}), so it is not known what is "
+            "under a former one. It does a minute after its start, if the plugin answers."
+        )
+    return max(samples)
+
+
+def of_value(stored: bytes) -> str:
+    """
+    Return the fingerprint of the key that a stored value is under; "" if that is not known.
+
+    stored
+        What stands in etcd behind the name of the provider.
+    """
+    with suppress(ValueError):
+        for number, value in protobuf.fields(stored):
+            if number == KEY_ID and isinstance(value, bytes):
+                return fingerprint(value)
+    return ""
+
+
+def fingerprint(key_id: bytes) -> str:
+    """Return the hash by which the API server names a key id in its metrics."""
+    return f"sha256:{hashlib.sha256(key_id).hexdigest()}"

@@ -1,0 +1,152 @@
+"""Migrate stored objects to their storage version: with Kubernetes' migrator, and by rewriting what that leaves."""
+
+import functools
+import json
+import time
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model.config.schema import FORMULA
+from k8s_core.model.config.types import Component
+from k8s_core.model.upgrade import Migration
+from k8s_core.node.clients import readiness
+from k8s_core.node.cluster import stored
+from k8s_core.node.cluster.usage import items
+from k8s_core.system import https
+
+# Served by default since 1.37, as v1. In 1.35 and 1.36 it is v1beta1, behind the feature gate StorageVersionMigrator.
+MIGRATIONS = "storageversionmigrations.storagemigration.k8s.io"
+LABEL = "app.kubernetes.io/managed-by"
+SELECTOR = f"labelSelector={LABEL}%3D{FORMULA}"
+EVENTS = ("events", "events.events.k8s.io")  # they expire, and the migrator does not handle them
+START_S = 30  # until a migrator that has touched no migration counts as disabled
+STALL_S = 300  # in which no migration ends. The migrator waits a minute or two for its cache, and retries some errors forever.
+CLEANUP_S = 10  # for the migrator to update the status of CustomResourceDefinitions after the last migration
+POLL_S = 1
+MAX_ERRORS = 10  # for each resource: behind a webhook that is down, every object would wait for its timeout
+
+
+def migrate(api: Component, test: bool) -> Migration:
+    """Raises FormulaError if the API server cannot list its resources."""
+    result: Migration = {"migrated": [], "rewritten": [], "warnings": [], "errors": []}
+    with https.Session() as session:
+        paths = _collections(api, session)
+        migrator, resources = paths.get(MIGRATIONS), []
+        if migrator and not test:
+            _delete_migrations(api, migrator, session)  # of a run that was killed
+        for resource, path in paths.items():
+            try:
+                if resource not in EVENTS and any(items(api, path, session, limit=1, accept=readiness.HEADS)):
+                    resources.append(resource)
+            except FormulaError as exc:
+                result["errors"].append(str(exc))
+        if test:
+            result["migrated" if migrator else "rewritten"].extend(resources)
+            return result
+        if migrator:
+            result["migrated"], result["warnings"] = _run_migrator(api, migrator, resources, session)
+        for resource in resources:
+            if resource not in result["migrated"]:
+                errors = _rewrite(api, paths[resource], session)
+                result["errors"] += errors
+                result["rewritten"] += [] if errors else [resource]
+    return result
+
+
+def _collections(api: Component, session: https.Session) -> dict[str, str]:
+    """Return the API path of each resource. Those of aggregated API servers are left out: they have their own storage."""
+    services = [service["spec"] for service in items(api, "/apis/apiregistration.k8s.io/v1/apiservices", session)]
+    aggregated = {f"/apis/{spec['group']}/{spec['version']}" for spec in services if spec.get("service")}
+
+    @functools.cache
+    def discover(path: str) -> dict[str, Any] | None:
+        return None if path in aggregated else stored.get(api, "discovery", path, session)
+
+    return {resource: path for resource in readiness.resources(discover) if (path := readiness.collection(resource, discover))}
+
+
+def _run_migrator(api: Component, path: str, resources: Collection[str], session: https.Session) -> tuple[list[str], list[str]]:
+    """Return the resources that the migrator has migrated, and why it has left the others."""
+    try:
+        for resource in resources:
+            _create_migration(api, path, resource, session)
+        conditions = _await_migrations(api, path, session)
+    except FormulaError as exc:
+        return [], [f"Kubernetes' migrator was not used: {exc}"]
+    finally:
+        with suppress(FormulaError):  # the next run deletes them
+            _delete_migrations(api, path, session)
+    migrated = [resource for resource in resources if "Succeeded" in conditions.get(resource, {})]
+    return migrated, [
+        f"Kubernetes' migrator did not finish {resource}: {_reason(conditions.get(resource, {}))}"
+        for resource in resources
+        if resource not in migrated
+    ]
+
+
+def _reason(conditions: Mapping[str, str]) -> str:
+    return (conditions.get("Failed") or conditions.get("Running") or "it did not start")[:300]
+
+
+def _create_migration(api: Component, path: str, resource: str, session: https.Session) -> None:
+    name, _, group = resource.partition(".")
+    migration = {
+        "apiVersion": path.removeprefix("/apis/").rpartition("/")[0],
+        "kind": "StorageVersionMigration",
+        "metadata": {"generateName": f"{name}-", "labels": {LABEL: FORMULA}},
+        "spec": {"resource": {"group": group, "resource": name}},
+    }
+    response = stored.request(api, path, session, method="POST", body=json.dumps(migration))
+    if response["status"] != 201:
+        raise FormulaError(f"the migration of {resource} was refused: {response['status']} {response['body'][:300]}")
+
+
+def _await_migrations(api: Component, path: str, session: https.Session) -> dict[str, dict[str, str]]:
+    """Return the messages of the true conditions, by resource and type. Raises FormulaError if no migrator runs."""
+    ended, since = 0, time.monotonic()
+    while True:
+        migrations = stored.get(api, MIGRATIONS, f"{path}?{SELECTOR}", session)["items"]
+        conditions = {_resource(migration): _conditions(migration) for migration in migrations}
+        count = sum("Succeeded" in types or "Failed" in types for types in conditions.values())
+        if count > ended:
+            ended, since = count, time.monotonic()
+        idle_s = time.monotonic() - since
+        if idle_s > START_S and not any(migration.get("status") for migration in migrations):
+            raise FormulaError(f"its controller in kube-controller-manager did not respond within {START_S} s.")
+        running = any("Running" in types for types in conditions.values())
+        if idle_s > STALL_S or (count == len(conditions) and (not running or idle_s > CLEANUP_S)):
+            return conditions
+        time.sleep(POLL_S)
+
+
+def _resource(migration: Mapping[str, Any]) -> str:
+    resource = migration["spec"]["resource"]
+    return ".".join(filter(None, (resource["resource"], resource.get("group"))))
+
+
+def _conditions(migration: Mapping[str, Any]) -> dict[str, str]:
+    conditions = migration.get("status", {}).get("conditions", ())
+    return {condition["type"]: condition.get("message", "") for condition in conditions if condition["status"] == "True"}
+
+
+def _delete_migrations(api: Component, path: str, session: https.Session) -> None:
+    stored.request(api, f"{path}?{SELECTOR}", session, method="DELETE")
+
+
+def _rewrite(api: Component, path: str, session: https.Session) -> list[str]:
+    """Rewrite all objects of a collection, and return the errors."""
+    try:  # all names first, as the token for the next page expires
+        metadata = (item["metadata"] for item in items(api, path, session, accept=readiness.HEADS))
+        places = ["/".join(filter(None, (fields.get("namespace"), fields["name"]))) for fields in metadata]
+    except FormulaError as exc:
+        return [str(exc)]
+    errors: list[str] = []
+    for index, place in enumerate(places):
+        if len(errors) == MAX_ERRORS:
+            return [*errors, f"{path.rpartition('/')[2]}: {len(places) - index} more were not tried."]
+        try:
+            stored.put_back(api, path, place, session)
+        except FormulaError as exc:
+            errors.append(str(exc).strip())
+    return errors

@@ -1,0 +1,344 @@
+"""What etcd really holds: objects that a former key encrypted, and how to rewrite them."""
+
+import base64
+import json
+import time
+import urllib.parse
+from collections.abc import Iterable, Iterator
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.model.config import schema
+from k8s_core.model.config.types import Component, Components
+from k8s_core.model.encryption import configuration
+from k8s_core.model.resources import Resource
+from k8s_core.node.clients import etcdctl, readiness
+from k8s_core.node.cluster import kms
+from k8s_core.node.generation import disk
+from k8s_core.system import https, pillar, run
+
+FLAG = "encryption-provider-config"
+MARK = b"k8s:enc:"
+PAGE, MOST_MIB = 200, 512  # an object has at most 1.5 MiB, and etcdctl writes it in base64
+SMALL_PAGE, PAGE_BYTES = 16, 16 << 20  # large objects come in smaller pages
+TRIES = 3
+# Where what the API server has compiled in lies in etcd, if not under its plural (k8s.io/kubernetes 1.37.2,
+# pkg/kubeapiserver/default_storage_factory_builder.go, SpecialDefaultResourcePrefixes).
+PLACES = {
+    "replicationcontrollers": "controllers",
+    "endpoints": "services/endpoints",
+    "nodes": "minions",
+    "services": "services/specs",
+    "ingresses.networking.k8s.io": "ingress",
+}
+# The groups with a dot that it has compiled in and stores without the name of the group (pkg/apis/*/register.go there).
+BUILT_IN = frozenset(
+    f"{name}.k8s.io"
+    for name in (
+        "admissionregistration", "authentication", "authorization", "certificates", "coordination", "discovery", "events",
+        "flowcontrol.apiserver", "internal.apiserver", "lifecycle", "networking", "node", "rbac.authorization", "resource",
+        "scheduling", "storage", "storagemigration",
+    )
+)  # fmt: skip
+WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers that are compiled in, stored as custom ones are
+
+
+def live() -> dict[str, Any]:
+    """Return what this node's API server encrypts with; see ``k8s_encryption.live``."""
+    cfg = pillar.valid(fresh=True)
+    api = _api(cfg["components"])
+    providers, named = configuration.flat(configured(api)), configuration.named(cfg["encryption"])
+    return {"serves": readiness.serves(api), "providers": providers, "elsewhere": _elsewhere(api), "declared": named}
+
+
+def resources(api: Component) -> list[str]:
+    """Return the resources that the live configuration names, also those that it stores plain; [] if it cannot be read."""
+    with suppress(OSError, CommandExecutionError):  # what is live may be what is to be repaired
+        return list(configuration.flat(configured(api)))
+    return []
+
+
+def joins(api: Component) -> bool:
+    """Tell whether the declared configuration differs from the live one by nothing but further keys to read with."""
+    with suppress(OSError, CommandExecutionError):
+        return configuration.joins(declared(api), configuration.flat(configured(api)))
+    return False
+
+
+def unread(api: Component, access: etcdctl.Access, pairs: configuration.Pairs | None) -> list[str]:
+    """
+    Return the keys with which objects in an etcd are encrypted, and which an API server would lack. ``api`` is the API server's.
+
+    pairs
+        What it reads with (default: the live configuration).
+    """
+    pairs, missing = configuration.flat(configured(api)) if pairs is None else pairs, set()
+    for resource in [name for name in {"secrets", *pairs} if "*" not in name]:
+        written = {_writer(value) for prefix in _prefixes(api, resource) for _, value in _stored(api, prefix, access)}
+        missing |= {*configuration.unread(written, configuration.read_with(pairs, resource))}
+    return sorted(missing)
+
+
+def without_key(api: Component, deadline: float) -> Iterator[tuple[str, bytes]]:
+    """
+    Yield key and value of the objects that the live configuration cannot decrypt. Secrets are first, as no API server becomes
+    ready without them. Raises TimeoutError if objects are left at ``deadline``.
+    """
+    pairs = configuration.flat(configured(api))
+    for resource in dict.fromkeys(["secrets", *("*.*" if "*" in name else name for name in sorted(pairs))]):
+        prefixes = [f"{schema.prefix(disk.flags(api['home']))}/".encode()] if resource == "*.*" else _prefixes(api, resource)
+        for key, value in (entry for prefix in prefixes for entry in _stored(api, prefix)):
+            if time.monotonic() > deadline:
+                raise TimeoutError
+            if not has_key(pairs, resource, value):
+                yield key.decode(), value
+
+
+def has_key(pairs: configuration.Pairs, resource: str, value: bytes) -> bool:
+    """Tell whether a configuration has the provider that a stored value names. For ``*.*``, that of any resource counts."""
+    readers = [configuration.PLAIN, *(pair for own in pairs.values() for pair in own)]
+    with suppress(ValueError):  # a malformed prefix names none
+        return not configuration.unread(
+            {_writer(value)}, readers if resource == "*.*" else configuration.read_with(pairs, resource)
+        )
+    return False
+
+
+def keys(api: Component, resource: str) -> Iterator[str]:
+    """Yield the keys in etcd of all objects of a resource."""
+    return (key.decode() for prefix in _prefixes(api, resource) for key, _ in _stored(api, prefix))
+
+
+def locate(api: Component, key: str, resources: Iterable[str]) -> tuple[str, str] | None:
+    """Return the first of some resources to which a key in etcd belongs, and the object's place (namespace/name, or name)."""
+    for resource in resources:
+        for prefix in map(bytes.decode, _prefixes(api, resource)):
+            if key.startswith(prefix):
+                return resource, key.removeprefix(prefix)
+    return None
+
+
+def object_path(collection: str, place: str) -> str:
+    root, _, plural = collection.rpartition("/")
+    namespace, _, name = (urllib.parse.quote(part, safe="") for part in place.rpartition("/"))
+    return f"{root}/{f'namespaces/{namespace}/' if namespace else ''}{plural}/{name}"
+
+
+def values(
+    api: Component, resource: Resource, namespace: str, access: etcdctl.Access, revision: int
+) -> Iterator[tuple[str, bytes]]:
+    """Yield the place (namespace/name, or name) and the stored bytes of each object at a revision; "" is any namespace."""
+    root = schema.prefix(disk.flags(api["home"]))
+    for prefix in [f"{root}/{resource.group}/{resource.plural}/".encode()] if resource.custom else _prefixes(api, resource.name):
+        for key, value in _stored(api, prefix + f"{namespace}/".encode() * bool(namespace), access, revision):
+            yield key[len(prefix) :].decode(errors="replace"), value
+
+
+def left(api: Component | None = None) -> dict[str, int]:
+    """Return how many stored objects are not under the present key; see ``k8s_encryption.left``."""
+    api, begin = api or _api(pillar.valid(fresh=True)["components"]), time.time()
+    live_pairs = configuration.flat(configured(api))
+    counts = {resource: len(_strangers(api, resource, pairs, begin)) for resource, pairs in live_pairs.items()}
+    return {resource: number for resource, number in counts.items() if number}
+
+
+def rewrite(api: Component | None = None) -> dict[str, int]:
+    """
+    Rewrite what ``left`` counts, so that it is stored under the first key. Returns {resource: number written}.
+
+    Each object is read and put back as it is, and the API server encrypts it with the first key
+    (https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/#rotating-a-decryption-key). Raises
+    CommandExecutionError when an object cannot be written.
+    """
+    api, begin = api or _api(pillar.valid(fresh=True)["components"]), time.time()
+    done: dict[str, int] = {}
+    with https.Session() as session:
+        for resource, pairs in configuration.flat(configured(api)).items():
+            if places := _strangers(api, resource, pairs, begin):
+                collection = _collection(api, resource, session)
+                for place in places:
+                    put_back(api, collection, place, session)
+                done[resource] = len(places)
+    return done
+
+
+def _api(components: Components) -> Component:
+    if "kube-apiserver" not in components:
+        raise FormulaError("this node runs no kube-apiserver")
+    return components["kube-apiserver"]
+
+
+def configured(api: Component) -> list[configuration.Entry]:
+    """Return the resources of the live EncryptionConfiguration, with names of keys only."""
+    path = disk.flags(api["home"]).get(FLAG)
+    if not path:
+        return []
+    try:
+        with open(path, encoding="utf-8", errors="replace") as handle:
+            text = handle.read()
+    except OSError as exc:
+        raise FormulaError(
+            f"{path}: {exc.strerror}. The API server was started with it; apply kubernetes_controller here, which puts the live "
+            "generation right."
+        ) from exc
+    return without_secrets(configuration.parse(text, path))
+
+
+def file_name(api: Component) -> str:
+    """Return the name of the EncryptionConfiguration in the live generation; "" if that has none."""
+    directory, _, name = disk.flags(api["home"]).get(FLAG, "").rpartition("/")
+    return name if directory == f"{api['home']}/live" else ""
+
+
+def without_secrets(entries: list[configuration.Entry]) -> list[configuration.Entry]:
+    for entry in entries:
+        for provider in entry["providers"]:
+            for options in provider.values():
+                if options and "keys" in options:
+                    options["keys"] = [key["name"] for key in options["keys"]]
+    return entries
+
+
+def declared(api: Component) -> configuration.Pairs:
+    return configuration.flat([entry for file in api["files"].values() for entry in file.get("encryption") or []])
+
+
+def _writer(value: bytes) -> configuration.Identity:
+    """Return with what a stored value was written; the reverse of ``_written_as``."""
+    if not value.startswith(MARK):
+        return "identity", "", "v1"
+    kind, version, name = value[len(MARK) :].split(b":", 3)[:3]
+    return kind.decode(), name.decode(), version.decode()
+
+
+def _written_as(pair: configuration.Pair) -> bytes | None:
+    """
+    Return what a value begins with that was written with a pair; None for one that is plain.
+
+    See k8s.io/apiserver, pkg/server/options/encryptionconfig.
+    """
+    kind, name, version = configuration.provider_identity(pair)
+    return None if kind == "identity" else f"k8s:enc:{kind}:{version}:{name}:".encode()
+
+
+def _strangers(api: Component, resource: str, pairs: list[configuration.Pair], since: float) -> list[str]:
+    """
+    Return the places (namespace/name, or name) of stored objects that were not written with the first pair; of a KMS, with the
+    key that it has ``since`` then.
+    """
+    if "*" in resource:
+        raise FormulaError(
+            f"kubernetes_controller:encryption: {resource}: what etcd holds of it is not known; name each resource."
+        )
+    if configuration.is_among(_elsewhere(api), resource):
+        raise FormulaError(configuration.not_asked([resource]))
+    begin, outdated, present = _written_as(pairs[0]), [], ""
+    kind, name, version = configuration.provider_identity(pairs[0])
+    prefixes, exchanges = _prefixes(api, resource), (kind, version) == ("kms", "v2")
+    if begin and exchanges and any(value.startswith(begin) for prefix in prefixes for _, value in _stored(api, prefix)):
+        present = kms.in_use(api, name, since)  # before any of them counts: until then it may write under a former key
+    for prefix in prefixes:
+        for key, value in _stored(api, prefix):
+            right = value.startswith(begin) if begin else not value.startswith(MARK)
+            if right and begin and exchanges:
+                present = present or kms.in_use(api, name, since)
+                right = kms.of_value(value[len(begin) :]) == present
+            if not right:
+                outdated.append(key[len(prefix) :].decode())
+    return outdated
+
+
+def _elsewhere(api: Component) -> list[str]:
+    """Return the resources that the API server keeps in other etcds; the flag lists them as group/resource#servers."""
+    listed = disk.flags(api["home"]).get("etcd-servers-overrides", "")
+    named = [entry.partition("#")[0].partition("/") for entry in listed.split(",") if entry]
+    return [f"{name}.{group}" if group or name == "*" else name for group, _, name in named]
+
+
+def _prefixes(api: Component, resource: str) -> list[bytes]:
+    """
+    Return the prefixes under which etcd may hold a resource.
+
+    What is compiled in lies under its plural, but for ``PLACES``, which are those of the API server's storage factory;
+    a custom resource under its group and its plural (k8s.io/apiserver, pkg/server/options/etcd.go, SimpleStorageFactory). A
+    group below k8s.io that is not known may be one of the community's custom ones, or compiled into a newer API server: both
+    places count.
+    """
+    root = schema.prefix(disk.flags(api["home"]))
+    name, _, group = resource.partition(".")
+    places = []
+    if "." not in group or group.endswith(".k8s.io") and group not in WITH_GROUP:
+        places.append(PLACES.get(resource, name))
+    if "." in group and group not in BUILT_IN:
+        places.append(f"{group}/{name}")
+    return [f"{root}/{place}/".encode() for place in places]
+
+
+def _stored(
+    api: Component, prefix: bytes, access: etcdctl.Access | None = None, revision: int = 0
+) -> Iterator[tuple[bytes, bytes]]:
+    """Yield key and value of all that etcd, or one that is reached by ``access``, holds below a prefix, page by page."""
+    end, last, limit = prefix[:-1] + bytes([prefix[-1] + 1]), b"", min(PAGE, SMALL_PAGE)
+    while True:  # each page begins with the last key of the one before: what follows it at once is no argument of a process
+        command: run.Command = [api["etcdctl"], "get", last or prefix, end, f"--limit={limit}", "--write-out=json"]
+        command = [*command, f"--rev={revision}"] if revision else command
+        try:
+            access = access or etcdctl.environment(api)
+            page = run.output(run.program(command, access, timeout_s=60, most_mib=MOST_MIB, account=etcdctl.reader(access)))
+        except run.Failed as exc:
+            raise FormulaError(f"etcd cannot be asked what it holds: {exc.reason}") from exc
+        pairs = json.loads(page).get("kvs", [])
+        for pair in pairs:
+            key = base64.b64decode(pair["key"])
+            if key != last:
+                yield key, base64.b64decode(pair.get("value", ""))
+        if len(pairs) < limit:
+            return
+        last, limit = key, min(PAGE, 4 * limit, max(SMALL_PAGE, limit * PAGE_BYTES // len(page)))
+
+
+def _collection(api: Component, resource: str, session: https.Session) -> str:
+    """Return the API path of all objects of a resource."""
+    collection = readiness.collection(resource, lambda path: get(api, resource, path, session))
+    if not collection:
+        raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
+    return collection
+
+
+def get(api: Component, resource: str, path: str, session: https.Session, **options: Any) -> dict[str, Any]:
+    answer = request(api, path, session, **options)
+    if answer["status"] != 200:
+        raise FormulaError(f"{resource}: the API server said {answer['status']} to {path}")
+    return dict(json.loads(answer["body"]))
+
+
+def request(api: Component, path: str, session: https.Session, **words: Any) -> https.Answer:
+    """Return the API server's answer; of thousands of connections one may break, so it is asked again."""
+    tries = 1
+    while True:
+        try:
+            return readiness.api(api, path, session=session, **words)
+        except OSError as exc:
+            log_ignored(exc)
+            if tries == TRIES:
+                raise FormulaError(f"{path}: the API server does not answer: {exc}. Run this again.") from exc
+        tries += 1
+        time.sleep(1)
+
+
+def put_back(api: Component, collection: str, place: str, session: https.Session) -> None:
+    """Write an object back unchanged. The API server stores it anew if its key or its storage version is outdated."""
+    path, plural = object_path(collection, place), collection.rpartition("/")[2]
+    for _ in range(5):
+        answer = request(api, path, session)
+        if answer["status"] == 404:  # removed meanwhile
+            return
+        if answer["status"] == 200:
+            answer = request(api, path, session, method="PUT", body=answer["body"])
+        if answer["status"] in (200, 404):
+            return
+        if answer["status"] != 409:  # somebody else wrote it meanwhile
+            break
+    raise FormulaError(f"{plural} {place} cannot be rewritten: {answer['status']} {answer['body'][:300]}")

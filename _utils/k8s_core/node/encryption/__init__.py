@@ -1,1 +1,0 @@
-"""Encryption at rest: what etcd holds."""

@@ -1,0 +1,214 @@
+"""
+The data of this node's member of etcd, moved aside for others, and never deleted.
+
+What is moved lies beside the data directory, so that a move is a rename; if that directory is a mount, it lies within. A
+note says how far this is, so it goes on where it was cut off.
+"""
+
+import json
+import os
+import shutil
+import stat
+import time
+from typing import Any, cast
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import restore
+from k8s_core.model.config.types import Component, Components
+from k8s_core.node.clients import etcdctl
+from k8s_core.node.etcd import snapshot
+from k8s_core.node.generation import owners
+from k8s_core.system import files, run
+
+NOTE = "restore.json"
+BEFORE, READY, EMPTY = "before", "restored", "empty"
+MADE = "made"  # etcdutl wants to make the directories itself, and has one of its own for that
+LEFT = "lost+found"
+DISARM_S = 30  # members that have just started may be slow
+
+
+def last_note(components: Components) -> restore.Note:
+    """Return the progress of the last restore on this node, for the master."""
+    progress = files.load(os.path.join(components["etcd"]["home"], NOTE)) if "etcd" in components else {}
+    return cast(restore.Note, {key: value for key, value in progress.items() if key != "backup"})
+
+
+def refuse_if_held(components: Components) -> None:
+    """Raise FormulaError while only a restore may start this node's components, or move its data."""
+    if error := restore.refusal(last_note(components)):
+        raise FormulaError(error)
+
+
+def noted(etcd: Component, name: str) -> dict[str, Any]:
+    """
+    Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and what else was recorded.
+    """
+    progress = files.load(os.path.join(etcd["home"], NOTE))
+    return progress if progress.get("name") == name else {"name": name}
+
+
+def note(etcd: Component, name: str, **facts: Any) -> dict[str, Any]:
+    """Record the progress of a restore (see ``noted``), and return all that is recorded."""
+    progress = {**noted(etcd, name), **facts}
+    owners.make(etcd["home"], f"{owners.PASSABLE:04o}")
+    files.write(os.path.join(etcd["home"], NOTE), json.dumps(progress, sort_keys=True) + "\n")
+    return progress
+
+
+def former(etcd: Component, name: str) -> str | None:
+    """Return the directory ``member`` that a restore moved aside, or None."""
+    directory = os.path.join(kept(etcd, name), "member")
+    return directory if os.path.exists(f"{directory}/snap/db") else None
+
+
+def kept(etcd: Component, name: str) -> str:
+    """Return the directory to which a restore moves the present data."""
+    return files.aside(etcd["settings"]["data-dir"], f"{BEFORE}-{name}")
+
+
+def prepare(etcd: Component, path: str, name: str, bump: int, token: str) -> None:
+    """
+    Make the member's new data from a snapshot, beside the present ones.
+
+    bump
+        How many revisions are added, so that watches notice.
+    token
+        The same for all members. A new one makes another cluster of them: no member with former data can join it.
+    """
+    places = _places(etcd)
+    for place in places.values():
+        owners.make(place, "0700")
+    account = _account(etcd, places["data-dir"])
+    for place in places.values():
+        ready = files.aside(place, f"{READY}-{name}")
+        shutil.rmtree(ready, ignore_errors=True)
+        os.mkdir(ready, 0o700)
+        os.chown(ready, *account)
+    flags = {flag: etcd["first_start"][flag] for flag in ("initial-cluster", "initial-advertise-peer-urls")}
+    flags |= {flag: os.path.join(files.aside(place, f"{READY}-{name}"), MADE) for flag, place in places.items()}
+    flags |= {"name": etcd["settings"]["name"], "initial-cluster-token": token, "bump-revision": str(bump), "mark-compacted": ""}
+    try:
+        snapshot.restore(etcd, path, flags, account)
+        for place in places.values() if account == run.NOBODY else ():
+            _take_over(files.aside(place, f"{READY}-{name}"))
+        files.flush(places.values())
+    except (CommandExecutionError, OSError):  # no room, for instance
+        discard(etcd, name)
+        raise
+    note(etcd, name, step="ready", held=False, members=len(etcd["neighbours"]) + 1)
+
+
+def exchange(etcd: Component, name: str) -> bool:
+    """
+    Move the present data aside, and those that ``prepare`` made in their place, while etcd does not run. Returns whether
+    anything was left to do.
+    """
+    step, places = noted(etcd, name).get("step"), _places(etcd).values()
+    if step == "in":
+        return False
+    if step not in ("ready", "aside"):
+        raise FormulaError(f"there are no data of the restore {name} on this node")
+    if step == "ready":
+        for place in places:
+            _move(place, files.aside(place, f"{BEFORE}-{name}"), place)
+        note(etcd, name, step="aside")
+    for place in places:
+        _move(os.path.join(files.aside(place, f"{READY}-{name}"), MADE), place, place)
+        shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
+    note(etcd, name, step="in", alarms=True)
+    return True
+
+
+def roll_back(etcd: Component, name: str) -> None:
+    """Undo as much of ``exchange`` as was done, while etcd does not run. What was in the data's place is kept, too."""
+    step, places = note(etcd, name, rollback=True, held=True).get("step"), _places(etcd).values()
+    if step in (restore.ASIDE, restore.IN):
+        for place in places:
+            _move(place, files.aside(place, f"{READY}-{name}-abandoned"), place)
+        note(etcd, name, step=restore.OUT, alarms=False)
+    for place in places:
+        before = files.aside(place, f"{BEFORE}-{name}")
+        if os.path.isdir(before):
+            _move(before, place, place)
+            os.rmdir(before)
+    note(etcd, name, step=restore.BACK)
+
+
+def is_touched(etcd: Component, name: str) -> bool:
+    """Tell whether ``exchange`` has begun. It moves the data before it notes that."""
+    moved = any(os.path.isdir(files.aside(place, f"{BEFORE}-{name}")) for place in _places(etcd).values())
+    return moved or noted(etcd, name).get("step") in (restore.ASIDE, restore.IN, restore.OUT)
+
+
+def discard(etcd: Component, name: str) -> None:
+    """Remove the data that ``prepare`` made."""
+    for place in _places(etcd).values():
+        shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
+
+
+def may_have_alarms(etcd: Component) -> bool:
+    """Tell whether the member has not served since a restore. Its alarms are then those of the snapshot."""
+    return bool(files.load(os.path.join(etcd["home"], NOTE)).get("alarms"))
+
+
+def disarm(etcd: Component) -> None:
+    etcdctl.ask(etcd, ["alarm", "disarm"], etcdctl.environment(etcd), timeout_s=DISARM_S)
+
+
+def note_served(etcd: Component) -> None:
+    """Record that later alarms are the member's own."""
+    if may_have_alarms(etcd):
+        note(etcd, files.load(os.path.join(etcd["home"], NOTE))["name"], alarms=False)
+
+
+def move_aside(etcd: Component, name: str) -> list[str]:
+    """Move the present data aside while etcd does not run, and return where they are."""
+    targets = {place: files.aside(place, f"{BEFORE}-{name}") for place in _places(etcd).values() if os.path.isdir(place)}
+    for place, target in targets.items():
+        _move(place, target, place)
+    return list(targets.values())
+
+
+def _places(etcd: Component) -> dict[str, str]:
+    """Return {flag: directory} of the directories that have the member's data."""
+    directories = {flag: etcd["settings"].get(flag) for flag in ("data-dir", "wal-dir")}
+    return {flag: os.path.realpath(place) for flag, place in directories.items() if place}
+
+
+def _move(source: str, target: str, place: str) -> None:
+    """
+    Move what lies in one directory to another in the same file system; what lies aside stays.
+
+    If the node was powered off in the middle of an exchange, systemd has started etcd where no data were. It ended, but it left a
+    directory in the data's place, which goes out of the way.
+    """
+    owners.make(target, "0700")
+    for entry in sorted(os.listdir(source)) if os.path.isdir(source) else ():  # it is gone when all was moved
+        if entry != LEFT and not (source == place and entry.startswith((f"{BEFORE}-", f"{READY}-", f"{EMPTY}-"))):
+            if os.path.lexists(os.path.join(target, entry)):
+                os.rename(os.path.join(place, entry), files.aside(place, f"{EMPTY}-{entry}-{time.time_ns()}"))
+            if os.path.lexists(os.path.join(source, entry)):
+                os.rename(os.path.join(source, entry), os.path.join(target, entry))
+    for directory in filter(os.path.isdir, (source, target)):
+        files.sync(directory)
+
+
+def _account(etcd: Component, place: str) -> run.Account:
+    """Return the owner of a data directory. On a bare node this is etcd's account, or nobody if it does not exist yet."""
+    status = os.stat(place)
+    if status.st_uid:
+        return run.Account(status.st_uid, status.st_gid)
+    with suppress(CommandExecutionError):
+        return run.Account(*owners.ids(owners.Account(etcd["user"], etcd["group"])))
+    return run.NOBODY
+
+
+def _take_over(made: str) -> None:
+    """Give root the files of nobody; the first rollout gives them to etcd's account. Links stay as they are."""
+    for _, directories, names, handle in os.fwalk(made):
+        os.chown(handle, 0, 0)
+        for name in (*directories, *names):
+            if not stat.S_ISLNK(os.stat(name, dir_fd=handle, follow_symlinks=False).st_mode):
+                os.chown(name, 0, 0, dir_fd=handle, follow_symlinks=False)

@@ -1,0 +1,290 @@
+"""Fetch released binaries by checksum, link them, and delete releases that nothing uses."""
+
+import contextlib
+import glob
+import json
+import os
+import shutil
+import tarfile
+import tempfile
+from collections.abc import Iterator
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.model.config.types import Download, Releases
+from k8s_core.node.generation import disk, owners
+from k8s_core.system import checksums, files, mirror
+from k8s_core.system.checksums import Installed
+
+FETCH = ".fetch-"
+MODE = 0o755
+
+
+def missing(download: Download, update_record: bool = True) -> dict[str, str]:
+    """Return which files must be fetched: {file name: reason}. ``update_record`` saves the next run from hashing a file again."""
+    reasons: dict[str, str] = {}
+    learned: dict[str, Installed] = {}
+    record = checksums.record(download["directory"])
+    with _os_errors(download["directory"]):
+        for name in download["members"] or [download["name"]]:
+            reason, known = _judge(download, os.path.join(download["directory"], name), record.get(name))
+            if reason:
+                reasons[name] = reason
+            if known and known != record.get(name):
+                learned[name] = known
+        if learned and update_record:
+            _update_record(download["directory"], learned)
+    return reasons
+
+
+def closed(download: Download) -> dict[str, str]:
+    """
+    Return the directories and files of a row of ``downloads`` that some accounts cannot enter or execute: {path: mode}. A release
+    is nobody's secret, and components that are not root start from it.
+    """
+    modes, places = {}, [download["directory"]]
+    while places[0] not in (download["release_dir"], "/"):
+        places.insert(0, os.path.dirname(places[0]))
+    for path in (*places, *(os.path.join(download["directory"], name) for name in download["members"] or [download["name"]])):
+        if os.path.exists(path) and (mode := os.stat(path).st_mode & 0o7777) & MODE != MODE:
+            modes[path] = f"{mode:04o}"
+    return modes
+
+
+def open_up(download: Download) -> None:
+    """Let everybody enter and execute what ``closed`` names."""
+    with _os_errors(download["directory"]):
+        for path, mode in closed(download).items():
+            os.chmod(path, int(mode, 8) | MODE)
+
+
+def links(download: Download) -> dict[str, str | None]:
+    """
+    Return the row's ``links`` that are wrong: {link: its present target, or None}. Links are for people: nothing that runs goes
+    through them.
+    """
+    present = {path: _leads_to(path) for path in download["links"]}
+    return {path: target for path, target in present.items() if target != download["links"][path]}
+
+
+def link_conflict(download: Download) -> str | None:
+    """
+    Return a sentence if a file that is not a link is in the place of one of the row's ``links``, or None. Nothing is in the way
+    of an adoption.
+    """
+    for path, present in links(download).items():
+        if present and not os.path.islink(path) and not download["adopt"]:
+            return f"{path}: {present}; move it away, or choose another kubernetes_controller:bin_dir."
+    return None
+
+
+def awaited(download: Download) -> str | None:
+    """Return a sentence if the row's ``links`` must wait because their release does not run here yet, or None."""
+    runs = download["runs"]
+    if not runs or disk.release(runs["home"]) == runs["release"]:
+        return None
+    return f"{', '.join(download['links'])}: moved once {runs['name']} of this node is promoted to {runs['release']}."
+
+
+def link(download: Download) -> list[str]:
+    """
+    Let the row's ``links`` lead to the installed files, each by one rename. Returns the links that were moved.
+
+    A file that is not a link is an error, or if ``adopt`` is true it is kept as ``NAME.before-adoption``.
+    """
+    moved, hindrance = links(download), link_conflict(download)
+    if hindrance:
+        raise FormulaError(hindrance)
+    for path, present in moved.items():
+        if present and not os.path.islink(path):
+            os.rename(path, f"{path}.before-adoption")
+        owners.make(os.path.dirname(path))
+        scratch = f"{path}.new"
+        if os.path.lexists(scratch):
+            os.unlink(scratch)
+        os.symlink(download["links"][path], scratch)
+        os.rename(scratch, path)
+    return sorted(moved)
+
+
+def stale(releases: Releases) -> list[str]:
+    """
+    Return the directories of releases beyond the number to keep, the oldest first, and the remains of killed downloads. What is
+    declared, or what a generation runs from, always stays.
+    """
+    try:
+        installed = [
+            entry
+            for entry in os.scandir(releases["directory"])
+            if os.path.exists(os.path.join(entry.path, "bin", checksums.RECORD))
+        ]
+    except FileNotFoundError as exc:
+        log_ignored(exc)
+        return []
+    used: set[str | None] = {releases["declared"]}
+    for home in releases["homes"]:
+        for path in glob.glob(os.path.join(home, "generations", "*")):
+            used.add(disk.release(home, link=f"generations/{os.path.basename(path)}"))
+    idle = sorted((entry for entry in installed if entry.name not in used), key=lambda entry: entry.stat().st_mtime)
+    surplus = len(installed) - releases["keep"]
+    return [entry.path for entry in idle][: max(surplus, 0)] + files.orphans(
+        f"{glob.escape(releases['directory'])}/*/bin/{FETCH}*"
+    )
+
+
+def remove(paths: list[str]) -> None:
+    """Remove releases, and links to them."""
+    for path in paths:
+        if os.path.islink(path):
+            os.unlink(path)
+        else:
+            shutil.rmtree(path)
+
+
+def traces(downloads: list[Download]) -> list[str]:
+    """Return what the formula fetched on this node, whatever the release, and the links that lead to it (list of paths)."""
+    releases = []
+    for directory in sorted({download["release_dir"] for download in downloads}):
+        installed = glob.glob(os.path.join(glob.escape(directory), "*", "bin", checksums.RECORD))
+        releases += sorted(os.path.dirname(os.path.dirname(path)) for path in installed)
+    links = sorted(path for download in downloads for path in download["links"])
+    return [
+        path
+        for path in links
+        if os.path.islink(path) and os.readlink(path).startswith(tuple(f"{release}/" for release in releases))
+    ] + releases
+
+
+def uninstall(downloads: list[Download]) -> None:
+    """Remove what ``traces`` names, and directories of releases that are empty then."""
+    remove(traces(downloads))
+    for directory in {download["release_dir"] for download in downloads}:
+        with suppress(OSError):  # somebody else has something in it
+            os.rmdir(directory)
+
+
+def install(download: Download) -> list[str]:
+    """
+    Fetch what a row of ``downloads`` names, check it, and put it in place by renames.
+
+    download
+        ``source`` (URL), ``directory`` (absolute path), ``name``; ``checksum`` (``sha256:HEX``, ``sha512:HEX`` or
+        bare hex) or, if that is empty, ``sums``: the URL of the published sum; ``members``: for an archive, file
+        name to path inside it; ``timeout_s``; ``checksum_key``, ``mirror_key`` and ``directory_key``: the pillar keys for
+        messages; ``release_dir``, in or below which ``directory`` is; ``homes``: of the components' generations, whose
+        binaries are not replaced by others.
+
+    Returns the names installed. Raises FormulaError that names the pillar key, or the path that cannot be written; nothing that
+    was in place is changed then.
+    """
+    with _os_errors(download["directory"]):
+        owners.make(download["directory"])
+        algorithm, wanted = mirror.pin(download) if download["checksum"] else mirror.published(download)
+        with tempfile.TemporaryDirectory(prefix=f"{FETCH}{os.getpid()}-", dir=download["directory"]) as scratch:
+            fetched = os.path.join(scratch, os.path.basename(download["source"]))
+            mirror.fetch(download, fetched)
+            sums = checksums.digests(fetched, algorithm)
+            if sums[algorithm] != wanted:
+                raise FormulaError(
+                    f"{download['source']}: {algorithm} is {sums[algorithm]}, but {_authority(download)} says {wanted}. "
+                    "Nothing was installed."
+                )
+            if not download["members"]:
+                return _place(download, {download["name"]: fetched}, sums)
+            return _place(download, _extract(download, fetched, scratch), sums)
+
+
+@contextlib.contextmanager
+def _os_errors(directory: str) -> Iterator[None]:
+    """Turn an OSError within this context into one sentence: path and reason."""
+    try:
+        yield
+    except OSError as exc:
+        path = exc.filename2 or exc.filename or directory
+        raise FormulaError(f"{path}: {exc.strerror or exc}") from exc
+
+
+def _judge(download: Download, path: str, known: Installed | None) -> tuple[str | None, Installed | None]:
+    """Return why a file must be fetched (or None), and its checksums. The file is read only if they are not recorded."""
+    if not os.path.isfile(path):
+        return "missing", known
+    if known is None:
+        return "not installed by the formula", None
+    stat = checksums.file_stat(path)
+    if known["stat"] != stat:
+        actual = checksums.digests(path)["sha256"]
+        if actual != known["sha256"]:
+            return f"replaced: sha256 {actual} instead of {known['sha256']}", known
+        known = {**known, "stat": stat}
+    if download["checksum"]:
+        algorithm, wanted = mirror.pin(download)
+        source = known["source"]
+        if algorithm not in source and not download["members"]:  # an archive is not kept
+            source = {**source, algorithm: checksums.digests(path, algorithm)[algorithm]}
+        if source.get(algorithm) != wanted:
+            return f"pinned: {algorithm} {wanted} instead of {source.get(algorithm, 'another')}", known
+        known = {**known, "source": source}
+    return None, known
+
+
+def _leads_to(path: str) -> str | None:
+    if os.path.islink(path):
+        return os.readlink(path)
+    return "a file that is not a link" if os.path.lexists(path) else None
+
+
+def _authority(download: Download) -> str:
+    return download["checksum_key"] if download["checksum"] else download["sums"]
+
+
+def _extract(download: Download, archive: str, scratch: str) -> dict[str, str]:
+    paths, wanted = {}, {member: name for name, member in download["members"].items()}
+    try:
+        with tarfile.open(archive, "r|*") as tar:  # one pass: looking members up would inflate it twice
+            for entry in tar:
+                name = wanted.get(entry.name)
+                content = tar.extractfile(entry) if name and entry.isfile() else None
+                if name is None or content is None:
+                    continue
+                paths[name] = os.path.join(scratch, name)
+                with open(paths[name], "wb") as handle:
+                    shutil.copyfileobj(content, handle, checksums.CHUNK)
+    except (tarfile.TarError, OSError, EOFError) as exc:
+        if getattr(exc, "errno", None):  # the disk's fault, not the archive's
+            raise
+        raise FormulaError(f"{download['source']}: not the expected archive: {exc}") from exc
+    missing_members = sorted(set(download["members"]) - set(paths))
+    if missing_members:
+        raise FormulaError(f"{download['source']}: not the expected archive: it has no {', '.join(missing_members)}")
+    return paths
+
+
+def _place(download: Download, paths: dict[str, str], source: dict[str, str]) -> list[str]:
+    entries: dict[str, Installed] = {}
+    digests = {name: source if not download["members"] else checksums.digests(path) for name, path in paths.items()}
+    _refuse_to_replace(download, {os.path.join(download["directory"], name): sums["sha256"] for name, sums in digests.items()})
+    for name, path in paths.items():
+        sums = digests[name]
+        os.chmod(path, MODE)
+        target = os.path.join(download["directory"], name)
+        files.move(path, target)
+        entries[name] = {"sha256": sums["sha256"], "source": source, "stat": checksums.file_stat(target)}
+    _update_record(download["directory"], entries)
+    return sorted(entries)
+
+
+def _refuse_to_replace(download: Download, fetched: dict[str, str]) -> None:
+    """Raise if a binary that is live or good would be replaced by another file of the same name."""
+    for home in download["homes"]:
+        for link in ("live", "good"):
+            used = disk.binary(home, link)
+            if used and fetched.get(used.path, used.sha256) != used.sha256:
+                raise FormulaError(
+                    f"{used.path}: {home}/{link} runs from it with sha256 {used.sha256}, and {_authority(download)} has "
+                    f"{fetched[used.path]} for the same release. Nothing was installed. To have both side by side, give "
+                    f"another release, or another {download['directory_key']}."
+                )
+
+
+def _update_record(directory: str, entries: dict[str, Installed]) -> None:
+    text = json.dumps({**checksums.record(directory), **entries}, indent=1, sort_keys=True)
+    files.write(os.path.join(directory, checksums.RECORD), text, mode="0644")

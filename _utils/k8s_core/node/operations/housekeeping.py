@@ -1,0 +1,38 @@
+"""What a real run does on a node that has nothing to change, and a test run does not. None of it is reported as a change."""
+
+from k8s_core.errors import suppress
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.types import Component, Components
+from k8s_core.node.backup import transfer
+from k8s_core.node.clients import readiness
+from k8s_core.node.cluster import identity
+from k8s_core.node.generation import binaries, build
+from k8s_core.node.preflight import published
+from k8s_core.node.probe import gate
+from k8s_core.node.rehearsal import sandbox
+from k8s_core.node.rollout import decision
+from k8s_core.system import pillar
+
+
+def run(components: Components) -> None:
+    """Remove what killed runs left, and refresh what this node records and publishes. Never raises: the next run tries again."""
+    with suppress(Exception):
+        build.sweep_drafts()
+    with suppress(Exception):
+        sandbox.sweep()
+    with suppress(Exception):
+        transfer.sweep(next(iter(components.values()))["snapshots"]["directory"])
+    with suppress(Exception):
+        for download in pillar.load().get("downloads", []):
+            binaries.missing(download, update_record=True)
+    for component in components.values():
+        with suppress(Exception):
+            _learn_identity(component)
+    with suppress(Exception):
+        if API in components and readiness.serves(components[API]):
+            published.publish(components)
+
+
+def _learn_identity(component: Component) -> None:
+    if not identity.is_known(component) and decision.compare(component) == (None, {}) and gate.probe(component).ok:
+        identity.remember(component)

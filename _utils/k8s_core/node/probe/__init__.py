@@ -1,0 +1,1 @@
+"""Observations of machine, components and cluster. They change nothing, and return findings."""

@@ -1,0 +1,119 @@
+"""Why a component fails its probe."""
+
+import re
+import time
+
+from k8s_core.errors import suppress
+from k8s_core.model import causes
+from k8s_core.model.causes import ETCD, READS, WRITES, Cause, Finding
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.types import Component
+from k8s_core.node.clients import etcdctl, readiness
+from k8s_core.node.generation import disk
+from k8s_core.node.probe import checks, damage, inherited, rbac, space, storage
+from k8s_core.system import processes
+
+READY_WITHOUT_ETCD = re.compile(r"\[-\](?!etcd|informer-sync|poststarthook/)")  # a failed check of /readyz
+
+
+def needs(component: Component) -> tuple[str, ...]:
+    """Return the services without which a component cannot pass its probe."""
+    return (READS,) if component["name"] in (ETCD, API) else (API, WRITES)
+
+
+def symptom(component: Component, message: str) -> Finding:
+    """Return what systemd alone knows, at once. ``message`` is the answer of the probe."""
+    name = component["name"]
+    if not disk.links(component["home"])["live"]:
+        return Finding(Cause.STOPPED, f"{name} is not installed.")
+    unit = processes.of_unit(name)
+    if not unit.pid and unit.state == "inactive":
+        return Finding(Cause.STOPPED, f"{name} is stopped.")
+    if not unit.pid:
+        complaint = processes.complaint(name)  # a leader that has lost its lease exits without one
+        detail = f"{name} exits again and again: {complaint or 'see its journal'}"
+        return Finding(Cause.CRASHING, detail, name, needs=() if complaint or name == ETCD else needs(component))
+    error = processes.last_error(name)
+    detail = f"{name} is not ready: {message}" + (f". Its log: {error}" if error else "")
+    return Finding(
+        Cause.NOT_READY, detail, name, needs=() if name == API and READY_WITHOUT_ETCD.search(message) else needs(component)
+    )
+
+
+def cause(component: Component, scan: bool = True) -> Finding | None:
+    """
+    Return the cause behind the symptom, if one is found. It may take many seconds while other controllers are silent.
+
+    The component has failed already, so a check that cannot run leaves the symptom. Without ``scan``, nothing is asked
+    of etcd that costs more with more data.
+    """
+    if held := port_holder(component):
+        return held
+    if full := space.full(component):
+        return Finding(Cause.DISK_FULL, full.strip(". "))
+    if not disk.links(component["home"])["live"]:
+        return None
+    of_component = _of_etcd if component["name"] == ETCD else _of_kubernetes
+    return checks.first(lambda: of_component(component, scan), lambda: _inherited(component))
+
+
+def _inherited(component: Component) -> Finding | None:
+    if processes.of_unit(component["name"]).state != "inactive":
+        for variable, origin in inherited.variables(component, inherited.environment()).items():
+            return inherited.inheritance(f"{component['name']} fails, and inherits", variable, origin)
+    return None
+
+
+def port_holder(component: Component) -> Finding | None:
+    if not (flags := readiness.live_flags(component)):
+        return None
+    address, port = readiness.place(component, flags)
+    holder = processes.listener(port, address)
+    if not holder or not holder.pid or holder.pid == processes.of_unit(component["name"]).pid:
+        return None
+    if (holder.binary or "") == component.get("binary") and not processes.executable(
+        holder.pid
+    ):  # its own, which has just exited
+        return None
+    detail = f"Port {port} is held by process {holder.pid} ({holder.binary}): stop it, then run this again"
+    return Finding(Cause.PORT_IN_USE, detail, str(holder.pid))
+
+
+def _of_etcd(component: Component, scan: bool) -> Finding | None:
+    unit = processes.of_unit(component["name"])
+    complaint = processes.complaint(component["name"]) if unit.state == "failed" else ""
+    if unit.state == "activating" and (unit.restarts or not unit.pid):  # one that merely starts has no part in old complaints
+        steady = unit.started and time.monotonic() - unit.started > processes.STEADY_S
+        complaint = "" if steady else processes.complaint(component["name"], since=time.monotonic() - processes.RECENT_S)
+    return damage.failure(component, complaint, scan) or (damage.slow_disk(component) if unit.pid else None)
+
+
+def _of_kubernetes(component: Component, scan: bool) -> Finding | None:
+    if processes.of_unit(component["name"]).state == "inactive":
+        return None
+    api = component if component["name"] == API else component["api"]
+    if component["name"] == API:
+        errors = etcdctl.complaints(component)
+        if errors and all(errors.values()):
+            return Finding(Cause.DEPENDENCY, f"{API} reaches no healthy etcd.", needs=(ETCD, READS))
+        return checks.first(
+            lambda: _unreadable(component, storage.SCAN_S if scan else 0),
+            lambda: rbac.missing_rbac(component, "public-info-viewer|system:discovery"),  # they open /readyz
+        )
+    if not api:
+        return None
+    if finding := checks.first(
+        lambda: rbac.missing_rbac(api, f"{component['name']}|authentication-reader"),
+        lambda: rbac.blocking_webhook(api, leases_only=True),
+    ):
+        return finding
+    with suppress(OSError):
+        if readiness.api(api, "/readyz", probe=True)["status"] == 200:
+            return None
+    return Finding(Cause.DEPENDENCY, f"{component['name']} waits for this node's API server.", needs=(API, READS))
+
+
+def _unreadable(api: Component, scan_s: float) -> Finding | None:
+    """Where reads fail for another reason, such as a KMS plugin, the probe's own answer says more."""
+    unrelated = (Cause.READ_FAILS, *causes.OF_EXTENSIONS, *causes.UNKNOWN)
+    return next((finding for finding in storage.findings(api, scan_s) if finding.cause not in unrelated), None)

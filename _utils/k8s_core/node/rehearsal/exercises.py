@@ -1,0 +1,322 @@
+"""What each component must do in a rehearsal: a piece of the work that it exists for."""
+
+import base64
+import functools
+import json
+import time
+import urllib.parse
+import uuid
+from collections.abc import Callable
+from typing import Any
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes, serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model.config.schema import MANAGER, SCHEDULER
+from k8s_core.model.config.types import Component, Components, Settings
+from k8s_core.model.encryption import configuration
+from k8s_core.node.clients import readiness
+from k8s_core.node.generation import disk
+from k8s_core.node.rehearsal import sandbox
+from k8s_core.system import https, processes
+
+PAGE, PAGES = 500, 40  # objects of a page, at least; and as many pages, as etcd counts all that is left for each
+ACCOUNT = "/api/v1/namespaces/kube-system/serviceaccounts/default"
+REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
+TOKEN_S = 600  # the least that Kubernetes takes
+LOSES_TOKENS = {"issuers", "audiences", "service-account-key"}  # refusals of the preflight that were overruled
+CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
+CLASSES = "/apis/scheduling.k8s.io/v1/priorityclasses"
+HIGHEST = 10**9  # that a PriorityClass of one's own can have
+# Names of controllers, and the former ones, which --controllers takes, too (cmd/kube-controller-manager/names).
+ACCOUNTS = ("serviceaccount-controller", "serviceaccount")
+SIGNING = ("certificatesigningrequest-signing-controller", "csrsigning")
+RESTRICTED = {  # what the strictest Pod Security level asks for
+    "allowPrivilegeEscalation": False,
+    "capabilities": {"drop": ["ALL"]},
+    "runAsNonRoot": True,
+    "seccompProfile": {"type": "RuntimeDefault"},
+}
+CLOSED_KMS = (
+    "The account {} may not write to this socket. Name the socket's group in "
+    "kubernetes_controller:apiserver:unit:Service:SupplementaryGroups"
+)
+START_KMS = "Start the plugin on this node, so that it listens there, and run this again"
+Check = tuple[str, str, Callable[[], Any]]  # who has to do it, what to say if it is not done, and whether it is
+
+
+class Failed(FormulaError):
+    """A generation did not pass, by its own fault; ``component`` is its name."""
+
+    def __init__(self, component: str, message: str) -> None:
+        self.component = component
+        super().__init__(message)
+
+
+def apiserver(api: Component, resources: list[str], revision: int) -> None:
+    """
+    Let the API server read every stored object of some resources, and let an operator write and read.
+
+    api
+        The row that stands for kube-apiserver (see ``sandbox.adapt``).
+    resources
+        Resources as an EncryptionConfiguration names them, for instance ``secrets`` or ``deployments.apps``. A wrong encryption
+        key shows here and nowhere else.
+    revision
+        Of etcd, at which all of them are there; see ``sandbox.leave_out``.
+
+    Raises Failed.
+    """
+    name = _name()
+    for resource in resources:
+        _read_all(api, resource, revision)
+    _create_namespace(api, name)
+    for kind, plural in (("ConfigMap", "configmaps"), ("Secret", "secrets")):
+        path = f"/api/v1/namespaces/{name}/{plural}"
+        body = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}
+        _ask(api, "POST", path, body, f"a {kind} cannot be created")
+        _ask(api, "GET", f"{path}/{name}", None, f"a {kind} cannot be read")
+        _ask(api, "DELETE", f"{path}/{name}", None, f"a {kind} cannot be deleted")
+
+
+def unreadable(api: Component, resources: list[str], revision: int) -> str | None:
+    """
+    Return why stored objects cannot be read, or None if they can or nothing is known.
+
+    An API server that cannot decrypt what is stored is alive, but never ready; its answer to a list says why.
+    """
+    for resource in resources:
+        try:
+            _read_all(api, resource, revision)
+        except Failed as exc:
+            log_ignored(exc)
+            if "StorageError" in str(exc):
+                return str(exc)
+    return None
+
+
+def wildcards(api: Component, patterns: list[str], revision: int) -> None:
+    """Read all objects of the resources that patterns such as ``*.apps`` cover. Raises Failed if one cannot be decrypted."""
+    covered = (
+        [name for name in readiness.resources(functools.partial(_found, api)) if configuration.is_among(patterns, name)]
+        if patterns
+        else []
+    )
+    if reason := unreadable(api, covered, revision):
+        raise Failed(api["name"], reason)
+
+
+def kms(api: Component) -> None:
+    """
+    Ask an API server that does not become ready whether its KMS answers. Without that it takes all that is stored for damaged.
+
+    Raises FormulaError if the plugin has to be started: no declaration helps then. Raises Failed if it is the API server
+    that may not ask it.
+    """
+    try:
+        answer = _request(api, "/readyz/kms-providers")
+    except Failed as exc:
+        log_ignored(exc)
+        return
+    if answer["status"] == 500:
+        error = f"its KMS does not answer: {answer['body'].strip()[:500]}"
+        if "permission denied" in error:
+            raise Failed(api["name"], f"{error.rstrip('.')}. {CLOSED_KMS.format(api['user'])}")
+        raise FormulaError(f"{api['name']}: {error.rstrip('.')}. {START_KMS}")
+
+
+def tokens(api: Component, component: Component) -> None:
+    """
+    Let the API server judge a token that the live one signs now, as clients hold them.
+
+    api
+        The row that stands for kube-apiserver (see ``sandbox.adapt``).
+    component
+        That of the live one. If it gives no token, or tokens are to be lost (``rollout:ignore``), nothing is asked.
+
+    Raises Failed.
+    """
+    if LOSES_TOKENS & set(component["ignore"]):
+        return
+    try:
+        answer = readiness.api(component, f"{ACCOUNT}/token", "POST", json.dumps({"spec": {"expirationSeconds": TOKEN_S}}))
+    except (OSError, CommandExecutionError) as exc:
+        log_ignored(exc)
+        return
+    if answer["status"] != 201:
+        return
+    token = json.loads(answer["body"])["status"]["token"]
+    body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
+    status = _ask(api, "POST", REVIEWS, body, "a token cannot be judged")["status"]
+    if not status.get("authenticated"):
+        why = status.get("error", "it is not known")
+        raise Failed(api["name"], f"it refuses a service account token that the live one signed just now: {why}")
+
+
+def controllers(api: Component, components: Components, timeout_s: float) -> None:
+    """
+    Let the controller-manager make an account and sign a certificate, and the scheduler judge a pod.
+
+    components
+        The rows that stand for the components which take part (dict by name). Only those are checked.
+
+    Raises Failed.
+    """
+    deadline = time.monotonic() + timeout_s
+    checks = _checks(api, components, _name(), deadline)
+    while checks:
+        try:
+            checks = [check for check in checks if not check[2]()]
+        except Failed as exc:  # on a busy node one answer may come too late
+            log_ignored(exc)
+            if time.monotonic() > deadline:
+                raise
+        if checks and time.monotonic() > deadline:
+            component, error, _ = checks[0]
+            complaint = processes.complaint(components[component]["unit_name"], since=components[component]["since"])
+            raise Failed(component, f"{error}: {complaint}" if complaint else error)
+        time.sleep(0.2)
+
+
+def _checks(api: Component, components: Components, name: str, deadline: float) -> list[Check]:
+    """Give them work. Return who must do it, the sentence if it is not done, and a function that tells whether it is."""
+    if MANAGER not in components and SCHEDULER not in components:
+        return []
+    _create_namespace(api, name)
+    account = f"/api/v1/namespaces/{name}/serviceaccounts/default"
+    checks: list[Check] = []
+    flags = disk.flags(components[MANAGER]["home"]) if MANAGER in components else None
+    makes_accounts = flags is not None and _controls(flags, ACCOUNTS)
+    if makes_accounts:
+        checks.append((MANAGER, "it made no default ServiceAccount in a new Namespace", lambda: _found(api, account)))
+    if flags is not None and "cluster-signing-cert-file" in flags and _controls(flags, SIGNING):
+        _request_certificate(api, name)
+        checks.append((MANAGER, "it signed no approved CertificateSigningRequest", lambda: _is_signed(api, name)))
+    if SCHEDULER in components:
+        _create_pod(api, name, _profile(components[SCHEDULER]), None if makes_accounts else account, deadline)
+        checks.append((SCHEDULER, "it did not try to schedule a new Pod", lambda: _is_judged(api, name)))
+    return checks
+
+
+def _create_namespace(api: Component, name: str) -> None:
+    """Create a Namespace of the rehearsal's own: there is no quota in it, and no policy for it."""
+    body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
+    _ask(api, "POST", "/api/v1/namespaces", body, "a Namespace cannot be created")
+
+
+def _controls(flags: Settings, names: tuple[str, ...]) -> bool:
+    """Tell whether ``--controllers`` leaves a controller on, by any of its names (kube-controller-manager's reference)."""
+    listed = flags.get("controllers", "*").split(",")
+    named = [entry for entry in listed if entry.removeprefix("-") in names]
+    return named[0] in names if named else "*" in listed
+
+
+def _request_certificate(api: Component, name: str) -> None:
+    """Create and approve a CertificateSigningRequest."""
+    key = ec.generate_private_key(ec.SECP256R1())
+    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, name)])
+    request = x509.CertificateSigningRequestBuilder().subject_name(subject).sign(key, hashes.SHA256())
+    spec = {
+        "request": base64.b64encode(request.public_bytes(serialization.Encoding.PEM)).decode(),
+        "signerName": "kubernetes.io/kube-apiserver-client",
+        "usages": ["client auth"],
+    }
+    head = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": name}}
+    made = _ask(api, "POST", CSRS, {**head, "spec": spec}, "a CertificateSigningRequest cannot be created")
+    approval = {"type": "Approved", "status": "True", "reason": "Rehearsal", "message": "by a rehearsal"}
+    made["status"] = {"conditions": [approval]}
+    _ask(api, "PUT", f"{CSRS}/{name}/approval", made, "a CertificateSigningRequest cannot be approved")
+
+
+def _is_signed(api: Component, name: str) -> bool:
+    return bool((_found(api, f"{CSRS}/{name}") or {}).get("status", {}).get("certificate"))
+
+
+def _create_pod(api: Component, name: str, profile: str, account: str | None, deadline: float) -> dict[str, Any]:
+    """
+    Create a pod that no node can take; also the account it needs, if nobody else makes it.
+
+    Its priority brings it before all pods that wait already. After an outage, the scheduler may need minutes for those.
+    """
+    first = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": HIGHEST}
+    _ask(api, "POST", CLASSES, {**first, "preemptionPolicy": "Never"}, "a PriorityClass cannot be created")
+    if account:
+        body = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
+        _ask(api, "POST", account.rpartition("/")[0], body, "a ServiceAccount cannot be created")
+    spec = {
+        "containers": [{"name": "none", "image": "none.invalid/none", "securityContext": RESTRICTED}],
+        "nodeSelector": {"rehearsal": name},
+        "automountServiceAccountToken": False,
+        "schedulerName": profile,
+        "priorityClassName": name,
+    }
+    pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
+    while True:
+        try:
+            return _ask(api, "POST", f"/api/v1/namespaces/{name}/pods", pod, "a Pod cannot be created")
+        except Failed as exc:
+            log_ignored(exc)
+            told_late = "serviceaccount" in str(exc) or "PriorityClass" in str(exc)  # admission learns of both a bit later
+            if not told_late or time.monotonic() > deadline:
+                raise
+        time.sleep(0.2)
+
+
+def _is_judged(api: Component, name: str) -> bool:
+    pod = _found(api, f"/api/v1/namespaces/{name}/pods/{name}") or {}
+    return any(condition["type"] == "PodScheduled" for condition in pod.get("status", {}).get("conditions", []))
+
+
+def _profile(component: Component) -> str:
+    """Return the name by which pods ask for the scheduler."""
+    for file in component["files"].values():
+        for profile in (file.get("yaml") or {}).get("profiles") or []:
+            return str(profile.get("schedulerName", "default-scheduler"))
+    return "default-scheduler"
+
+
+def _read_all(api: Component, resource: str, revision: int) -> None:
+    path, limit = readiness.collection(resource, functools.partial(_found, api)), PAGE
+    place = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
+    while path:
+        query, why = urllib.parse.urlencode({"limit": str(limit), **place}), f"stored {resource} cannot be read"
+        try:
+            metadata = _ask(api, "GET", f"{path}?{query}", None, why, accept=readiness.HEADS)["metadata"]
+        except Failed as exc:
+            if "conversion webhook for" in str(exc):  # it was decrypted, and the sandbox reaches no webhook
+                return
+            raise
+        if not metadata.get("continue"):
+            return
+        limit, place = max(limit, metadata.get("remainingItemCount", 0) // PAGES), {"continue": metadata["continue"]}
+
+
+def _name() -> str:
+    return f"rehearsal-{uuid.uuid4().hex[:10]}"
+
+
+def _found(api: Component, path: str) -> dict[str, Any] | None:
+    answer = _request(api, path)
+    return json.loads(answer["body"]) if answer["status"] == 200 else None
+
+
+def _ask(api: Component, method: str, path: str, body: dict[str, Any] | None, why: str, **words: Any) -> dict[str, Any]:
+    answer = _request(api, path, method=method, body=None if body is None else json.dumps(body), **words)
+    if answer["status"] in (200, 201, 202):
+        return dict(json.loads(answer["body"]))
+    try:
+        message = json.loads(answer["body"]).get("message", "")
+    except ValueError as exc:
+        log_ignored(exc)
+        message = answer["body"].strip()
+    raise Failed(api["name"], f"{why}: {answer['status']} {message[:300]}")
+
+
+def _request(api: Component, path: str, **words: Any) -> https.Answer:
+    try:
+        return sandbox.inside(readiness.api, api, path, **words)
+    except OSError as exc:
+        raise Failed(api["name"], f"{path}: {exc}") from exc

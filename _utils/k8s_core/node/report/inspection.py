@@ -1,0 +1,144 @@
+"""What a controller reports to the master. The types are in ``model.status``."""
+
+import concurrent.futures
+import json
+import time
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from cryptography import x509
+
+from k8s_core.errors import log_ignored
+from k8s_core.model import result
+from k8s_core.model.causes import OF_THE_CLUSTER
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.types import Components, NodeConfig
+from k8s_core.model.etcd import transition
+from k8s_core.model.status import Health, NodeStatus, certificate_identity, file_fingerprint
+from k8s_core.node.backup import part
+from k8s_core.node.clients import readiness
+from k8s_core.node.cluster import identity
+from k8s_core.node.etcd import datadir, exchange, members
+from k8s_core.node.generation import disk, keys
+from k8s_core.node.operations import housekeeping
+from k8s_core.node.report.health import risks
+from k8s_core.node.rollout import decision
+from k8s_core.system import https, pillar, rendering, synced
+from k8s_core.system.loader import __opts__, __salt__
+from k8s_core.system.pki import expiry
+
+# What init.sls has beside the components, for which ``decision.due`` speaks. They include binaries, preflight and prepare.
+BESIDE_COMPONENTS = [f"kubernetes_controller.{name}" for name in ("prepare", "objects", "links", "endpoint", "backups", "health")]
+STATE_RUN_S = 600
+KUBELET_S, KUBELETS_AT_ONCE = 2, 64
+
+
+def survey(
+    known: transition.Known | None, lost: Collection[str], compare: Mapping[str, Any] | None, test: bool, pending: bool = False
+) -> NodeStatus:
+    """``k8s_controller.survey`` documents the arguments."""
+    code = synced.installed(__opts__["extension_modules"])
+    digest = synced.digest(json.dumps(code, sort_keys=True).encode())
+    status: NodeStatus = {"formula": digest, "code": code, "saltenv": pillar.saltenv(), "errors": __salt__["k8s_salt.errors"]()}
+    present = pillar.refresh()
+    if rendering.ERRORS in present:  # only the master knows file and line
+        return {**status, "errors": rendering.faults(present, []), "unrendered": True}
+    loaded = pillar.load(pillar=present)
+    status["errors"] += loaded.get("errors", [])
+    if "errors" in loaded:
+        return status
+    config = pillar.valid(pillar=present)
+    share = present.get(config["pki"]["pillar"])
+    files = share.items() if isinstance(share, dict) else ()
+    status["files"] = {name: file_fingerprint(text) for name, text in files if isinstance(text, (str, bytes))}
+    status["test"] = bool(__opts__.get("test")) or __salt__["config.get"]("test", omit_opts=True) is True
+    if not (test or status["test"] or status["errors"]):
+        housekeeping.run(config["components"])
+    status.update(_components(config))
+    if compare is not None and status["live"]:
+        status["notes"] = [*status["notes"], *_risks(config)]
+    status["member"] = members.standing(known, lost) if known is not None else {}
+    if compare is not None and not status["due"] and not status["errors"]:
+        status["converged"] = result.converged(_dry_run(BESIDE_COMPONENTS, compare))
+    if pending and status["live"] and not status["errors"]:
+        status["pending"] = _pending(config, status["due"], bool(status["health"]["serving"]))
+    return status
+
+
+def _dry_run(sls: Collection[str], overrides: Mapping[str, Any]) -> Any:
+    # A test run cannot disturb another state run, so it need not wait for one.
+    options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(overrides), **pillar.named_environment()}
+    return __salt__["state.sls"](list(sls), **options)
+
+
+def _pending(config: NodeConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
+    """Return what differs from the pillar. A component that is only down does not."""
+    changes = {name: decision.drift(component) for name, component in config["components"].items() if name in due}
+    sections = {"endpoint": "the shared address", "backups": "scheduled backups"}
+    if is_serving:  # without a quorum, the API server lets the request for each object wait for a minute
+        sections |= {"links": "links", "objects": "objects"}
+    for state in result.states(_dry_run([f"kubernetes_controller.{name}" for name in sections], {})).values():
+        if state.get("changes") and (section := sections.get(str(state.get("__sls__")).rpartition(".")[2])):
+            changes[section] = "settings"
+    return {name: reason for name, reason in changes.items() if reason}
+
+
+def _risks(config: NodeConfig) -> list[str]:
+    """All controllers word a fault of the cluster alike, so that the master prints it once."""
+    first = min(config["controllers"])
+    return [risk.explain(first if risk.cause in OF_THE_CLUSTER else __opts__["id"]) for risk in risks(config)]
+
+
+def wait_for_state_runs() -> None:
+    """A scheduled highstate, or the last step of a run that was killed, may be restarting what the survey is to report."""
+    deadline = time.monotonic() + STATE_RUN_S
+    while __salt__["saltutil.is_running"]("state.*") and time.monotonic() < deadline:
+        time.sleep(1)
+
+
+def _components(config: NodeConfig) -> NodeStatus:
+    components, homes = config["components"], {API: config["conf_dir"], "etcd": config["etcd"]["conf_dir"]}
+    links = {name: disk.links(home) for name, home in homes.items()}
+    return {
+        "notes": config.get("notes", []),
+        "controllers": config["controllers"],
+        "runs": [name for name in homes if __salt__["service.status"](name)],
+        "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
+        "good": [name for name in homes if links[name]["good"]],
+        "data": "etcd" in components and datadir.has_data(components["etcd"]),
+        "keys": keys.in_use(components),
+        "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",
+        "due": decision.due(),
+        "health": health(components),
+        "restore": exchange.last_note(components),
+    }
+
+
+def health(components: Components) -> Health:
+    api = components.get(API)
+    serving = readiness.serves(api) if api and disk.links(api["home"])["live"] else None
+    return {"serving": serving, "certificates": expiry.expiry(components)}
+
+
+def cluster(components: Components) -> dict[str, Any]:
+    """Return what this node knows of its cluster: ``members``, ``etcd_cluster``, ``kube_system``."""
+    facts: dict[str, Any] = dict(identity.remember(components[API])) if API in components else {}
+    if "etcd" in components:
+        identity.learn(components["etcd"])  # at the bootstrap, there was no API server to name the cluster
+        facts["members"] = members.ids(components["etcd"])
+    return {key: facts[key] for key in ("members", "etcd_cluster", "kube_system") if facts.get(key)}
+
+
+def kubelets(places: Mapping[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
+    """Return issuer and serial of the certificate at each worker's address and port. One that does not answer is left out."""
+    with concurrent.futures.ThreadPoolExecutor(KUBELETS_AT_ONCE) as pool:
+        return {worker: facts for worker, facts in zip(places, pool.map(_served, places.values()), strict=True) if facts}
+
+
+def _served(place: tuple[str, int]) -> dict[str, str]:
+    try:
+        response = https.request(*place, "/healthz", None, whole_s=KUBELET_S)  # not verified: it may have expired
+        return certificate_identity(x509.load_der_x509_certificate(response["certificate"] or b""))
+    except (https.NoAnswer, ValueError) as exc:
+        log_ignored(exc)
+        return {}

@@ -1,0 +1,118 @@
+"""The health of a node as metrics, in the text format that Prometheus and the node exporter's textfile collector read."""
+
+import time
+from collections.abc import Iterable, Mapping
+from typing import Any, NamedTuple
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import ConfigError, suppress
+from k8s_core.model import tasks
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.types import Component, Components, NodeConfig
+from k8s_core.model.formats import prometheus
+from k8s_core.node.backup import records, scheduled
+from k8s_core.node.generation import difference, disk, store
+from k8s_core.node.probe import space, vip
+from k8s_core.node.report import health
+from k8s_core.system import pillar
+from k8s_core.system.pki import expiry
+
+PREFIX = "kubernetes_controller"
+DAY_S = 24 * 3600
+HELP = {
+    "healthy": "Whether a check of k8s_health.status passed; that command says why it did not.",
+    "certificate_remaining_seconds": "Seconds until a certificate of a component expires, rounded to whole days.",
+    "free_bytes": "Free space of the disk that a directory is on to which a component writes.",
+    "release_info": "The release that a component runs from.",
+    "pending": "Whether a component does not run as declared, so that a rollout would change it.",
+    "failed": "Whether that change failed its gate before, and is not tried again by itself.",
+    "cut_off": "Whether the last change of a component was interrupted; the next run continues it.",
+    "endpoint_holders": "How many machines hold the shared address, as this node sees it; 1 is healthy.",
+    "backup_timestamp_seconds": "When the last scheduled backup was made; 0 if there is none.",
+    "proven_backup_timestamp_seconds": "When the newest backup that passed a drill was made; 0 if none did.",
+    "task_success_timestamp_seconds": "When a renewal, backup, upload or drill last succeeded; 0 if none did.",
+    "task_due_timestamp_seconds": "When a scheduled task is overdue, unless it succeeds before.",
+    "task_failed": "Whether the last run of a scheduled task failed or timed out.",
+    "asked_timestamp_seconds": "When these metrics were collected.",
+}
+
+
+class Metric(NamedTuple):
+    """One value, with the labels that say of what."""
+
+    name: str  # a key of HELP
+    labels: Mapping[str, str]
+    value: float
+
+
+def text() -> str:
+    """Ask this node's components and return the answers as metrics; see ``k8s_health.metrics``."""
+    return formatted([*_collected(), Metric("asked_timestamp_seconds", {}, round(time.time()))])
+
+
+def formatted(metrics: Iterable[Metric]) -> str:
+    """Return metrics in the text format, those of a name together."""
+    samples: dict[str, list[tuple[Mapping[str, str], float]]] = {name: [] for name in HELP}
+    for metric in metrics:
+        samples[metric.name].append((metric.labels, metric.value))
+    return "".join(prometheus.gauge(f"{PREFIX}_{name}", description, samples[name]) for name, description in HELP.items())
+
+
+def _collected() -> Iterable[Metric]:
+    pillar.refresh()  # generations are compared with what it has
+    try:
+        cfg = pillar.valid()
+    except ConfigError:
+        yield Metric("healthy", {"check": "pillar"}, False)
+        return
+    yield Metric("healthy", {"check": "pillar"}, True)
+    for check, answer in health.answers(cfg).items():
+        yield Metric("healthy", {"check": check}, answer.ok)
+    if cfg["endpoint"]["managed"]:
+        address = cfg["endpoint"]["address"]
+        with suppress(OSError):  # the check "endpoint" reports it
+            yield Metric("endpoint_holders", {"address": address}, len(vip.holders(address, cfg["components"][API])))
+    if cfg["components"]:
+        with suppress(CommandExecutionError, OSError):  # the check "last backup" reports it
+            yield from _of_tasks(cfg)
+    yield from _of_generations(cfg["components"])
+    for component, files in expiry.expiry(cfg["components"]).items():
+        for file, facts in files.items():
+            days = expiry.days_left(facts)
+            if days is not None:
+                yield Metric("certificate_remaining_seconds", {"component": component, "file": file}, days * DAY_S)
+
+
+def _of_tasks(cfg: NodeConfig) -> Iterable[Metric]:
+    entries, now = scheduled.read(cfg), time.time()
+    if cfg["backups"]["schedule"]:
+        yield Metric("backup_timestamp_seconds", {}, entries[records.TAKEN].get("at", 0))
+        if entries[records.PROVEN] or cfg["backups"]["recipients"]:  # otherwise scheduled backups have no keys to prove
+            yield Metric("proven_backup_timestamp_seconds", {}, entries[records.PROVEN].get("at", 0))
+    for name, state in scheduled.states(cfg, entries, now).items():
+        yield Metric("task_success_timestamp_seconds", {"task": name}, round(state["succeeded"]))
+        if state["schedule"]:
+            yield Metric("task_due_timestamp_seconds", {"task": name}, round(state["due"]))
+            yield Metric("task_failed", {"task": name}, bool(tasks.failure(state, now)))
+
+
+def _of_generations(components: Components) -> Iterable[Metric]:
+    """Yield what the disk shows of each component: its release, and whether it differs from the declaration."""
+    for name, component in components.items():
+        links, labels = disk.links(component["home"]), {"component": name}
+        yield Metric("release_info", {**labels, "release": disk.release(component["home"]) or ""}, 1)
+        changes = _changes(component)
+        wanted = disk.digest_in(str(changes.get("generation", {}).get("new")))
+        yield Metric("pending", labels, bool(changes))
+        yield Metric("failed", labels, wanted in store.failures(component["home"]))
+        yield Metric("cut_off", labels, links["live"] != links["good"])
+        for directory, free in space.free_mib(component).items():
+            yield Metric("free_bytes", {**labels, "directory": directory}, free * space.MIB)
+
+
+def _changes(component: Component) -> dict[str, Any]:
+    """Return how the declaration differs from what is live. If it cannot be built yet, for want of its release, it differs."""
+    with suppress(CommandExecutionError, OSError):
+        return difference.differences(component)
+    return {"declared": "cannot be built yet"}

@@ -1,1 +1,0 @@
-"""Another minor release of Kubernetes: the checks before it, and the migration after it."""
