@@ -39,12 +39,7 @@ from k8s_core.model import bootstrap  # noqa: E402
 from k8s_core.model.config import components, resolve  # noqa: E402
 from k8s_core.model.pki import pem  # noqa: E402
 from k8s_core.node.clients import readiness  # noqa: E402
-from k8s_core.node.generation import (
-    build,
-    forecast,  # noqa: E402
-    owners,
-    script,
-)
+from k8s_core.node.generation import build, forecast, owners, script  # noqa: E402
 from k8s_core.system import checksums  # noqa: E402
 from k8s_core.system.pki import kubeconfig  # noqa: E402
 

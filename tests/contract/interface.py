@@ -45,16 +45,25 @@ JSON_SOURCES = {
     "record.kubeconfig": [f"{CORE}/model/record.py:Kubeconfig"],
     "record.problems": [f"{CORE}/model/causes.py:Problem"],
     "record.status": [f"{CORE}/model/status.py:Overview"],
-    "progress event": [f"{CORE}/component/process.py:tell", "_modules/k8s_component.py:tell"],
+    "progress event": [
+        f"{CORE}/component/process.py:tell",
+        f"{CORE}/generation/service.py:tell",
+        "_modules/k8s_component.py:tell",
+    ],
     "k8s_certificate.expiry": [f"{CORE}/pki/expiry.py:End"],
     "k8s_config.endpoint": ["_modules/k8s_config.py:endpoint"],
     "k8s_csr.sign": ["_runners/k8s_csr.py:sign"],
     "k8s_csr.waiting": [f"{CORE}/pki/csr.py:Request"],
-    "k8s_encryption.live": [f"{CORE}/encryption/stored.py:live", "_modules/k8s_encryption.py:live"],
+    "k8s_encryption.live": [
+        f"{CORE}/encryption/stored.py:live",
+        f"{CORE}/cluster/stored.py:live",
+        "_modules/k8s_encryption.py:live",
+    ],
     "k8s_etcd.members": [f"{CORE}/etcd/members.py:status"],
     "k8s_etcd.members.members": [f"{CORE}/etcd/types.py:Member"],
     "k8s_health.status": [f"{CORE}/component/health.py:{name}" for name in ("status", "answers", "_own")]
     + [f"{CORE}/node/component/health.py:{name}" for name in ("_machine", "_members", "_endpoint", "_clock")]
+    + [f"{CORE}/report/health.py:{name}" for name in ("_machine", "_members", "_endpoint", "_clock")]
     + [f"{CORE}/node/backup/scheduled.py:{name}" for name in ("checks", "_checks")]
     + ["_modules/k8s_health.py:status"],
     "k8s_upgrade.migrate": [f"{CORE}/model/upgrade.py:Migration"],
@@ -170,7 +179,7 @@ def field_names(definition: ast.AST) -> list[str]:
 
 def metrics(root: Path) -> list[str]:
     """Return the metrics that are both declared and collected."""
-    file = located(root, f"{CORE}/component/metrics.py")
+    file = located(root, f"{CORE}/{'report' if (root / CORE / 'node/report').exists() else 'component'}/metrics.py")
     names = [name for table in definitions(root, f"{file}:HELP") for name in field_names(table)]
     collected = re.findall(r'Metric\(\s*"(\w+)"', (root / file).read_text()) if names else []
     return sorted(f"{prefix.value}_{name}" for prefix in definitions(root, f"{file}:PREFIX") for name in {*names} & {*collected})

@@ -829,8 +829,14 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
 @pytest.fixture
 def moving(node, rows):
     """A function: what the preflight has against a managed etcd with restored data, where an external one was good."""
-    for name in ("host.ports", "host.free_space", "host.memory", "host.unfit", "units.refusals"):
-        node.fake(f"node.preflight.{name}", return_value=[])
+    for name in (
+        "probe.host.ports",
+        "probe.host.free_space",
+        "probe.host.memory",
+        "probe.host.unfit",
+        "preflight.units.refusals",
+    ):
+        node.fake(f"node.{name}", return_value=[])
     node.fake("node.preflight.accepted.problems", side_effect=lambda *_: {"errors": [], "warnings": []})
     node.fake("node.clients.etcdctl.closed", return_value="Connection refused")
     mark = {"state": "founded", "since": "then", "at": 1, "kube_system": "uid"}

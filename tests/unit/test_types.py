@@ -8,8 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.model.config import sections
-from k8s_core.model.config import types as rows
+from k8s_core.model.config import sections, types
 
 ROOT = Path(__file__).parents[2]
 TYPOS = {
@@ -55,16 +54,16 @@ def test_defaults_match_their_type(defaults):
 
 def test_resolved_configurations_match_their_types(resolve):
     pillar, exception = {"etcd": {"managed": True}}, [":apiserver:files:encryption.yaml:encryption"]
-    assert mismatches(resolve(pillar), rows.NodeConfig) == exception
-    assert mismatches(resolve(pillar, node=None), rows.Config) == exception
+    assert mismatches(resolve(pillar), types.NodeConfig) == exception
+    assert mismatches(resolve(pillar, node=None), types.Config) == exception
 
 
 def test_typos_fail_mypy(tmp_path):
     pytest.importorskip("mypy")
     header = [
-        "from k8s_core.model.config.rows import Config, NodeConfig, Row",
+        "from k8s_core.model.config.types import Component, Config, NodeConfig",
         "from k8s_core.model.etcd.transition import Change",
-        "def check(cfg: Config, node: NodeConfig, row: Row, change: Change) -> None:",
+        "def check(cfg: Config, node: NodeConfig, row: Component, change: Change) -> None:",
     ]
     source = tmp_path / "typos.py"
     source.write_text("\n".join([*header, *(f"    print({typo})" for typo in TYPOS)]))
