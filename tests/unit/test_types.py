@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.model.config import sections, types
+from k8s_core.model.config import sections
+from k8s_core.model.config import types as resolved
 
 ROOT = Path(__file__).parents[2]
 TYPOS = {
@@ -54,8 +55,8 @@ def test_defaults_match_their_type(defaults):
 
 def test_resolved_configurations_match_their_types(resolve):
     pillar, exception = {"etcd": {"managed": True}}, [":apiserver:files:encryption.yaml:encryption"]
-    assert mismatches(resolve(pillar), types.NodeConfig) == exception
-    assert mismatches(resolve(pillar, node=None), types.Config) == exception
+    assert mismatches(resolve(pillar), resolved.NodeConfig) == exception
+    assert mismatches(resolve(pillar, node=None), resolved.Config) == exception
 
 
 def test_typos_fail_mypy(tmp_path):
