@@ -1,87 +1,9 @@
-# What the formula does when the pillar is silent. The pillar key `kubernetes_controller` is merged over this file:
-# docs/pillar.md says how, and what the words in braces stand for. docs/pillar-keys.md describes each key.
+# The defaults that are documents, or differ between components. _utils/k8s_core/model/config/sections.py declares each key with
+# any other default, and docs/pillar-keys.md lists them all. docs/pillar.md says how the pillar is merged over the defaults, and
+# what the words in braces stand for.
 version: 1.0.0 # of the formula; after a change, run tools/stamp-version
-release: 1.37.2
-controllers: {}
-interface: tap0
-cluster:
-  name: kubernetes
-  domain: cluster.local
-  pod_cidr: 10.200.0.0/16
-  service_cidr: 10.32.0.0/16
-  dns_ip: ""
-endpoint:
-  host: ""
-  port: 6443
-  managed: false
-  address: ""
-conf_dir: /var/lib/kubernetes
-bin_dir: /usr/local/bin
-release_dir: /opt/kubernetes
-log_dir: /var/log/kubernetes
-
-binaries:
-  names: [kube-apiserver, kube-controller-manager, kube-scheduler, kubectl]
-  mirror: https://dl.k8s.io
-  checksums: {}
-  ca: ""
-  algorithm: sha256
-  timeout_s: 60
-
-rollout:
-  mode: automatic
-  adopt: false
-  found: false
-  replace: []
-  delete_data: false
-  drop_encryption_keys: false
-  ignore: []
-  keep_generations: 5
-  keep_releases: 3
-  preflight:
-    max_clock_skew_s: 5
-    min_free_mib: 200
-    min_available_memory_mib: 1024
-  record_dir: /var/log/kubernetes_controller
-  turn:
-    key: /kubernetes_controller/turn
-    timeout_s: 900
-    ttl_s: 15
-    neighbours_timeout_s: 60
-    settle_s: 0
-  rehearsal:
-    enabled: true
-    data: snapshot
-    directory: ""
-    max_mib: 2560
-    memory_max_mib: 0
-    timeout_s: 120
-    window_s: 6
-  gate:
-    timeout_s: 150
-    interval_s: 0.3
-    consecutive: 3
-    window_s: 1
-  snapshots:
-    directory: /var/backups/kubernetes_controller
-    keep: 3
-
-backups:
-  schedule: ""
-  directory: /var/backups/kubernetes_controller/scheduled
-  keep: 14
-  recipients: []
-  command: ""
-  destination: ""
-  remotes: {}
-  timeout_s: 3600
-  max_age_h: 0
-  max_proven_age_h: 0
-  sets: /srv/kubernetes_controller/backups
 
 apiserver:
-  enabled: true
-  port: 6443
   user: kube-apiserver
   group: kube-apiserver
   settings:
@@ -228,7 +150,6 @@ apiserver:
   probe: {path: /readyz}
 
 controller_manager:
-  enabled: true
   conf_dir: /var/lib/kube-controller-manager
   port: 10257
   user: kube-controller-manager
@@ -295,7 +216,6 @@ controller_manager:
   probe: {path: /healthz, lease: "{lease}"}
 
 scheduler:
-  enabled: true
   conf_dir: /var/lib/kube-scheduler
   port: 10259
   user: kube-scheduler
@@ -352,16 +272,6 @@ scheduler:
   probe: {path: /readyz, lease: "{lease}"}
 
 etcd:
-  managed: false
-  servers: []
-  release: 3.7.3
-  mirror: https://github.com/etcd-io/etcd/releases/download
-  checksums: {}
-  release_dir: /opt/etcd
-  conf_dir: /var/lib/kubernetes-etcd
-  data_dir: /var/lib/etcd
-  client_port: 2379
-  peer_port: 2380
   user: etcd
   group: etcd
   settings:
@@ -457,22 +367,11 @@ encryption:
       - identity: {}
 
 pki:
-  directory: /srv/kubernetes_controller/pki
-  file_tree: ""
-  pillar: kubernetes_controller_pki
-  files: {}
-  algorithm: ec
-  key_size_bits: 256
-  days_valid: 365
-  days_remaining: 90
-  days_warning: 14
   authorities:
-    kubernetes: {managed: true, common_name: kubernetes-ca, days_valid: 3650}
-    signer: {managed: true, enabled: true, key_on_nodes: true, common_name: kubernetes-csr-signer-ca, days_valid: 3650}
-    etcd: {managed: true, common_name: etcd-ca, days_valid: 3650}
-    front-proxy: {managed: true, common_name: kubernetes-front-proxy-ca, days_valid: 3650}
-  service_account: {managed: true}
-  encryption: {managed: true}
+    kubernetes: {common_name: kubernetes-ca}
+    signer: {common_name: kubernetes-csr-signer-ca}
+    etcd: {common_name: etcd-ca}
+    front-proxy: {common_name: kubernetes-front-proxy-ca}
   certificates:
     apiserver:
       authority: kubernetes
@@ -525,10 +424,6 @@ pki:
       organization: kubernetes-controller:admins # the group that objects:admins-binding gives its rights
       days_valid: 30
       for: master
-
-admin:
-  kubeconfig: "{directory}/admin/kubeconfig"
-  server: ""
 
 # What `salt-run k8s_rollout.worker` makes for a machine that joins, beside its certificate and the CA.
 worker:

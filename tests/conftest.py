@@ -349,8 +349,14 @@ def minions(monkeypatch, defaults):
 
 
 @pytest.fixture(scope="session")
-def defaults():
+def defaults_yaml():
     return yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text())
+
+
+@pytest.fixture(scope="session")
+def defaults(defaults_yaml):
+    """Those of defaults.yaml, and those that the keys declare."""
+    return importlib.import_module("k8s_core.model.config.sections").TABLE.completed(defaults_yaml)
 
 
 @pytest.fixture(scope="session")
@@ -360,7 +366,7 @@ def declared():
 
 
 @pytest.fixture(scope="session")
-def resolve(core, defaults, declared):
+def resolve(core, defaults_yaml, declared):
     """Return a function: the configuration of ``node`` (None: the cluster) for these layers over the declared pillar."""
 
     def resolved(*layers, node="controller-1", interfaces=None):
@@ -369,7 +375,7 @@ def resolve(core, defaults, declared):
         if node:
             addresses = [a for a in [pillar["controllers"].get(node)] if a]
             facts = {"id": node, "arch": "amd64", "interfaces": interfaces or {"lo": ["127.0.0.1"], "tap0": addresses}}
-        return core["model.config.resolve.resolve"](defaults, pillar, facts)
+        return core["model.config.resolve.resolve"](defaults_yaml, pillar, facts)
 
     return resolved
 

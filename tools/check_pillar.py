@@ -20,6 +20,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.model.config import clusters, consistency, predictions, resolve
 from k8s_core.model.config.clusters import CLUSTERS
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
+from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Config
 from k8s_core.system import mirror, rendering, schedules
 from k8s_core.system.pillar import KEYS, understood
@@ -158,7 +159,7 @@ def check(pillar: Mapping[str, Any], files: Sequence[Path], findings: Findings) 
         f"{_place(key, files)}: {key} is a top-level key, which the formula does not read. If it is for the formula, indent it "
         f"below {PILLAR}."
         for key in pillar
-        if key in defaults
+        if key in TABLE.completed(defaults)
     ]
     if not pillar.get(CLUSTERS) and not (isinstance(pillar.get(PILLAR), dict) and pillar[PILLAR]):
         fault = f"{PILLAR} is empty or not a dictionary" if PILLAR in pillar else f"there is no top-level key {PILLAR}"

@@ -3,12 +3,13 @@ Writes the public interface of a commit as YAML, for test_contract.py. After eac
 
     python tests/contract/interface.py COMMIT
 
-The source is parsed, not imported, so any commit can be read. Also copy the record of a rollout by that release to
+The source is parsed, or run in another process, so any commit can be read. Also copy the record of a rollout by that release to
 releases/VERSION.record.json. tests/system/test_bare_takeover.py then takes over a cluster of that release, too.
 """
 
 import argparse
 import ast
+import json
 import re
 import subprocess
 import sys
@@ -94,9 +95,9 @@ def export(commit: str, directory: Path) -> None:
 
 def describe(root: Path) -> dict[str, Any]:
     """Return the public interface of the formula in ``root``."""
-    defaults = yaml.safe_load((root / "kubernetes_controller/defaults.yaml").read_text())
+    pillar = defaults(root)
     return {
-        "version": defaults.pop("version"),
+        "version": pillar.pop("version"),
         **{kind: signatures(root / f"_{kind}") for kind in ("modules", "states", "runners")},
         "sls": sorted(sls_name(path.relative_to(root)) for path in (root / "kubernetes_controller").rglob("*.sls")),
         "json": json_fields(root),
@@ -105,8 +106,20 @@ def describe(root: Path) -> dict[str, Any]:
         "command_line_pillar": command_line_pillar(root),
         "top_level_pillar": sorted(top_level_pillar(root, *SOURCES) & top_level_pillar(root, "README.md", "docs/*.md")),
         "rollout_ignore": rollout_ignore(root),
-        "pillar": defaults,
+        "pillar": pillar,
     }
+
+
+def defaults(root: Path) -> dict[str, Any]:
+    """Return all defaults. Until release 1.0.0, defaults.yaml had them; now most are declared with their keys."""
+    data: dict[str, Any] = yaml.safe_load((root / "kubernetes_controller/defaults.yaml").read_text())
+    if not definitions(root, f"{CORE}/model/config/sections.py:TABLE"):
+        return data
+    script = (
+        "from k8s_core.model.config.sections import TABLE; import json; print(json.dumps(TABLE.completed(json.loads(input()))))"
+    )
+    command = [sys.executable, "-B", "-c", script]
+    return dict(json.loads(subprocess.check_output(command, input=json.dumps(data), cwd=root / "_utils", text=True)))
 
 
 def signatures(directory: Path) -> dict[str, str]:

@@ -46,7 +46,7 @@ def with_intended_changes(defaults):
 
 def documented(root):
     """Yield (name, pillar) for the YAML blocks of a checkout's documents that are a pillar, or a part of one."""
-    sections = set(yaml.safe_load((root / DEFAULTS).read_text()))
+    sections = set(interface.defaults(root))
     for path in [root / "README.md", *sorted(root.glob("docs/*.md"))]:
         for number, block in enumerate(re.findall(r"^ *```yaml[^\n]*\n(.*?)^ *```", path.read_text(), re.S | re.M), 1):
             try:
@@ -74,7 +74,7 @@ def release(request, tmp_path_factory):
 
 
 @pytest.fixture(scope="module")
-def build(release, defaults, declared, helpers):
+def build(release, defaults_yaml, declared, helpers):
     """Return a function: {name: (result of the release, result of this checkout)} for layers over the declared pillar."""
     old_defaults = with_intended_changes(yaml.safe_load((release / DEFAULTS).read_text()))
 
@@ -84,7 +84,7 @@ def build(release, defaults, declared, helpers):
 
     def build_(layers):
         pillars = {name: helpers.over(declared, layer) for name, layer in layers.items() if isinstance(layer, dict)}
-        old, new = run(release, old_defaults, pillars), run(ROOT, defaults, pillars)
+        old, new = run(release, old_defaults, pillars), run(ROOT, defaults_yaml, pillars)
         return {name: (old[name], new[name]) for name in pillars}
 
     return build_

@@ -33,6 +33,7 @@ from k8s_core.model import bootstrap, restore
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import resolve
 from k8s_core.model.config.schema import API, CONTROL_PLANE, ORDER
+from k8s_core.model.config.sections import TABLE
 from k8s_core.model.encryption import configuration
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.types import State
@@ -41,7 +42,7 @@ from k8s_core.model.request import OVERRIDES, Request, Workflow, with_overrides
 from k8s_core.model.status import file_fingerprint
 from k8s_core.system.pki import fingerprints
 
-DEFAULTS = yaml.safe_load((Path(__file__).parents[2] / "kubernetes_controller/defaults.yaml").read_text())
+DEFAULTS = TABLE.completed(yaml.safe_load((Path(__file__).parents[2] / "kubernetes_controller/defaults.yaml").read_text()))
 BUNDLES = ("kubernetes-ca.crt", "signer-ca.crt", "etcd-ca.crt", "front-proxy-ca.crt", "service-account.pub")  # the first signs
 FORMULA = SimpleNamespace(saltenv="base", defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: [])
 NO_PODS = {group: {"count": 0, "names": []} for group in ("restart", "wait", "recreate")} | {"until": ""}

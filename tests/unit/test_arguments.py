@@ -167,8 +167,10 @@ def test_since_becomes_a_timestamp(typed, timestamp):
     assert arguments.past_time(typed) == timestamp
 
 
-def test_sections_are_those_of_the_defaults(defaults):
-    assert {*defaults} - {"version"} == arguments.SECTIONS
+def test_override_without_the_formulas_key_is_refused(defaults):
+    for key in {*defaults} - {"version"}:
+        with pytest.raises(ValueError, match=f"^{key} below the key kubernetes_controller"):
+            arguments.overrides({key: {}})
 
 
 def test_stored_pillar_passes_no_argument():

@@ -9,7 +9,7 @@ import yaml
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.config import kinds, merge, normalise
-from k8s_core.model.config.table import TABLE
+from k8s_core.model.config.sections import TABLE
 
 FAULTS = yaml.safe_load(Path(__file__).with_name("config_faults.yaml").read_text())
 EXTERNAL = {"etcd": {"managed": False, "servers": ["https://etcd-1.example.com:2379"]}}
@@ -101,7 +101,7 @@ def test_without_a_pillar_it_is_said_who_lacks_it(core, defaults, node, who, pil
 # -- the table of the schema ------------------------------------------------------------------------------------------
 
 
-def test_the_table_and_the_defaults_have_the_same_keys(defaults):
+def test_each_key_has_a_default_and_each_default_a_key(defaults):
     def differences(section, cfg, above=""):
         if not above.endswith("unit:"):  # a component need not have options in each section
             yield from (above + key for key in section.keys.keys() ^ cfg.keys())
@@ -110,6 +110,21 @@ def test_the_table_and_the_defaults_have_the_same_keys(defaults):
                 yield from differences(kind, cfg[key], f"{above}{key}:")
 
     assert list(differences(TABLE, defaults)) == ["version"]
+
+
+def test_no_default_is_written_twice(defaults_yaml):
+    def repeated(section, data, above=""):
+        yield from (above + key for key in section.defaults.keys() & data.keys())
+        for key, kind in section.keys.items():
+            if isinstance(kind, kinds.Section):
+                yield from repeated(kind, data.get(key, {}), f"{above}{key}:")
+
+    assert list(repeated(TABLE, defaults_yaml)) == []
+
+
+def test_defaults_that_a_caller_passes_replace_the_declared_ones(core, defaults_yaml, declared):
+    rollout = core["model.config.resolve.resolve"](defaults_yaml | {"rollout": {"gate": {"timeout_s": 7}}}, declared)["rollout"]
+    assert (rollout["gate"]["timeout_s"], rollout["gate"]["consecutive"]) == (7, 3)
 
 
 def test_the_defaults_are_in_normal_form(defaults):
@@ -792,14 +807,17 @@ def test_defaults_of_another_version_are_an_error(loaded, defaults):
 class Broken(dict):
     """Defaults that the modules do not understand; what they say of it is a secret."""
 
-    def items(self):
+    def __iter__(self):  # or else Python copies it without asking for its keys
+        return super().__iter__()
+
+    def keys(self):
         raise KeyError("c2VjcmV0")
 
 
 @pytest.mark.parametrize("master", [False, True], ids=["node", "master"])
 def test_what_is_not_understood_is_an_error(loaded, defaults, master):
     (sentence,) = loaded(defaults=Broken(defaults), master=master)["errors"]
-    assert sentence.startswith("the pillar of kubernetes_controller is not understood (KeyError in merge.py, over, line ")
+    assert sentence.startswith("the pillar of kubernetes_controller is not understood (KeyError in kinds.py, completed, line ")
     assert "saltutil.sync_all" in sentence
     assert "c2VjcmV0" not in sentence
 

@@ -16,7 +16,7 @@ from hypothesis import strategies as st
 from k8s_core.errors import ConfigError
 from k8s_core.master.declaration import Declaration
 from k8s_core.model.config import kinds, normalise, resolve
-from k8s_core.model.config.table import TABLE
+from k8s_core.model.config.sections import TABLE
 from k8s_core.model.request import with_overrides
 
 CACHE = tempfile.TemporaryDirectory()
@@ -25,7 +25,7 @@ configuration.set_hypothesis_home_dir(CACHE.name)  # not in the checkout
 ROOT = Path(__file__).parents[2]
 ROWS = yaml.safe_load(Path(__file__).with_name("inputs.yaml").read_text())
 FAULTS = yaml.safe_load(Path(__file__).with_name("config_faults.yaml").read_text())
-DEFAULTS = yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text())
+DEFAULTS = TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
 SCHEMA = jsonschema.Draft7Validator(json.loads((ROOT / "pillar.schema.json").read_text()))
 BASE = {"controllers": {f"controller-{number}": f"10.8.0.10{number}" for number in (1, 2, 3)}, "etcd": {"managed": True}}
 NODE = {"id": "controller-1", "arch": "amd64", "interfaces": {"lo": ["127.0.0.1"], "tap0": ["10.8.0.101"]}}

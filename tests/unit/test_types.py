@@ -1,4 +1,4 @@
-"""The types of the configuration have the keys of defaults.yaml and of what ``resolve`` returns, and make typos fail mypy."""
+"""The types of the configuration have the keys of the defaults and of what ``resolve`` returns, and make typos fail mypy."""
 
 import subprocess
 import sys

@@ -14,6 +14,7 @@ import salt.utils.yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.transport import Transport
+from k8s_core.model.config.sections import TABLE
 from k8s_core.system import pillar, run, synced
 
 log = logging.getLogger(__name__)
@@ -46,7 +47,7 @@ class Formula:
         paths = [path for path in server.file_list({"saltenv": saltenv}) if path.startswith(prefixes) and path.endswith(".py")]
         code = {path.removeprefix("_"): data for path in paths if (data := content(path)) is not None}
         runners = {path: code.pop(path) for path in list(code) if path.startswith("runners/")}
-        return cls(saltenv, salt.utils.yaml.safe_load(defaults.decode()), code, runners)
+        return cls(saltenv, TABLE.completed(salt.utils.yaml.safe_load(defaults.decode())), code, runners)
 
     def matches(self, digests: Mapping[str, str]) -> bool:
         """Tell whether a machine with these files has this code. What else it has does not count."""

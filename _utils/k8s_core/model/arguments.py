@@ -20,14 +20,12 @@ from k8s_core.model import masking
 from k8s_core.model.config import spellings
 from k8s_core.model.config import values as kinds
 from k8s_core.model.config.schema import PILLAR, listed
-from k8s_core.model.config.sections import Declared
+from k8s_core.model.config.sections import TABLE
 
 Parser = Callable[[Any], Any]
 DATE = re.compile(
     r"(\d{4})(?:[-/]?(\d\d)(?:[-/]?(\d\d)(?:[T ](\d\d)(?::?(\d\d)(?::?(\d\d))?)?(?:Z|([+-]\d\d):?(\d\d))?)?)?)?", re.ASCII
 )
-# The keys of defaults.yaml, for an override that lacks the key above them.
-SECTIONS = Declared.__annotations__.keys() - {"unsaid"}
 
 
 boolean: Parser = replace(kinds.switch, expected="True or False")
@@ -133,7 +131,7 @@ def overrides(value: object) -> dict[str, Any]:
     if not isinstance(value, dict) or not isinstance(value.get(PILLAR, {}), dict):
         raise ValueError(f"""a dictionary such as '{{"{PILLAR}": {{"rollout": {{"adopt": true}}}}}}'""")
     for key in map(str, value):
-        if key in SECTIONS:
+        if key in TABLE.keys:
             raise ValueError(f"{key} below the key {PILLAR}")
         if not key.startswith(f"{PILLAR}_") and key != PILLAR and difflib.get_close_matches(key, [PILLAR], cutoff=0.9):
             raise ValueError(f"{PILLAR} in the place of {key}")

@@ -18,6 +18,7 @@ from k8s_core.errors import ConfigError, FormulaError, origin
 from k8s_core.model import messages
 from k8s_core.model.config import certificates, clusters, downloads, limits, normalise, releases, resolve
 from k8s_core.model.config.schema import ARCHITECTURES, CONTROL_PLANE, PILLAR
+from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.request import OVERRIDES, with_overrides
 from k8s_core.system import files, rendering
@@ -130,7 +131,7 @@ def leaving() -> dict[str, Any]:
     controllers = declared.get("controllers") if isinstance(declared, dict) else None
     if not isinstance(controllers, dict) or not controllers:
         return load()
-    address = controllers.get(__opts__["id"]) or _some_address(declared.get("interface", "tap0"))
+    address = controllers.get(__opts__["id"]) or _some_address(declared.get("interface", TABLE.defaults["interface"]))
     declared = {**declared, **_without_lease(declared), "controllers": {**controllers, __opts__["id"]: address}}
     cfg = load(pillar={PILLAR: {**declared, **_switched_on(declared)}})
     if "errors" in cfg:  # maybe since what is off is not whole
@@ -258,6 +259,7 @@ def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster
     node = None if of_cluster or __opts__.get("__role") == "master" else _node()
     try:
         with understood():
+            defaults = TABLE.completed(defaults)
             if node is None:
                 return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=__opts__["id"]))
             declared = _declared(pillar)

@@ -16,7 +16,7 @@ from k8s_core.master.report import store
 from k8s_core.master.step import Run, Step, Stopped
 from k8s_core.master.steps.status import ShowStatus
 from k8s_core.model import masking
-from k8s_core.model.config import certificates, clusters, schema
+from k8s_core.model.config import certificates, clusters, schema, sections
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import Request
 from k8s_core.model.result import Result
@@ -77,7 +77,7 @@ def _status(run: Run, missing: list[str]) -> Members:
 
 def _controllers(run: Run, missing: list[str]) -> Members:
     nodes, deadline = list(run.config["controllers"]), time.monotonic() + COLLECT_S
-    homes = {schema.CONTROL_PLANE[key]: home for key, home in schema.homes(run.config).items()}
+    homes = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
     try:
         responses = run.transport.call(
             nodes, "k8s_support.collect", homes=homes, give_up=lambda: run.stop_requested() or time.monotonic() > deadline

@@ -11,16 +11,9 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.model import messages, net
-from k8s_core.model.config import placeholders, schema
-from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
-from k8s_core.model.config.sections import (
-    Authority,
-    ComponentKey,
-    Declared,
-    DeclaredCertificate,
-    PkiSettings,
-    Shared,
-)
+from k8s_core.model.config import placeholders, sections
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, ComponentKey, listed
+from k8s_core.model.config.sections import Authority, Declared, DeclaredCertificate, PkiSettings, Shared
 from k8s_core.model.config.types import AnyConfig, Certificate, Delivery, Pki
 
 MARK = "cluster.json"  # which says that the cluster exists (model/bootstrap.py)
@@ -218,7 +211,7 @@ def _is_managed_secret(cfg: AnyConfig, reference: str) -> bool:
 
 def switched_off(cfg: Shared) -> dict[ComponentKey, str]:
     """Return where the generations of each component are that the pillar switches off: {its key: path}."""
-    return {key: home for key, home in schema.homes(cfg).items() if not runs(cfg, key)}
+    return {key: home for key, home in sections.homes(cfg).items() if not runs(cfg, key)}
 
 
 def notes(cfg: AnyConfig, exists: Callable[[str], bool]) -> list[str]:

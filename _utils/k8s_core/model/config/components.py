@@ -4,17 +4,9 @@ import re
 from collections.abc import Mapping
 from typing import Any, cast
 
-from k8s_core.model.config import certificates, consistency, election, flags, placeholders, schema, values, work
-from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, listed
-from k8s_core.model.config.sections import (
-    ComponentKey,
-    ComponentName,
-    ComponentRollout,
-    Declared,
-    File,
-    Probe,
-    Unit,
-)
+from k8s_core.model.config import certificates, consistency, election, flags, placeholders, sections, values, work
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS, ComponentKey, ComponentName, listed
+from k8s_core.model.config.sections import ComponentRollout, Declared, File, Probe, Unit
 from k8s_core.model.config.types import Common, Component, Components, InRehearsal, Instance, Settings
 from k8s_core.model.formats import systemd
 from k8s_core.model.paths import holds
@@ -69,10 +61,10 @@ def _row(
     """Return the row of a component, and its faults. ``defaults`` is the content of ``defaults.yaml``."""
     own = defaults[key]
     declared, owner, here = cfg[key], cfg["etcd"] if key == "etcd" else cfg, f"{PILLAR}:{key}"
-    home, port = schema.homes(cfg)[key], cfg["etcd"]["client_port"] if key == "etcd" else cfg[key]["port"]
+    home, port = sections.homes(cfg)[key], cfg["etcd"]["client_port"] if key == "etcd" else cfg[key]["port"]
     words = {**words, "live": f"{home}/live", "port": port, "user": declared["user"], "group": declared["group"]}
     files, unit = _files(cfg, key, words), _unit(cfg["unit"], declared["unit"], words)
-    settings, errors = flags.of_settings(declared["settings"], words, f"{here}:settings")
+    settings, errors = _flags(declared["settings"], words, f"{here}:settings")
     if key == "controller_manager" and not certificates.signs(cfg):
         unused = [flag for flag in settings if flag.startswith("cluster-signing-")]
         settings = {
@@ -116,6 +108,30 @@ def _row(
         "probe": _probe(declared["probe"], name, settings, files, words["live"]),
     }
     return row, errors + directory_errors + work.faults(row, len(cfg["controllers"]))
+
+
+def _flags(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> tuple[Settings, list[str]]:
+    """
+    Return the flags as strings, sorted by name, and a sentence for each that cannot be one.
+
+    settings
+        The values by name: lists are joined by commas, dictionaries as k=v. A flag that Kubernetes repeats becomes a list of
+        strings if it has more than one element.
+    words
+        Values of placeholders.
+    here
+        The place of ``settings`` in the pillar.
+    """
+    rendered: Settings = {}
+    errors = []
+    for flag, value in sorted(settings.items()):
+        errors += placeholders.unknown(value, words, f"{here}:{flag}")
+        filled = placeholders.fill(value, words)
+        if elements := flags.each(filled) if flag in flags.REPEATED else [flags.as_text(filled)]:
+            rendered[flag] = elements if len(elements) > 1 else elements[0]
+        else:
+            errors.append(f"{here}:{flag}: is empty. Name an element, or set it to null.")
+    return rendered, errors
 
 
 def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[str, File]:
@@ -179,7 +195,7 @@ def _closed(cfg: Declared, own: list[str], settings: Settings, declared: Any) ->
         What the unit has for this option.
     """
     arguments = "\n".join(part for value in settings.values() for part in listed(value))
-    homes = schema.homes(cfg).values()
+    homes = sections.homes(cfg).values()
     others = [path for path in (*homes, cfg["etcd"]["data_dir"]) if not any(holds(path, needed) for needed in own)]
     return [*listed(declared), *(f"-{path}" for path in others if f"{path}/" not in arguments)]
 

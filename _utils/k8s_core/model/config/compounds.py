@@ -2,13 +2,12 @@
 
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.model import messages
 from k8s_core.model.config import kinds, values
-from k8s_core.model.config.kinds import Document, Entry, Invalid, Json, Kind, Many, Place, Section, outline
-from k8s_core.model.config.schema import ARCHITECTURES, PROVIDERS
+from k8s_core.model.config.kinds import Document, Entry, Invalid, Json, Kind, Many, Place, Section, Table, outline
+from k8s_core.model.config.schema import ARCHITECTURES, PROVIDERS, SECTIONS
 
 # Those of the core group, which gets no more: https://kubernetes.io/docs/reference/kubernetes-api/. All others have a dot.
 CORE_RESOURCES = (
@@ -18,9 +17,23 @@ CORE_RESOURCES = (
 HOST = r"(\[[^]]+]|[^:/]+)"
 HOST_AND_PORT = re.compile(rf"https://{HOST}(?::([0-9]{{1,5}}))?/?|{HOST}:([0-9]{{1,5}})")
 SCALARS = ["string", "number", "boolean"]
+# Fields of the components' configuration files that take no string.
+NUMBERS = (
+    *("bindTimeoutSeconds", "burst", "hardPodAffinityWeight", "maxSkew", "minCandidateNodesAbsolute"),
+    *("minCandidateNodesPercentage", "minDomains", "parallelism", "percentageOfNodesToScore", "podInitialBackoffSeconds"),
+    *("podMaxBackoffSeconds", "qps", "score", "utilization", "weight", "cacheSize", "samplingRatePerMillion", "maxPods"),
+)
+BOOLEANS = (
+    *("delayCacheUntilActive", "enableContentionProfiling", "enableHTTPS", "enableProfiling", "ignorable", "ignoredByScheduler"),
+    *("ignorePreferredTermsOfExistingPods", "insecure", "leaderElect", "nodeCacheCapable", "enabled", "omitManagedFields"),
+)
+# The scheduler's own plugins that have arguments. Those of others may have any type.
+PLUGINS = (
+    *("DefaultPreemption", "InterPodAffinity", "NodeResourcesBalancedAllocation", "NodeResourcesFit", "PodTopologySpread"),
+    "VolumeBinding",
+)
 
 
-@dataclass(frozen=True)
 class Endpoint(Section):
     """Its host may have the port, as kubeadm's ``controlPlaneEndpoint`` has."""
 
@@ -39,7 +52,6 @@ class Endpoint(Section):
         return super().json() | {"type": ["object", "string", "null"]}
 
 
-@dataclass(frozen=True)
 class UnitOption(Kind):
     """A value in systemd's syntax, or a list with one for each line. ``Environment`` may be a dictionary."""
 
@@ -84,7 +96,6 @@ class UnitOption(Kind):
         return {"type": [*SCALARS, "array", "object"]}
 
 
-@dataclass(frozen=True)
 class Provider(Kind):
     """One provider of encryption at rest. Its keys are names of certificate material."""
 
@@ -115,7 +126,6 @@ class Provider(Kind):
         return {"type": ["object", "string"], "pattern": "^identity$", "properties": options, "additionalProperties": False}
 
 
-@dataclass(frozen=True)
 class Rule(Entry):
     """An entry of a list, which merges with nothing."""
 
@@ -123,6 +133,25 @@ class Rule(Entry):
         if not isinstance(value, Mapping) or any(value.get(key) is None for key in self.required):
             raise self.mismatch(value)
         return Section(self.keys).parse(value, place)
+
+
+class SchedulerConfig(Table):
+    """A quoted number or boolean is read as the scheduler needs it."""
+
+    def parse(self, value: Any, place: Place) -> Any:
+        return with_types(super().parse(value, place))
+
+
+def with_types(value: Any, field: str = "") -> Any:
+    if isinstance(value, list):
+        return [*map(with_types, value)]
+    if isinstance(value, dict) and field != "matchLabels" and ("args" not in value or value.get("name") in PLUGINS):
+        return {key: with_types(item, key) for key, item in value.items()}
+    if isinstance(value, str) and field in NUMBERS and re.fullmatch(r"-?[0-9]{1,10}(\.[0-9]{1,10})?", value):
+        return float(value) if "." in value else int(value)
+    if isinstance(value, str) and field in BOOLEANS and value.lower() in ("true", "false"):
+        return value.lower() == "true"
+    return value
 
 
 def _resource(value: Any) -> str:
@@ -166,17 +195,13 @@ def _object(value: Any) -> None:
 
 
 resource = kinds.Scalar("a resource such as secrets or deployments.apps", _resource, values.STRING)
-encryption = Many(
-    Rule(
-        {
-            "resources": Many(resource, required=True).about(
-                "What is encrypted: `secrets`, `deployments.apps`, `*.apps` or `*.*`."
-            ),
-            "providers": Many(Provider(), separator="", required=True).about("The first one writes, and all read."),
-        },
-        required=("resources", "providers"),
-    ),
-    separator="",
+resources, providers = Many(resource, required=True), Many(Provider(), separator="", required=True)
+unit = Section(
+    {
+        name: Table(UnitOption(), values.option_name, keeps_null=True, doc=f"Options of `[{name}]`, in systemd's syntax.")
+        for name in SECTIONS
+    },
+    advice="An option belongs below its section",
 )
 checksum = kinds.Scalar(
     f"a checksum, or a dictionary with that of each architecture ({', '.join(ARCHITECTURES.values())})",

@@ -11,11 +11,9 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model import messages, net, paths
-from k8s_core.model.config import downloads, flags, schema, values
+from k8s_core.model.config import downloads, flags, sections, values
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
-from k8s_core.model.config.sections import (
-    Declared,
-)
+from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Components, Config, Settings
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
@@ -130,7 +128,7 @@ def _endpoint(cfg: Declared) -> Iterator[str]:
 def _places(cfg: Declared) -> Iterator[str]:
     """Check that each component, each kind of release and the certificates have their own places."""
     homes: dict[str, list[str]] = {}
-    for component, home in schema.homes(cfg).items():
+    for component, home in sections.homes(cfg).items():
         homes.setdefault(home, []).append(component)
     for home, keys in homes.items():
         if len(keys) > 1:
@@ -140,7 +138,7 @@ def _places(cfg: Declared) -> Iterator[str]:
     own = {"pki:directory": cfg["pki"]["directory"], "rollout:record_dir": cfg["rollout"]["record_dir"]}
     own |= {"backups:directory": cfg["backups"]["directory"], "backups:sets": cfg["backups"]["sets"]}
     own["rollout:snapshots:directory"] = cfg["rollout"]["snapshots"]["directory"]
-    own |= {f"{'' if key == 'apiserver' else f'{key}:'}conf_dir": home for key, home in schema.homes(cfg).items()}
+    own |= {f"{'' if key == 'apiserver' else f'{key}:'}conf_dir": home for key, home in sections.homes(cfg).items()}
     for key, directory in own.items():
         if SHARED.fullmatch(directory):
             yield f"{PILLAR}:{key}: {directory} belongs to the whole system, and others would lose access. Name one of its own."

@@ -3,50 +3,12 @@
 import json
 import re
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.model import masking, messages
-from k8s_core.model.config import consistency, election
-from k8s_core.model.config.kinds import Place, Table
+from k8s_core.model.config import compounds, consistency, election
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import Declared
-
-# Fields of the components' configuration files that take no string.
-NUMBERS = (
-    *("bindTimeoutSeconds", "burst", "hardPodAffinityWeight", "maxSkew", "minCandidateNodesAbsolute"),
-    *("minCandidateNodesPercentage", "minDomains", "parallelism", "percentageOfNodesToScore", "podInitialBackoffSeconds"),
-    *("podMaxBackoffSeconds", "qps", "score", "utilization", "weight", "cacheSize", "samplingRatePerMillion", "maxPods"),
-)
-BOOLEANS = (
-    *("delayCacheUntilActive", "enableContentionProfiling", "enableHTTPS", "enableProfiling", "ignorable", "ignoredByScheduler"),
-    *("ignorePreferredTermsOfExistingPods", "insecure", "leaderElect", "nodeCacheCapable", "enabled", "omitManagedFields"),
-)
-# The scheduler's own plugins that have arguments. Those of others may have any type.
-PLUGINS = (
-    *("DefaultPreemption", "InterPodAffinity", "NodeResourcesBalancedAllocation", "NodeResourcesFit", "PodTopologySpread"),
-    "VolumeBinding",
-)
-
-
-@dataclass(frozen=True)
-class SchedulerConfig(Table):
-    """A quoted number or boolean is read as the scheduler needs it."""
-
-    def parse(self, value: Any, place: Place) -> Any:
-        return _unquoted(super().parse(value, place))
-
-
-def _unquoted(value: Any, field: str = "") -> Any:
-    if isinstance(value, list):
-        return [*map(_unquoted, value)]
-    if isinstance(value, dict) and field != "matchLabels" and ("args" not in value or value.get("name") in PLUGINS):
-        return {key: _unquoted(item, key) for key, item in value.items()}
-    if isinstance(value, str) and field in NUMBERS and re.fullmatch(r"-?[0-9]{1,10}(\.[0-9]{1,10})?", value):
-        return float(value) if "." in value else int(value)
-    if isinstance(value, str) and field in BOOLEANS and value.lower() in ("true", "false"):
-        return value.lower() == "true"
-    return value
 
 
 def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
@@ -85,7 +47,7 @@ def _missing(document: Any, merged: Any, prefix: str = "") -> Iterator[str]:
 
 def _quoted(place: str, document: Any) -> Iterator[str]:
     if isinstance(document, dict) and ".k8s.io/" in str(document.get("apiVersion")):
-        for key in [key for key, value in _unquoted(document).items() if value != document[key]]:
+        for key in [key for key, value in compounds.with_types(document).items() if value != document[key]]:
             yield f"{PILLAR}:{place}:{key}: has a number or boolean in quotes, where Kubernetes takes no text. Remove the quotes."
 
 

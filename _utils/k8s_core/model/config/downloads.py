@@ -4,12 +4,10 @@ from collections.abc import Callable
 from typing import Literal
 
 from k8s_core.model import messages
-from k8s_core.model.config import schema
+from k8s_core.model.config import sections
 from k8s_core.model.config.releases import unsupported
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
-from k8s_core.model.config.sections import (
-    Shared,
-)
+from k8s_core.model.config.sections import Shared
 from k8s_core.model.config.types import Component, Components, Download, NodeConfig, Releases
 
 ETCD_TOOLS = ("etcd", "etcdctl", "etcdutl")
@@ -39,7 +37,7 @@ def releases(cfg: Shared) -> list[Releases]:
         {
             "directory": owner["release_dir"],
             "declared": owner["release"],
-            "homes": list(schema.homes(cfg).values()),
+            "homes": list(sections.homes(cfg).values()),
             "keep": cfg["rollout"]["keep_releases"],
         }
         for owner in (cfg, cfg["etcd"])
@@ -100,7 +98,7 @@ def _row(
         "unsupported": _unsupported(cfg, "etcd:release" if is_etcd else "release", owner["release"]),
         "directory_key": f"{PILLAR}:{'etcd:' * is_etcd}release_dir",
         "release_dir": owner["release_dir"],
-        "homes": list(schema.homes(cfg).values()),
+        "homes": list(sections.homes(cfg).values()),
         "members": {tool: f"{file.removesuffix('.tar.gz')}/{tool}" for tool in tools} if is_etcd else {},
         "timeout_s": cfg["binaries"]["timeout_s"],
         "ca": cfg["binaries"]["ca"],

@@ -5,9 +5,8 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from k8s_core.model.config import kinds, placeholders, schema
+from k8s_core.model.config import kinds, schema
 from k8s_core.model.config.kinds import Invalid, Json, Kind, Place, Table
-from k8s_core.model.config.types import Settings
 
 # Rendering has no binary to ask for the type of a flag. The preflight asks it, and a test compares these with all binaries.
 # Flags that Kubernetes takes once per element and never splits at commas: stringArray, namedCertKey and a mapStringString
@@ -28,7 +27,6 @@ SEVERAL = {"service-account-issuer": r"[,\s]", "service-account-key-file": ",", 
 ARGUMENT = re.compile(r"(-*[A-Za-z][\w.-]*)(?:(?: ?= ?| +)(.*))?", re.S)
 
 
-@dataclass(frozen=True)
 class Value(Kind):
     """A text keeps its spelling, such as "True": only the binary knows its type, and another one would restart it."""
 
@@ -153,30 +151,6 @@ def _argument(word: str) -> tuple[str, str]:
 def is_on(value: object) -> bool | None:
     """Return what Go reads for a boolean flag; None if it is not set, or no boolean."""
     return {"1": True, "t": True, "true": True, "0": False, "f": False, "false": False}.get(str(value).lower())
-
-
-def of_settings(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> tuple[Settings, list[str]]:
-    """
-    Return the flags as strings, sorted by name, and a sentence for each that cannot be one.
-
-    settings
-        The values by name: lists are joined by commas, dictionaries as k=v. A flag that Kubernetes repeats becomes a list of
-        strings if it has more than one element.
-    words
-        Values of placeholders.
-    here
-        The place of ``settings`` in the pillar.
-    """
-    flags: Settings = {}
-    errors = []
-    for flag, value in sorted(settings.items()):
-        errors += placeholders.unknown(value, words, f"{here}:{flag}")
-        filled = placeholders.fill(value, words)
-        if elements := each(filled) if flag in REPEATED else [as_text(filled)]:
-            flags[flag] = elements if len(elements) > 1 else elements[0]
-        else:
-            errors.append(f"{here}:{flag}: is empty. Name an element, or set it to null.")
-    return flags, errors
 
 
 def as_text(value: Any) -> str:

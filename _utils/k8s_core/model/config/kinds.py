@@ -10,13 +10,12 @@ import math
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, replace
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 from k8s_core.model import messages
 
 Path = tuple[str, ...]
 Json = dict[str, Any]  # a JSON Schema
-Described = TypeVar("Described", bound="Kind")
 
 LONG = 21  # characters of a text that is shown; a key in base64 has more
 SHOWN = 8  # entries of a list or dictionary
@@ -106,15 +105,12 @@ def unquoted(value: Any) -> str:
 
 @dataclass(frozen=True)
 class Kind:
-    doc: str = field(default="", kw_only=True)  # for the reference and the editor
+    doc: str = field(default="", kw_only=True)  # docs/tools/pillar.py adds those that are comments in ``sections``
 
     @property
     def words(self) -> str:
         """What is expected."""
         raise NotImplementedError
-
-    def about(self: Described, doc: str) -> Described:
-        return replace(self, doc=doc)
 
     def read(self, value: Any, place: Place) -> Any:
         try:
@@ -241,6 +237,7 @@ class Section(Kind):
     """A dictionary with known keys, each of which has a default."""
 
     keys: Mapping[str, Kind]
+    defaults: Mapping[str, Any] = field(default_factory=dict, kw_only=True)
     advice: str = field(default="", kw_only=True)  # for an unknown key
 
     @functools.cached_property
@@ -251,6 +248,11 @@ class Section(Kind):
     @property
     def words(self) -> str:
         return "a dictionary"
+
+    def completed(self, data: Mapping[str, Any]) -> dict[str, Any]:
+        """Return all defaults: those that the keys declare, and ``data``, this section's part of ``defaults.yaml``."""
+        parts = {key: kind.completed(data.get(key, {})) for key, kind in self.keys.items() if isinstance(kind, Section)}
+        return {**self.defaults, **data, **parts}
 
     def child(self, key: str) -> Kind:
         return self.keys[self.names.get(key, key)]
@@ -277,7 +279,7 @@ class Section(Kind):
     def json(self) -> Json:
         properties = {name: described(self.child(name)) for name in self.names}
         for key in (key for key in self.keys if key in RENAMED):
-            properties[key] = described(self.keys[key].about(f"The earlier name of `{RENAMED[key]}`."))
+            properties[key] = described(replace(self.keys[key], doc=f"The earlier name of `{RENAMED[key]}`."))
         return {"type": ["object", "null"], "properties": properties, "additionalProperties": False}
 
 

@@ -1,4 +1,4 @@
-"""Lay the normalised pillar over ``defaults.yaml``: dictionaries merge, null removes, and all else replaces."""
+"""Lay the normalised pillar over the defaults: dictionaries merge, null removes, and all else replaces."""
 
 import copy
 from collections.abc import Iterator, Mapping
@@ -6,17 +6,16 @@ from typing import Any, cast
 
 from k8s_core.model import messages
 from k8s_core.model.config import compounds, kinds, placeholders
-from k8s_core.model.config.kinds import Entry, Error, Kind, Path, Place, Section, Table
-from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR
-from k8s_core.model.config.sections import Declared
-from k8s_core.model.config.table import TABLE
+from k8s_core.model.config.kinds import Entry, Error, Kind, Path, Place, Table
+from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, SECTIONS
+from k8s_core.model.config.sections import TABLE, Declared
 
 SECRET = {"remotes", "stringData", "data", "Environment"}  # below these, a stray key may be the end of a secret
 
 
 def over(defaults: dict[str, Any], pillar: dict[str, Any]) -> tuple[Declared, list[Error]]:
     """Return the configuration, and the errors of entries that are not complete in it. These are left out."""
-    known, place = copy.deepcopy({key: value for key, value in defaults.items() if key != "version"}), Place()
+    known, place = copy.deepcopy({key: value for key, value in TABLE.completed(defaults).items() if key != "version"}), Place()
     return cast(Declared, _laid(known, pillar, TABLE, place)), place.errors
 
 
@@ -55,10 +54,9 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
     known = dict(defaults)
     for key in CONTROL_PLANE:  # its unit is merged over the common one
         units = (defaults["unit"], pillar.get("unit", {}), defaults[key]["unit"])
-        sections = cast(Section, TABLE.keys["unit"]).keys
         known[key] = {
             **known[key],
-            "unit": {name: {option: 1 for unit in units for option in unit.get(name, {})} for name in sections},
+            "unit": {name: {option: 1 for unit in units for option in unit.get(name, {})} for name in SECTIONS},
         }
     return _idle(known, {key: value for key, value in pillar.items() if key != "controllers"}, (PILLAR,))
 

@@ -9,7 +9,7 @@ from k8s_core.model import masking
 from k8s_core.model.config import limits
 from k8s_core.model.config.kinds import Error, Many, Path, Place
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.config.table import TABLE
+from k8s_core.model.config.sections import TABLE
 
 KEY = re.compile(rf"{PILLAR}((?::[^\s:,)]*[^\s:,.)])+)")
 

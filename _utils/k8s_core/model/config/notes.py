@@ -10,10 +10,7 @@ from k8s_core.model import digests, messages, net
 from k8s_core.model.config import certificates, documents, election, flags, oncalendar, placeholders, recipients, remotes
 from k8s_core.model.config.kinds import RENAMED
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
-from k8s_core.model.config.sections import (
-    Declared,
-    Shared,
-)
+from k8s_core.model.config.sections import Declared, Shared
 
 # Keys of rollout that overrule a check, or allow what cannot be undone.
 ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "replace")

@@ -7,9 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.model import messages, net
-from k8s_core.model.config.sections import (
-    Shared,
-)
+from k8s_core.model.config.sections import Shared
 
 WORD = re.compile(r"\{([a-z_]+)\}")
 # Those that are unlikely to be a key of a document.

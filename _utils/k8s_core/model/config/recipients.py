@@ -2,7 +2,6 @@
 
 import base64
 import re
-from dataclasses import dataclass
 from typing import Any
 
 from k8s_core.model import masking
@@ -17,7 +16,6 @@ ALPHABET = "qpzry9x8gf2tvdw0s3jn54khce6mua7l"
 GENERATOR = (0x3B6A57B2, 0x26508E6D, 0x1EA119FA, 0x3D4233DD, 0x2A1462B3)
 
 
-@dataclass(frozen=True)
 class Recipients(Many):
     """A text may have several keys, on lines as in age's files, or in one line."""
 

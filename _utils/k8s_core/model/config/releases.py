@@ -40,7 +40,7 @@ def kept(defaults: dict[str, Any], pillar: Any, read: Callable[[str], str]) -> d
     Return the defaults with the releases that are live on this node, so that a newer formula upgrades nothing by itself.
 
     defaults
-        The content of ``defaults.yaml``.
+        All defaults, see ``Section.completed``.
     pillar
         The pillar key ``kubernetes_controller``, normalised. What it names itself counts, whatever is live.
     read

@@ -1,5 +1,5 @@
 """
-The configuration: what the pillar over ``defaults.yaml`` means for one node, or for the cluster.
+The configuration: what the pillar over the defaults means for one node, or for the cluster.
 
 Plain functions without I/O. Everything else in the formula reads only what ``resolve`` returns.
 """
@@ -10,11 +10,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.model import net
 from k8s_core.model.config import certificates, components, consistency, downloads, merge, normalise, notes, releases, schedule
 from k8s_core.model.config.schema import PILLAR
-from k8s_core.model.config.sections import (
-    Declared,
-    PkiSettings,
-    Shared,
-)
+from k8s_core.model.config.sections import Declared, PkiSettings, Shared
 from k8s_core.model.config.types import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
 
 # The order of a roll over nodes that serve: API servers first (Kubernetes' version-skew policy).

@@ -1,9 +1,10 @@
-"""Names that the whole formula shares: its pillar key, the components, and where they keep things."""
+"""Names that the whole formula shares: its pillar key, and the components."""
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, Literal
 
-from k8s_core.model.config.sections import ComponentKey, ComponentName, Shared
+ComponentKey = Literal["etcd", "apiserver", "controller_manager", "scheduler"]  # in the pillar
+ComponentName = Literal["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 
 PILLAR = "kubernetes_controller"
 FORMULA = "kubernetes-controller-formula"  # its name for API servers, and what fingerprints are of
@@ -26,11 +27,6 @@ PROVIDERS = {"aescbc": True, "aesgcm": True, "secretbox": True, "kms": False, "i
 def listed(value: Any) -> list[Any]:
     """Return a value that may stand alone or in a list as a list."""
     return value if isinstance(value, list) else [value]
-
-
-def homes(cfg: Shared) -> dict[ComponentKey, str]:
-    """Return the directory of each component's generations, also of one that is switched off."""
-    return {key: cfg["conf_dir"] if key == "apiserver" else cfg[key]["conf_dir"] for key in CONTROL_PLANE}
 
 
 def prefix(flags: Mapping[str, Any]) -> str:

@@ -3,7 +3,8 @@
 from typing import Any, TypedDict
 
 from k8s_core.model.config import sections
-from k8s_core.model.config.sections import ComponentKey, ComponentName, File, Mode, Override, Pair, Probe, Unit, Usage
+from k8s_core.model.config.schema import ComponentKey, ComponentName
+from k8s_core.model.config.sections import File, Mode, Override, Pair, Probe, Unit, Usage
 
 Settings = dict[str, Any]  # flags by name: each a str, and a list of str for the few that Kubernetes repeats
 Components = dict[str, "Component"]  # by name: kube-apiserver, kube-controller-manager, kube-scheduler, etcd

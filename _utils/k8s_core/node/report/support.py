@@ -8,6 +8,7 @@ import salt.utils.yaml
 from k8s_core.model import masking
 from k8s_core.model.config import normalise
 from k8s_core.model.config.schema import ORDER, PILLAR
+from k8s_core.model.config.sections import TABLE
 from k8s_core.node.generation import disk
 from k8s_core.system import pillar, rendering, run, versions
 from k8s_core.system.loader import __salt__
@@ -26,7 +27,7 @@ def collect(homes: Mapping[str, str]) -> dict[str, Any]:
     if rendering.ERRORS in present or not present.get(PILLAR):
         return report | {"missing": ["journals: its pillar is missing or does not render, so its secrets cannot be masked"]}
     defaults = salt.utils.yaml.safe_load(__salt__["cp.get_file_str"](pillar.DEFAULTS, saltenv=pillar.saltenv()) or "{}")
-    secrets, journals = masking.secrets(normalise.form(present[PILLAR]), defaults, present), {}
+    secrets, journals = masking.secrets(normalise.form(present[PILLAR]), TABLE.completed(defaults), present), {}
     for unit in UNITS:
         command = ["journalctl", "--no-pager", "--quiet", "--utc", "-o", "short-iso", "-n", str(LINES), "-u", f"{unit}.service"]
         try:
