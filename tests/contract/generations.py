@@ -46,7 +46,8 @@ def main(root):
     resolve = importlib.import_module(f"k8s_core.{'model.' * layered}config.resolve").resolve
     build = importlib.import_module(f"k8s_core.{'node.' * layered}generation.build")
     build._checksum, build._pillar = lambda row: "0" * 64, material
-    build.__opts__ = build.coming.__opts__ = {}
+    forecast = getattr(build, "coming", None) or build.forecast  # its name until 1.0.0
+    build.__opts__ = forecast.__opts__ = {}
 
     def generations(pillar):
         controllers = resolve(defaults, pillar)["controllers"]
