@@ -193,6 +193,13 @@ def test_the_faults_of_another_cluster_keep_nobody(other):
 # -- on the master -----------------------------------------------------------------------------------------------------
 
 
+def test_the_masters_overrides_replace_an_alias_in_a_nodes_pillar(core):
+    stored = {"rollout": {"lock": {"ttl_s": 20, "timeout_s": 30}, "bootstrap": False}}
+    overrides = {"rollout": {"turn": {"timeout_s": 5}, "found": True}}
+    declared = core["system.pillar._declared"]({"kubernetes_controller": stored, "kubernetes_controller_overrides": overrides})
+    assert declared == {"rollout": {"turn": {"ttl_s": 20, "timeout_s": 5}, "found": True}}
+
+
 def test_the_master_loads_the_cluster_that_the_run_names(minion, defaults):
     etcd = {"interface": "lo", "etcd": {"managed": True}}
     pillar = {KEY: {"a": of("m-1", **etcd), "b": of("m-2", **etcd)}}

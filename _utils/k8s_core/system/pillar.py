@@ -1,7 +1,7 @@
 """
 Load the configuration from the pillar of this minion or master.
 
-A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated`` finds that, ``forget`` mends it.
+A master with ``pillar_cache: True`` may hand out an outdated pillar; ``outdated`` finds that, ``forget`` fixes it.
 """
 
 import contextlib
@@ -90,7 +90,7 @@ def valid(fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> NodeC
 
 
 def components(fresh: bool = False) -> Components:
-    """Return the rows of this node's components (see ``load``); {} if the pillar is not in order, which other checks report."""
+    """Return this node's components (see ``load``); {} if the pillar is not in order, which other checks report."""
     return cast(Components, load(fresh=fresh).get("components", {}))
 
 
@@ -100,11 +100,11 @@ def remotes() -> dict[str, Any]:
 
 
 def api_server() -> Component:
-    """Return the row of this node's API server; raise FormulaError if none is declared here."""
-    row = components().get("kube-apiserver")
-    if not row:
+    """Return this node's API server; raise FormulaError if none is declared here."""
+    component = components().get("kube-apiserver")
+    if not component:
         raise FormulaError("no API server of the formula is declared here")
-    return row
+    return component
 
 
 def masterless() -> dict[str, Any]:
@@ -114,8 +114,8 @@ def masterless() -> dict[str, Any]:
     On a minion that has a master the answer has only ``errors``.
     """
     if __opts__.get("file_client") == "remote":
-        said = f"{__opts__['id']} has a salt-master, which makes the certificates"
-        return {"errors": [f"{said}: on the master, run `salt-run k8s_rollout.deploy`. Nothing was changed."]}
+        reason = f"{__opts__['id']} has a salt-master, which makes the certificates"
+        return {"errors": [f"{reason}: on the master, run `salt-run k8s_rollout.deploy`. Nothing was changed."]}
     cfg = load()
     return cfg if "errors" in cfg else _load(None, __pillar__, of_cluster=True)
 
@@ -138,8 +138,8 @@ def leaving() -> dict[str, Any]:
         cfg = load(pillar={PILLAR: declared})
     if "errors" in cfg or not controllers.get(__opts__["id"]) or "declared" in cfg["rollout"]["ignore"]:
         return cfg
-    said = f"{PILLAR}:controllers: {__opts__['id']} is still declared, so nothing was removed. Remove it there, and roll out."
-    return {"errors": [f"{said} {messages.override('declared')}"]}
+    reason = f"{PILLAR}:controllers: {__opts__['id']} is still declared, so nothing was removed. Remove it there, and roll out."
+    return {"errors": [f"{reason} {messages.override('declared')}"]}
 
 
 def _switched_on(declared: Mapping[str, Any]) -> dict[str, Any]:

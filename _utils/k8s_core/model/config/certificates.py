@@ -222,7 +222,7 @@ def notes(cfg: AnyConfig, exists: Callable[[str], bool]) -> list[str]:
             name, switch = CONTROL_PLANE[key], f"{PILLAR}:{key}:{'managed' if key == 'etcd' else 'enabled'}"
             warnings.append(
                 f"{switch} is false, but this node still has the {name} that the formula installed ({home}). Nothing renews its "
-                "certificates, and it fails when they end. If it is in use, set this key to true again. Otherwise run "
+                "certificates, and it fails when they expire. If it is in use, set this key to true again. Otherwise run "
                 f"`systemctl disable --now {name}`, and move {home} away."
             )
     return warnings

@@ -1,4 +1,4 @@
-"""One row for each component of a node, with everything that its states need."""
+"""The components of a node, each with everything that its states need."""
 
 import re
 from collections.abc import Mapping
@@ -19,9 +19,9 @@ FIRST_START = ("initial-advertise-peer-urls", "initial-cluster", "initial-cluste
 NEVER_EMPTY = {"Environment": "ETCD_INITIAL_CLUSTER_STATE=existing", "EnvironmentFile": f"-{FIRST_START_FILE}"}
 
 
-def rows(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
+def of_node(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Components, list[str]]:
     """
-    Return the row of each component that ``minion`` runs, by name, and a sentence for each fault that only these rows show.
+    Return the components that ``minion`` runs, by name, and the errors that show only in them.
 
     minion
         Id of a controller.
@@ -33,14 +33,14 @@ def rows(cfg: Declared, minion: str, defaults: Mapping[str, Any]) -> tuple[Compo
     words, common = placeholders.values(cfg, minion), _common(cfg, minion)
     for key, name in CONTROL_PLANE.items():
         if certificates.runs(cfg, key):
-            components[name], row_errors = _row(cfg, key, name, words, common, defaults)
-            errors += row_errors
+            components[name], own_errors = _component(cfg, key, name, words, common, defaults)
+            errors += own_errors
     places = [cfg["release_dir"], cfg["etcd"]["release_dir"], cfg["bin_dir"], cfg["rollout"]["snapshots"]["directory"]]
     return components, errors + consistency.of_directories(components, places)
 
 
 def _common(cfg: Declared, minion: str) -> Common:
-    """Return what the rows of all components of a node have in common."""
+    """Return what all components of a node have in common."""
     rollout, pki, etcd, address = cfg["rollout"], cfg["pki"], cfg["etcd"], cfg["controllers"][minion]
     api: Instance = {"name": "kube-apiserver", "home": cfg["conf_dir"], "address": address, "port": cfg["apiserver"]["port"]}
     return {
@@ -55,10 +55,10 @@ def _common(cfg: Declared, minion: str) -> Common:
     }
 
 
-def _row(
+def _component(
     cfg: Declared, key: ComponentKey, name: ComponentName, words: Mapping[str, Any], common: Common, defaults: Mapping[str, Any]
 ) -> tuple[Component, list[str]]:
-    """Return the row of a component, and its faults. ``defaults`` is the content of ``defaults.yaml``."""
+    """Return a component and its errors."""
     own = defaults[key]
     declared, owner, here = cfg[key], cfg["etcd"] if key == "etcd" else cfg, f"{PILLAR}:{key}"
     home, port = sections.homes(cfg)[key], cfg["etcd"]["client_port"] if key == "etcd" else cfg[key]["port"]
@@ -83,7 +83,7 @@ def _row(
     unit["Service"]["ReadWritePaths"] = writable + [path for path in typed if path not in writable]
     needed, kept = [home, owner["release_dir"], *directories], unit["Service"].get("InaccessiblePaths", [])
     unit["Service"]["InaccessiblePaths"] = _closed(cfg, needed, settings, kept)
-    row: Component = {
+    component: Component = {
         **common,
         **InRehearsal(),  # empty; mypy wants to see optional keys
         "name": name,
@@ -107,7 +107,7 @@ def _row(
         "first_start": first_start,
         "probe": _probe(declared["probe"], name, settings, files, words["live"]),
     }
-    return row, errors + directory_errors + work.faults(row, len(cfg["controllers"]))
+    return component, errors + directory_errors + work.faults(component, len(cfg["controllers"]))
 
 
 def _flags(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> tuple[Settings, list[str]]:
@@ -135,19 +135,19 @@ def _flags(settings: Mapping[str, Any], words: Mapping[str, Any], here: str) -> 
 
 
 def _files(cfg: Declared, key: ComponentKey, words: Mapping[str, Any]) -> dict[str, File]:
-    """Return the file rows of a component with placeholders filled in, without those of which nothing is handed out."""
+    """Return the files of a component with placeholders filled in, without those of which nothing is handed out."""
     files = {}
     for name, declared in cfg[key]["files"].items():
-        row = placeholders.fill(declared, words)
-        if "pki" in row:
-            row["pki"] = certificates.of_row(cfg, {"pki": row["pki"]})
-            if not row["pki"] or ("fits" in row and not certificates.of_row(cfg, {"pki": [row["fits"]]})):
+        file = placeholders.fill(declared, words)
+        if "pki" in file:
+            file["pki"] = certificates.of_row(cfg, {"pki": file["pki"]})
+            if not file["pki"] or ("fits" in file and not certificates.of_row(cfg, {"pki": [file["fits"]]})):
                 continue
-        if row.pop("config", None):
-            row["yaml"] = placeholders.fill(cfg["scheduler"]["config"], words)
-        if "encryption" in row:
-            row["encryption"] = cfg["encryption"]
-        files[name] = row
+        if file.pop("config", None):
+            file["yaml"] = placeholders.fill(cfg["scheduler"]["config"], words)
+        if "encryption" in file:
+            file["encryption"] = cfg["encryption"]
+        files[name] = file
     return files
 
 

@@ -55,9 +55,7 @@ class Endpoint(Section):
 class UnitOption(Kind):
     """A value in systemd's syntax, or a list with one for each line. ``Environment`` may be a dictionary."""
 
-    @property
-    def words(self) -> str:
-        return "a string, number, boolean or list of those"
+    words = "a string, number, boolean or list of those"
 
     def parse(self, value: Any, place: Place) -> Any:
         is_environment = place.path[-1] == "Environment"
@@ -99,9 +97,7 @@ class UnitOption(Kind):
 class Provider(Kind):
     """One provider of encryption at rest. Its keys are names of certificate material."""
 
-    @property
-    def words(self) -> str:
-        return "a provider such as `secretbox: {keys: [NAME]}`, where NAME is that of a file of certificate material"
+    words = "a provider such as `secretbox: {keys: [NAME]}`, where NAME is that of a file of certificate material"
 
     def parse(self, value: Any, place: Place) -> Any:
         if value == "identity":

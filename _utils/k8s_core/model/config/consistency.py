@@ -2,7 +2,7 @@
 Faults that only show when several keys of the pillar are compared, or the pillar with the node.
 
 Every function returns a sentence for each fault, with its pillar key and the way out. What one key alone can have wrong is in
-``table``.
+``sections``.
 """
 
 import ipaddress
@@ -215,15 +215,15 @@ def _etcd_variables(cfg: Declared) -> Iterator[str]:
         here = f"{PILLAR}:{'etcd:' if option in own else ''}unit:Service:{option}"
         if option == "EnvironmentFile" and value is not None:
             yield (
-                f"{here}: only the formula may give etcd a file of variables: with another one a member without data could found "
-                f"an empty cluster. Write variables as Environment, and flags of etcd as {PILLAR}:etcd:settings. If it is for "
-                "another component, write it below that one's own unit."
+                f"{here}: only the formula may give etcd a file of variables: with another one a member without data could "
+                f"bootstrap an empty cluster. Write variables as Environment, and flags of etcd as {PILLAR}:etcd:settings. If it "
+                "is for another component, write it below that one's own unit."
             )
         names = [name for part in listed(value) for name in ETCD_VARIABLE.findall(str(part))] if option in VARIABLES else []
         if names:
             yield (
-                f"{here}: {', '.join(names)}: with such a variable a member without data could found an empty cluster. Write it "
-                f"as a flag, in {PILLAR}:etcd:settings."
+                f"{here}: {', '.join(names)}: with such a variable a member without data could bootstrap an empty cluster. Write "
+                f"it as a flag, in {PILLAR}:etcd:settings."
             )
 
 
@@ -376,7 +376,7 @@ def _families(services: str, own: Any) -> Iterator[str]:
 
 
 def _of_etcd(settings: Settings, address: str) -> Iterator[str]:
-    """Check that the formula can ask etcd, that etcd can write, and that no flag lets a member found its own cluster."""
+    """Check that the formula can ask etcd, that etcd can write, and that no flag lets a member bootstrap its own cluster."""
     here = f"{PILLAR}:etcd:settings"
     for flag in ASKED_BY:
         if not settings.get(flag):
@@ -408,7 +408,7 @@ def _of_etcd(settings: Settings, address: str) -> Iterator[str]:
     if "config-file" in settings:  # etcd reads no flag and no variable beside it
         yield (
             f"{here}:config-file: with this flag etcd ignores all others, also those that keep a member without data from "
-            f"founding an empty cluster. Write the content of that file as {here}, and leave out this flag."
+            f"bootstrapping an empty cluster. Write the content of that file as {here}, and leave out this flag."
         )
 
 
@@ -439,21 +439,21 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
     places
         Paths that are no component's, such as that of the releases.
     """
-    errors, homes = [], [row["home"] for row in components.values()]
+    errors, homes = [], [component["home"] for component in components.values()]
     inner = [f"{home}/{name}" for home in homes for name in ("generations", "live", "good")]
-    for row in components.values():
-        account = (row["user"], row["group"])
+    for component in components.values():
+        account = (component["user"], component["group"])
         others = [
             path for other in components.values() if (other["user"], other["group"]) != account for path in other["directories"]
         ]
         below = {parent: path for path in reversed([*homes, *places, *others]) for parent in paths.lineage(path)}
         closed = {*inner, *others}
-        for directory in row["directories"]:
+        for directory in component["directories"]:
             taken = [*filter(None, [below.get(directory)]), *(path for path in paths.lineage(directory) if path in closed)]
             if SHARED.fullmatch(directory) or taken:
                 reason = f"{taken[0]} has another owner" if taken else "it belongs to the whole system"
                 errors.append(
-                    f"{PILLAR}:{row['key']}:directories:{directory}: {reason}, and {row['name']} would own everything in it. "
-                    "Name a directory for it alone."
+                    f"{PILLAR}:{component['key']}:directories:{directory}: {reason}, and {component['name']} would own "
+                    "everything in it. Name a directory for it alone."
                 )
     return errors

@@ -30,9 +30,7 @@ ARGUMENT = re.compile(r"(-*[A-Za-z][\w.-]*)(?:(?: ?= ?| +)(.*))?", re.S)
 class Value(Kind):
     """A text keeps its spelling, such as "True": only the binary knows its type, and another one would restart it."""
 
-    @property
-    def words(self) -> str:
-        return "a string, number, boolean, list or dictionary of those"
+    words = "a string, number, boolean, list or dictionary of those"
 
     def parse(self, value: Any, place: Place) -> Any:
         flag = place.path[-1]
@@ -77,10 +75,7 @@ class Flags(Table):
     """A dictionary, or a list of ``--name=value`` or of kubeadm's ``{name: …, value: …}``."""
 
     entry: Kind = Value()
-
-    @property
-    def words(self) -> str:
-        return "a dictionary of flags, or a list of --name=value"
+    words = "a dictionary of flags, or a list of --name=value"
 
     def items(self, value: Any) -> Iterator[tuple[Any, Any]]:
         if isinstance(value, str) and value.lstrip().startswith("--"):

@@ -110,7 +110,7 @@ class Kind:
     @property
     def words(self) -> str:
         """What is expected."""
-        raise NotImplementedError
+        return "a dictionary"
 
     def read(self, value: Any, place: Place) -> Any:
         try:
@@ -245,10 +245,6 @@ class Section(Kind):
         """The keys by their names in the manual."""
         return {RENAMED.get(key, key): key for key in self.keys}
 
-    @property
-    def words(self) -> str:
-        return "a dictionary"
-
     def completed(self, data: Mapping[str, Any]) -> dict[str, Any]:
         """Return all defaults: those that the keys declare, and ``data``, this section's part of ``defaults.yaml``."""
         parts = {key: kind.completed(data.get(key, {})) for key, kind in self.keys.items() if isinstance(kind, Section)}
@@ -336,10 +332,6 @@ class Table(Kind):
     entry: Kind
     name: Scalar | None = None
     keeps_null: bool = False  # the null removes an entry of another table, too
-
-    @property
-    def words(self) -> str:
-        return "a dictionary"
 
     def child(self, key: str) -> Kind:
         return self.entry

@@ -236,7 +236,7 @@ def _killed(cfg: Shared) -> list[str]:
     ]
     return [
         f"{PILLAR}:apiserver:settings:{key}: {delay[0]}, so an API server takes {stops_s} seconds to stop, and would be killed "
-        f"while it answers requests, or be given up by a rollout. Raise {' and '.join(short)}."
+        f"while it answers requests, or a rollout would time out. Raise {' and '.join(short)}."
     ] * bool(short)
 
 

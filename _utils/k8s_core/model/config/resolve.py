@@ -60,15 +60,15 @@ def resolve(
         later += consistency.of_node(cfg, node, "interface" in pillar)
     _derive(cfg, pillar)
     minion = node["id"] if node else next(iter(cfg["controllers"]), None)
-    rows, row_errors = components.rows(cfg, minion, defaults) if minion in cfg["controllers"] else ({}, [])
+    local, component_errors = components.of_node(cfg, minion, defaults) if minion in cfg["controllers"] else ({}, [])
     cluster = None if node or not minion else _of_cluster(cfg)
-    later += row_errors
+    later += component_errors
     if cluster and all(map(consistency.MINION.fullmatch, cfg["controllers"])):  # certificates are named after them
         later += certificates.faults(cluster["pki"], cfg["pki"]["certificates"])
     if sentences := normalise.sentences(errors, incomplete, later):
         raise ConfigError(sentences)
     if node:
-        return {**_of_node(cfg, node, rows), "notes": [*merge.idle_nulls(defaults, pillar), *notes.notes(cfg, pillar)]}
+        return {**_of_node(cfg, node, local), "notes": [*merge.idle_nulls(defaults, pillar), *notes.notes(cfg, pillar)]}
     return cast(Config, cluster)
 
 
@@ -91,17 +91,17 @@ def _derive(cfg: Declared, pillar: dict[str, Any]) -> None:
     cfg["unsaid"] = releases.unsaid(pillar)
 
 
-def _of_node(cfg: Declared, node: dict[str, Any], rows: Components) -> NodeConfig:
+def _of_node(cfg: Declared, node: dict[str, Any], local: Components) -> NodeConfig:
     """Add to the configuration what a node does with it."""
     return {
         **cfg,
         **NodeNotes(),  # empty; mypy wants to see optional keys
         "node": cast(Node, {**node, "address": cfg["controllers"][node["id"]]}),
-        "components": rows,
-        "after": {name: AFTER[name] for name in rows if AFTER.get(name) in rows},
-        "downloads": downloads.rows(cfg, node["arch"], rows),
+        "components": local,
+        "after": {name: AFTER[name] for name in local if AFTER.get(name) in local},
+        "downloads": downloads.rows(cfg, node["arch"], local),
         "releases": downloads.releases(cfg),
-        "scheduled": schedule.files(cfg, node["id"], rows),
+        "scheduled": schedule.files(cfg, node["id"], local),
     }
 
 

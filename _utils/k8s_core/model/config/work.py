@@ -17,31 +17,29 @@ NODE_MASKS = {4: 24, 6: 64}  # what a node gets of the pod range without a flag
 MOST_BITS = 16  # that an IPv6 range may have more than its nodes' (k8s.io/kubernetes, pkg/controller/nodeipam/ipam/cidrset)
 
 
-def faults(row: Component, controllers: int) -> list[str]:
+def faults(component: Component, controllers: int) -> list[str]:
     """
     Return a sentence for each setting with which a component would serve and not do its work.
 
-    row
-        The component's row, with its flags and files.
     controllers
         How many controllers run it.
     """
-    check = {API: _authorizers, MANAGER: _controllers}.get(row["name"])
-    return [*(check(row) if check else []), *(_leaderless(row) if controllers > 1 else [])]
+    check = {API: _authorizers, MANAGER: _controllers}.get(component["name"])
+    return [*(check(component) if check else []), *(_leaderless(component) if controllers > 1 else [])]
 
 
-def _authorizers(row: Component) -> Iterator[str]:
+def _authorizers(component: Component) -> Iterator[str]:
     """Check that the API server lets kubelets do their work."""
-    file = str(row["settings"].get("authorization-config", "")).rpartition("/")[2]
+    file = str(component["settings"].get("authorization-config", "")).rpartition("/")[2]
     if not file:
-        here, modes = f"{SETTINGS.format('apiserver')}:authorization-mode", row["settings"].get("authorization-mode")
+        here, modes = f"{SETTINGS.format('apiserver')}:authorization-mode", component["settings"].get("authorization-mode")
         if not modes:
             yield f"{here}: without it, Kubernetes lets everybody do everything. Write [Node, RBAC]."
             return
         types = str(modes).split(",")
     else:
         here = f"{PILLAR}:apiserver:files:{file}:yaml:authorizers"
-        document = row["files"].get(file, {}).get("yaml")
+        document = component["files"].get(file, {}).get("yaml")
         authorizers = document.get("authorizers") if isinstance(document, Mapping) else None
         if not isinstance(authorizers, list):
             return  # a file of the operator's own, or none that Kubernetes takes
@@ -50,22 +48,22 @@ def _authorizers(row: Component) -> Iterator[str]:
         yield f"{here}: has no Node ({', '.join(types)}), so every kubelet would be refused, and no node stay Ready. Add it."
 
 
-def _controllers(row: Component) -> Iterator[str]:
+def _controllers(component: Component) -> Iterator[str]:
     """Check that the controller manager runs its controllers, and that nodes can get a part of the pod range."""
     here = SETTINGS.format("controller_manager")
-    value = str(row["settings"].get("controllers", "*"))
+    value = str(component["settings"].get("controllers", "*"))
     if not {"*", "deployment", "deployment-controller"} & set(value.split(",")):  # a list of all that are needed has it
         yield (
             f"{here}:controllers: has no '*' ({value}), so no other controller would run, and a Deployment would get no pods. "
             "Add '*'. To switch a controller off, write -NAME."
         )
-    if flags.is_on(row["settings"].get("allocate-node-cidrs")):
-        yield from _node_masks(row, here)
+    if flags.is_on(component["settings"].get("allocate-node-cidrs")):
+        yield from _node_masks(component, here)
 
 
-def _node_masks(row: Component, here: str) -> Iterator[str]:
+def _node_masks(component: Component, here: str) -> Iterator[str]:
     """Check that a node's part fits into each pod range: otherwise the controller manager exits whenever it leads."""
-    settings, common = row["settings"], "node-cidr-mask-size"
+    settings, common = component["settings"], "node-cidr-mask-size"
     try:
         ranges = [ipaddress.ip_network(cidr) for cidr in str(settings.get("cluster-cidr", "")).split(",") if cidr]
         own = {flag: int(str(value)) for flag, value in settings.items() if flag.startswith(common)}
@@ -89,12 +87,12 @@ def _node_masks(row: Component, here: str) -> Iterator[str]:
             )
 
 
-def _leaderless(row: Component) -> Iterator[str]:
+def _leaderless(component: Component) -> Iterator[str]:
     """Check that only one of several controller managers or schedulers works at a time."""
-    if row["name"] not in (MANAGER, SCHEDULER) or row["probe"].get("lease") or not row["probe"].get("by_flags"):
+    if component["name"] not in (MANAGER, SCHEDULER) or component["probe"].get("lease") or not component["probe"].get("by_flags"):
         return
-    key = "settings:leader-elect" if "leader-elect" in row["settings"] else "config:leaderElection:leaderElect"
+    key = "settings:leader-elect" if "leader-elect" in component["settings"] else "config:leaderElection:leaderElect"
     yield (
-        f"{PILLAR}:{row['key']}:{key}: is off, so {row['name']} would work on all controllers at the same time, and make pods "
-        "twice. Remove it."
+        f"{PILLAR}:{component['key']}:{key}: is off, so {component['name']} would work on all controllers at the same time, "
+        "and make pods twice. Remove it."
     )
