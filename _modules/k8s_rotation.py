@@ -44,4 +44,4 @@ def said(name: str, step: rotation.Step) -> str:
 
         salt-run salt.cmd k8s_rotation.said kubernetes trust
     """
-    return rotation.said(name, step)
+    return rotation.describe(name, step)

@@ -20,16 +20,15 @@ from k8s_core.master import signer
 from k8s_core.master.report import terminal
 from k8s_core.master.runner import Runner
 from k8s_core.master.transport import Transport
-from k8s_core.model.arguments import KnownName, OptionalName, Switch
+from k8s_core.model.arguments import KnownName, Switch
+from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__
 
 RUNNER = Runner("k8s_csr", __opts__, __context__)
 
 
 @RUNNER.command()
-def sign(
-    cluster: KnownName = None, test: Switch = False, saltenv: OptionalName = None, pillarenv: OptionalName = None
-) -> dict[str, Any]:
+def sign(cluster: KnownName = None, test: Switch = False, **environments: Any) -> dict[str, Any]:
     """
     Sign all approved CertificateSigningRequests with the signer key that stays on the master.
 
@@ -53,12 +52,13 @@ def sign(
 
         salt-run k8s_csr.sign
     """
-    declaration = RUNNER.declaration(saltenv, pillarenv)
+    declaration = RUNNER.declaration(**environments)
     try:
-        with contextlib.closing(Transport(__opts__, declaration.saltenv, pillarenv)) as transport:
-            found = signer.run(transport, declaration.resolve(declaration.declared(cluster)), test)
+        with contextlib.closing(Transport(__opts__, declaration.saltenv, declaration.pillarenv)) as transport:
+            requests = signer.run(transport, declaration.resolve(declaration.declared(cluster)), test)
     except (CommandExecutionError, OSError) as exc:
         __context__["retcode"] = 1
-        return {"retcode": 1, "error": str(exc)}
-    __context__["retcode"] = int(not all(one.ok for one in found))
-    return {"requests": {one.name: terminal.printable(one.said) for one in found}, "retcode": __context__["retcode"]}
+        return {"retcode": 1, "error": files.explain(exc)}
+    __context__["retcode"] = int(not all(request.ok for request in requests))
+    messages = {request.name: terminal.printable(request.message) for request in requests}
+    return {"requests": messages, "retcode": __context__["retcode"]}

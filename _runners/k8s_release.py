@@ -8,13 +8,11 @@ import os
 import shutil
 import sys
 import time
-from typing import Annotated
+from typing import Annotated, Any
 
 BESIDE = os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "_utils")
 if BESIDE not in sys.path:  # as in k8s_rollout
     sys.path.insert(0, BESIDE)
-
-from salt.exceptions import CommandExecutionError
 
 import k8s_core
 
@@ -24,7 +22,7 @@ from k8s_core.master import pins
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.runner import Runner
 from k8s_core.master.transport import Transport
-from k8s_core.model.arguments import KnownName, OptionalName, Switch, output_file
+from k8s_core.model.arguments import KnownName, Switch, output_file
 from k8s_core.model.config import schema, values
 from k8s_core.model.config.types import Config
 from k8s_core.model.record import Record
@@ -52,8 +50,7 @@ def pin(
     path: Annotated[str | None, _writable] = None,
     cluster: KnownName = None,
     verify: Switch = True,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
+    **environments: Any,
 ) -> str | Record:
     """
     Write the checksums of a release for the pillar, on the master. All controllers then install these files and no others.
@@ -82,19 +79,16 @@ def pin(
         salt-run k8s_release.pin 1.37.2
         salt-run k8s_release.pin 1.37.2 path=/srv/pillar/kubernetes_release.sls
     """
-    try:
-        cfg, entries = _cluster(RUNNER.declaration(saltenv, pillarenv), cluster, release, etcd), []
-        for entry in pins.found(cfg, _architectures(cfg), shutil.which("cosign") if verify else None, trust_http=not verify):
-            RUNNER.show(f"{entry.file} {entry.arch}: {entry.proof}", aside=True)
-            entries.append(entry)
-        if not entries:
-            raise FormulaError("Controllers get all files from this master, so there is nothing to pin.")
-        today = time.strftime("%Y-%m-%d", time.gmtime())
-        text = pins.text(entries, f"For Kubernetes {cfg['release']}, by `salt-run k8s_release.pin` on {today}.")
-        if path:
-            files.write(os.path.abspath(path), text, mode="0644")
-    except (CommandExecutionError, OSError) as exc:
-        return RUNNER.failed(str(exc))
+    cfg, entries = _cluster(RUNNER.declaration(**environments), cluster, release, etcd), []
+    for entry in pins.collect(cfg, _architectures(cfg), shutil.which("cosign") if verify else None, trust_http=not verify):
+        RUNNER.show(f"{entry.file} {entry.arch}: {entry.proof}", aside=True)
+        entries.append(entry)
+    if not entries:
+        raise FormulaError("Controllers get all files from this master, so there is nothing to pin.")
+    today = time.strftime("%Y-%m-%d", time.gmtime())
+    text = pins.text(entries, f"For Kubernetes {cfg['release']}, by `salt-run k8s_release.pin` on {today}.")
+    if path:
+        files.write(os.path.abspath(path), text, mode="0644")
     return path or text
 
 
@@ -108,7 +102,7 @@ def _cluster(declaration: Declaration, cluster: str | None, release: str | None,
                 declared[section] = {**declared.get(section, {}), "checksums": {}, **more}
     cfg = declaration.resolve(declared)
     if "release" in cfg["unsaid"]:
-        raise FormulaError(f"The pillar names no release. Say which one: `salt-run k8s_release.pin {cfg['release']}`.")
+        raise FormulaError(f"The pillar names no release. Name one:\n  salt-run k8s_release.pin {cfg['release']}")
     return cfg
 
 
@@ -119,5 +113,5 @@ def _architectures(cfg: Config) -> set[str]:
         responses = transport.call(nodes, "grains.get", "cpuarch")
     architectures = {schema.ARCHITECTURES[machine] for machine in responses.values() if machine in schema.ARCHITECTURES}
     if not architectures:
-        raise FormulaError(f"No controller told its architecture. Look at `salt -L {','.join(nodes)} test.ping`.")
+        raise FormulaError(f"No controller reported its architecture. Check `salt -L {','.join(nodes)} test.ping`.")
     return architectures

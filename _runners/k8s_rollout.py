@@ -46,7 +46,7 @@ from k8s_core.model.config import clusters
 from k8s_core.model.operation import Kind
 from k8s_core.model.record import Record
 from k8s_core.model.request import Request, Selection, User, Worker, Workflow
-from k8s_core.system import rendering
+from k8s_core.system import files, rendering
 from k8s_core.system.loader import __context__, __opts__
 from k8s_core.system.pki.kubeconfig import EMERGENCY
 
@@ -61,16 +61,10 @@ def _task(value: object) -> str:
     return str(value)
 
 
-Task = Annotated[str | None, _task]
-
-
 def _operation(value: object) -> str:
     if value not in list(Kind):
         raise ValueError(f"one of {', '.join(Kind)}")
     return str(value)
-
-
-OperationKind = Annotated[str | None, _operation]
 
 
 def _no_test_run(value: object) -> bool:
@@ -80,13 +74,7 @@ def _no_test_run(value: object) -> bool:
 
 
 @RUNNER.command(former_order=("pillar", "test"))
-def deploy(
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def deploy(**common: Any) -> Record:
     """
     Roll out the control plane. Prints a line for each node and step as it runs, then a summary table.
 
@@ -114,18 +102,11 @@ def deploy(
         salt-run k8s_rollout.deploy test=True
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
-    return _run(Workflow.DEPLOY, cluster, pillar, test, saltenv, pillarenv)
+    return _run(Workflow.DEPLOY, **common)
 
 
 @RUNNER.command()
-def fleet(
-    names: Names = "all",
-    at_once: Count = 1,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def fleet(names: Names = "all", at_once: Count = 1, pillar: Overrides = None, test: Test = None, **environments: Any) -> Record:
     """
     Roll out several clusters, and print a line for each. After the first failure, no further cluster starts.
 
@@ -146,13 +127,11 @@ def fleet(
         salt-run k8s_rollout.fleet
         salt-run k8s_rollout.fleet staging,prod-eu,prod-us at_once=2
     """
-    return RUNNER.answer(several.deploy(names, at_once, *_prepare(Workflow.DEPLOY, None, pillar, test, saltenv, pillarenv)))
+    return RUNNER.answer(several.deploy(names, at_once, *_prepare(Workflow.DEPLOY, pillar=pillar, test=test, **environments)))
 
 
 @RUNNER.command()
-def plan(
-    cluster: KnownName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
-) -> Record:
+def plan(cluster: KnownName = None, pillar: Overrides = None, **environments: Any) -> Record:
     """
     Preview a rollout: what differs, why each component would reload or restart, and in what order. Changes nothing.
 
@@ -170,7 +149,7 @@ def plan(
         salt-run k8s_rollout.plan
         salt-run k8s_rollout.plan 2>/dev/null >plan.txt
     """
-    wanted, declaration = _prepare(Workflow.DEPLOY, cluster, pillar, True, saltenv, pillarenv)
+    wanted, declaration = _prepare(Workflow.DEPLOY, cluster, pillar, test=True, **environments)
 
     def text(record: Record) -> str:
         durations = store.durations(declaration.record_dir(wanted.cluster)) if record["rows"] else {}
@@ -182,14 +161,7 @@ def plan(
 
 
 @RUNNER.command(former_order=("force", "pillar", "test"))
-def renew(
-    cluster: KnownName = None,
-    force: Switch = False,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def renew(cluster: KnownName = None, force: Switch = False, **common: Any) -> Record:
     """
     Renew the certificates that are due, and roll them out.
 
@@ -205,7 +177,7 @@ def renew(
         salt-run k8s_rollout.renew
         salt-run k8s_rollout.renew force=True
     """
-    return _run(Workflow.RENEW, cluster, pillar, test, saltenv, pillarenv, force=force)
+    return _run(Workflow.RENEW, cluster=cluster, force=force, **common)
 
 
 @RUNNER.command(former_order=("authority", "until", "pillar", "test"))
@@ -218,8 +190,7 @@ def rotate_ca(
     pillar: Overrides = None,
     test: Test = None,
     ignore_pods: Switch = False,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
+    **common: Any,
 ) -> Record:
     """
     Rotate managed CAs in three rollouts: trust the new CA everywhere, sign with it, then drop the old CA.
@@ -255,7 +226,7 @@ def rotate_ca(
         salt-run k8s_rollout.rotate_ca kubernetes overlap=False confirm=True
     """
     options = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
-    return _run(Workflow.ROTATE_CA, cluster, pillar, test, saltenv, pillarenv, authority=authority, **options)
+    return _run(Workflow.ROTATE_CA, cluster=cluster, pillar=pillar, test=test, authority=authority, **options, **common)
 
 
 @RUNNER.command(former_order=("until", "pillar", "test"))
@@ -267,8 +238,7 @@ def rotate_service_account(
     pillar: Overrides = None,
     test: Test = None,
     ignore_pods: Switch = False,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
+    **common: Any,
 ) -> Record:
     """
     Rotate the service account signing key: trust the new key everywhere, sign tokens with it, then drop the old key.
@@ -286,17 +256,11 @@ def rotate_service_account(
         salt-run k8s_rollout.rotate_service_account
     """
     options = {"until": until, "overlap": overlap, "confirm": confirm, "ignore_pods": ignore_pods}
-    return _run(Workflow.ROTATE_SERVICE_ACCOUNT, cluster, pillar, test, saltenv, pillarenv, **options)
+    return _run(Workflow.ROTATE_SERVICE_ACCOUNT, cluster=cluster, pillar=pillar, test=test, **options, **common)
 
 
 @RUNNER.command()
-def rotate_issuer(
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def rotate_issuer(**common: Any) -> Record:
     """
     Change the service account token issuer in two rollouts: all API servers accept the new issuer, then they issue tokens with
     it.
@@ -313,17 +277,11 @@ def rotate_issuer(
 
         salt-run k8s_rollout.rotate_issuer
     """
-    return _run(Workflow.ROTATE_ISSUER, cluster, pillar, test, saltenv, pillarenv)
+    return _run(Workflow.ROTATE_ISSUER, **common)
 
 
 @RUNNER.command(former_order=("pillar", "test"))
-def rotate_encryption(
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def rotate_encryption(**common: Any) -> Record:
     """
     Re-encrypt stored objects with the encryption keys declared in the pillar.
 
@@ -336,17 +294,11 @@ def rotate_encryption(
 
         salt-run k8s_rollout.rotate_encryption
     """
-    return _run(Workflow.ROTATE_ENCRYPTION, cluster, pillar, test, saltenv, pillarenv)
+    return _run(Workflow.ROTATE_ENCRYPTION, **common)
 
 
 @RUNNER.command()
-def defragment(
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def defragment(**common: Any) -> Record:
     """
     Defragment the etcd members to free unused space, one at a time and the leader last.
 
@@ -363,20 +315,11 @@ def defragment(
         salt-run k8s_rollout.defragment
         salt-run k8s_rollout.defragment test=True
     """
-    return _run(Workflow.DEFRAGMENT, cluster, pillar, test, saltenv, pillarenv)
+    return _run(Workflow.DEFRAGMENT, **common)
 
 
 @RUNNER.command()
-def evict(
-    minion: ExactName,
-    confirm: Switch = False,
-    since: PastTime = "",
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def evict(minion: ExactName, confirm: Switch = False, since: PastTime = "", **common: Any) -> Record:
     """
     Lock out a controller or worker on which an attacker had root, and invalidate every cluster key that it held.
 
@@ -401,20 +344,11 @@ def evict(
         salt-run k8s_rollout.evict controller-2
         salt-run k8s_rollout.evict controller-2 confirm=True since=2026-12-17
     """
-    return _run(Workflow.EVICT, cluster, pillar, test, saltenv, pillarenv, evict=minion, confirm=confirm, since=since)
+    return _run(Workflow.EVICT, evict=minion, confirm=confirm, since=since, **common)
 
 
 @RUNNER.command()
-def worker(
-    name: ExactName,
-    address: Address,
-    server: Url = "",
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def worker(name: ExactName, address: Address, server: Url = "", **common: Any) -> Record:
     """
     Generate the files that a worker needs to join, in one directory on the master, and print where to install them.
 
@@ -441,18 +375,12 @@ def worker(
         joins = record["result"] == "ok" and not record["test"]
         return "\n\n".join([*record["warnings"], record["summary"]]) if joins else summary.summary(record)
 
-    prepared = _prepare(Workflow.WORKER, cluster, pillar, test, saltenv, pillarenv, worker=Worker(name, address, server))
+    prepared = _prepare(Workflow.WORKER, worker=Worker(name, address, server), **common)
     return RUNNER.answer(commands.run(*prepared, answer=guide))
 
 
 @RUNNER.command()
-def backup(
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def backup(**common: Any) -> Record:
     """
     Create a backup: one file with a verified etcd snapshot, the master's certificates and keys, the pillar, and the release
     versions.
@@ -470,13 +398,11 @@ def backup(
 
         salt-run k8s_rollout.backup
     """
-    return _run(Workflow.BACKUP, cluster, pillar, test, saltenv, pillarenv)
+    return _run(Workflow.BACKUP, **common)
 
 
 @RUNNER.command()
-def backups(
-    cluster: KnownName = None, pillar: Overrides = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
-) -> Record:
+def backups(cluster: KnownName = None, pillar: Overrides = None, **environments: Any) -> Record:
     """
     List the backups on the master, at the destination and on the controllers, with age, size, revision, release and last drill.
 
@@ -491,20 +417,11 @@ def backups(
 
         salt-run k8s_rollout.backups
     """
-    return RUNNER.answer(commands.query(*_prepare(Workflow.BACKUPS, cluster, pillar, True, saltenv, pillarenv)))
+    return RUNNER.answer(commands.query(*_prepare(Workflow.BACKUPS, cluster, pillar, test=True, **environments)))
 
 
 @RUNNER.command()
-def drill(
-    file: OptionalName = None,
-    identity: Name = "",
-    signer: Name = "",
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def drill(file: OptionalName = None, identity: Name = "", signer: Name = "", **common: Any) -> Record:
     """
     Test a backup: start an API server on it in a sandbox on one controller, and read all encrypted data with the backup's keys.
 
@@ -524,7 +441,7 @@ def drill(
         salt-run k8s_rollout.drill identity=/srv/kubernetes_controller/backup.key
     """
     source = {"file": catalog.as_source(file)} if file else {}
-    return _run(Workflow.DRILL, cluster, pillar, test, saltenv, pillarenv, source=source, identity=identity, signer=signer)
+    return _run(Workflow.DRILL, source=source, identity=identity, signer=signer, **common)
 
 
 @RUNNER.command()
@@ -536,11 +453,7 @@ def extract(
     output: OutputFile = None,
     identity: Name = "",
     signer: Name = "",
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
+    **common: Any,
 ) -> Record:
     """
     Write objects from a backup to a file for ``kubectl apply``. A controller reads them in a sandbox; the cluster is not changed.
@@ -570,17 +483,12 @@ def extract(
     extraction.validate(selection)
     source, path = {"file": catalog.as_source(file)}, os.path.abspath(output) if output else ""
     values = {"source": source, "selection": selection, "path": path, "identity": identity, "signer": signer}
-    return _run(Workflow.EXTRACT, cluster, pillar, test, saltenv, pillarenv, **values)
+    return _run(Workflow.EXTRACT, **values, **common)
 
 
 @RUNNER.command()
 def unpack(
-    file: Name,
-    directory: Annotated[str, arguments.output_path],
-    identity: Name = "",
-    signer: Name = "",
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
+    file: Name, directory: Annotated[str, arguments.output_path], identity: Name = "", signer: Name = "", **environments: Any
 ) -> str | Record:
     """
     Verify a backup and extract ``pillar.sls``, ``pki/``, ``etcd.db.gz`` and ``facts.json``, to set up a new master.
@@ -602,10 +510,8 @@ def unpack(
 
         salt-run k8s_rollout.unpack kubernetes-20261217T020000Z.tar.age /srv/kubernetes_controller/unpacked identity=backup.key
     """
-    try:
+    with files.naming(directory):
         catalog.unpack(os.path.abspath(file), os.path.abspath(directory), identity, signer)
-    except OSError as exc:
-        return RUNNER.failed(f"{exc.filename or directory}: {exc.strerror}")
     return os.path.abspath(directory)
 
 
@@ -660,16 +566,12 @@ def restore(
     if len(source) != 1:
         return RUNNER.failed("Name one source: FILE, from=CONTROLLER or former=RESTORE.\nNothing was started.")
     values = {"source": source, "token": confirm, "identity": identity, "signer": signer}
-    return _run(Workflow.RESTORE, cluster, pillar, options.get("test"), saltenv, pillarenv, **values)
+    prepared = _prepare(Workflow.RESTORE, cluster, pillar, options.get("test"), saltenv, pillarenv, **values)
+    return RUNNER.answer(commands.run(*prepared))
 
 
 @RUNNER.command()
-def status(
-    cluster: KnownName = None,
-    timeout_s: Seconds = request.STATUS_S,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def status(cluster: KnownName = None, timeout_s: Seconds = request.STATUS_S, **environments: Any) -> Record:
     """
     Show the cluster's status on one screen, with the cause of each problem and the command to run next. Changes nothing.
 
@@ -688,21 +590,14 @@ def status(
 
         salt-run k8s_rollout.status
     """
-    wanted, declaration = _prepare(Workflow.STATUS, cluster, None, True, saltenv, pillarenv, timeout_s=timeout_s)
+    wanted, declaration = _prepare(Workflow.STATUS, cluster, test=True, timeout_s=timeout_s, **environments)
     if not cluster and len(clusters.names(declaration.stored)) > 1:
         return RUNNER.answer(several.status(wanted, declaration))
     return RUNNER.answer(commands.query(wanted, declaration))
 
 
 @RUNNER.command()
-def repair(
-    confirm: Switch = False,
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def repair(confirm: Switch = False, **common: Any) -> Record:
     """
     Make safe repairs: rebuild a broken etcd member from a healthy quorum, and restore Kubernetes' default RBAC roles and
     bindings.
@@ -722,7 +617,7 @@ def repair(
         salt-run k8s_rollout.repair
         salt-run k8s_rollout.repair confirm=True
     """
-    return _run(Workflow.REPAIR, cluster, pillar, test, saltenv, pillarenv, confirm=confirm)
+    return _run(Workflow.REPAIR, confirm=confirm, **common)
 
 
 @RUNNER.command()
@@ -732,11 +627,7 @@ def reboot(
     if_required: Switch = False,
     sls: OptionalNames = None,
     timeout_s: Seconds = 900,
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
+    **common: Any,
 ) -> Record:
     """
     Drain and reboot the controllers one at a time, and wait for each to become ready again.
@@ -764,19 +655,11 @@ def reboot(
         salt-run k8s_rollout.reboot sls=patches if_required=True confirm=True
     """
     options = request.parse_reboot({"nodes": nodes, "if_required": if_required, "sls": sls, "timeout_s": timeout_s})
-    return _run(Workflow.REBOOT, cluster, pillar, test, saltenv, pillarenv, confirm=confirm, reboot=options)
+    return _run(Workflow.REBOOT, confirm=confirm, reboot=options, **common)
 
 
 @RUNNER.command()
-def abandon(
-    operation: OperationKind = None,
-    confirm: Switch = False,
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def abandon(operation: Annotated[str | None, _operation] = None, confirm: Switch = False, **common: Any) -> Record:
     """
     Give up an unfinished operation safely (docs/operations.md).
 
@@ -798,17 +681,11 @@ def abandon(
         salt-run k8s_rollout.abandon
         salt-run k8s_rollout.abandon restore confirm=True
     """
-    return _run(Workflow.ABANDON, cluster, pillar, test, saltenv, pillarenv, confirm=confirm, operation=operation or "")
+    return _run(Workflow.ABANDON, confirm=confirm, operation=operation or "", **common)
 
 
 @RUNNER.command()
-def migrate(
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def migrate(**common: Any) -> Record:
     """
     Migrate all stored objects to their current storage version. Run this after a minor version upgrade.
 
@@ -821,13 +698,11 @@ def migrate(
 
         salt-run k8s_rollout.migrate
     """
-    return _run(Workflow.MIGRATE, cluster, pillar, test, saltenv, pillarenv)
+    return _run(Workflow.MIGRATE, **common)
 
 
 @RUNNER.command()
-def support(
-    path: OutputPath = None, cluster: KnownName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None
-) -> Record:
+def support(path: OutputPath = None, cluster: KnownName = None, **environments: Any) -> Record:
     """
     Write a support archive for a bug report: status, recent records, versions, the configuration without secrets, and journal
     logs.
@@ -844,22 +719,12 @@ def support(
         salt-run k8s_rollout.support
     """
     place = os.path.abspath(path) + "/" * arguments.is_directory(path) if path else ""
-    prepared = _prepare(Workflow.SUPPORT, cluster, None, True, saltenv, pillarenv, path=place, timeout_s=60)
+    prepared = _prepare(Workflow.SUPPORT, cluster, test=True, path=place, timeout_s=60, **environments)
     return RUNNER.answer(commands.query(*prepared))
 
 
 @RUNNER.command()
-def kubeconfig(
-    user: ExactName,
-    groups: ExactNames = None,
-    days: Days = 1,
-    path: OutputFile = None,
-    cluster: KnownName = None,
-    pillar: Overrides = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> Record:
+def kubeconfig(user: ExactName, groups: ExactNames = None, days: Days = 1, path: OutputFile = None, **common: Any) -> Record:
     """
     Write a short-lived kubeconfig for a user, without a rollout. RBAC determines the user's permissions.
 
@@ -881,17 +746,11 @@ def kubeconfig(
         salt-run k8s_rollout.kubeconfig alice groups=developers days=7
     """
     values = {"user": User(user, tuple(groups or ()), days), "path": os.path.abspath(path) if path else ""}
-    return _run(Workflow.KUBECONFIG, cluster, pillar, test, saltenv, pillarenv, **values)
+    return _run(Workflow.KUBECONFIG, **values, **common)
 
 
 @RUNNER.command()
-def emergency_kubeconfig(
-    path: OutputFile = None,
-    days: Days = 1,
-    cluster: KnownName = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> str | Record:
+def emergency_kubeconfig(path: OutputFile = None, days: Days = 1, cluster: KnownName = None, **environments: Any) -> str | Record:
     """
     Write a break-glass kubeconfig with full access. It works even if RBAC is broken or the admin kubeconfig has expired, and
     writing it needs no controller.
@@ -911,19 +770,19 @@ def emergency_kubeconfig(
 
         salt-run k8s_rollout.emergency_kubeconfig
     """
-    declaration = RUNNER.declaration(saltenv, pillarenv)
+    declaration = RUNNER.declaration(**environments)
+    config = declaration.resolve(declaration.declared(cluster))
+    path = os.path.abspath(path or f"{config['pki']['directory']}/admin/emergency")
     try:
-        config = declaration.resolve(declaration.declared(cluster))
-        path = os.path.abspath(path or f"{config['pki']['directory']}/admin/emergency")
         admin.emergency(config, path, days)
-    except (OSError, ValueError) as exc:
+    except ValueError as exc:
         return RUNNER.failed(str(exc))
     RUNNER.show(EMERGENCY.format(hours=24 * days), aside=True)
     return path
 
 
 @RUNNER.command()
-def last(cluster: KnownName = None, saltenv: OptionalName = None, pillarenv: OptionalName = None) -> Record:
+def last(cluster: KnownName = None, **environments: Any) -> Record:
     """
     Show the summary of the last run that could change a controller, such as a rollout, renewal or rotation. If there is none,
     show the newest record, even of a dry run. A plain ``state.apply`` is never shown.
@@ -940,21 +799,16 @@ def last(cluster: KnownName = None, saltenv: OptionalName = None, pillarenv: Opt
 
         salt-run k8s_rollout.last
     """
-    record = store.last_rollout(_record_dir(cluster, saltenv, pillarenv))
-    RUNNER.show(record.get("error") or summary.summary(record))
+    record = store.last_rollout(_record_dir(cluster, **environments))
+    heading = f"The last {summary.noun(record)} started at {record.get('started')}."
+    RUNNER.show(record.get("error") or f"{heading}\n\n{summary.summary(record)}")
     if "error" not in record and summary.is_running(record):
         record["retcode"] = 2
     return RUNNER.answer(record)
 
 
 @RUNNER.command()
-def report(
-    record: Name = "last",
-    path: OutputFile = None,
-    cluster: KnownName = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
-) -> str | Record:
+def report(record: Name = "last", path: OutputFile = None, cluster: KnownName = None, **environments: Any) -> str | Record:
     """
     Write a rollout's record as one HTML page for a desktop or phone browser: timeline, changes, failures, and certificates by
     days left. The page needs no network and contains no scripts.
@@ -976,17 +830,13 @@ def report(
         salt-run k8s_rollout.report
         salt-run k8s_rollout.report rollout-20261217T204409Z path=/tmp/rollout.html
     """
-    source = store.path_of(_record_dir(cluster, saltenv, pillarenv), record)
+    source = store.path_of(_record_dir(cluster, **environments), record)
     return page.write(source, store.load(source), path)
 
 
 @RUNNER.command()
 def scheduled(
-    task: Task = None,
-    cluster: OptionalName = None,
-    test: Test = None,
-    saltenv: OptionalName = None,
-    pillarenv: OptionalName = None,
+    task: Annotated[str | None, _task] = None, cluster: OptionalName = None, test: Test = None, **environments: Any
 ) -> Record:
     """
     Run a scheduled task now, as the timers of ``tools/configure-master`` do (docs/schedule.md).
@@ -1007,20 +857,20 @@ def scheduled(
 
         salt-run k8s_rollout.scheduled renewal
     """
-    return RUNNER.answer(unattended.run(task, *_prepare(Workflow.RENEW, cluster, None, test, saltenv, pillarenv)))
+    return RUNNER.answer(unattended.run(task, *_prepare(Workflow.RENEW, cluster, test=test, **environments)))
 
 
-def _run(workflow: Workflow, *common: Any, **values: Any) -> Record:
-    return RUNNER.answer(commands.run(*_prepare(workflow, *common, **values)))
+def _run(workflow: Workflow, **values: Any) -> Record:
+    return RUNNER.answer(commands.run(*_prepare(workflow, **values)))
 
 
 def _prepare(
     workflow: Workflow,
-    cluster: str | None,
-    pillar: Overrides,
-    test: bool | None,
-    saltenv: str | None,
-    pillarenv: str | None,
+    cluster: str | None = None,
+    pillar: Overrides = None,
+    test: bool | None = None,
+    saltenv: str | None = None,
+    pillarenv: str | None = None,
     **values: Any,
 ) -> tuple[Request, Declaration]:
     """Raises ConfigError for a wrong ``pillar``, before anything is touched."""
@@ -1041,9 +891,9 @@ def _prepare(
     return wanted, declaration
 
 
-def _record_dir(cluster: str | None, saltenv: str | None, pillarenv: str | None) -> str:
+def _record_dir(cluster: str | None, **environments: Any) -> str:
     try:
-        return RUNNER.declaration(saltenv, pillarenv).record_dir(cluster)
+        return RUNNER.declaration(**environments).record_dir(cluster)
     except rendering.Unrendered as exc:  # records can be read all the same
         log_ignored(exc)
         return RECORD_DIR

@@ -44,13 +44,26 @@ runner, and `salt MINION sys.doc NAME` for an execution function.
 | 2 | `plan`: something would change; `last`: the rollout is still running |
 | 3 | a rotation has paused for pods that depend on the old CA or key; follow its message, then run it again |
 """
+# What ``**common`` and ``**environments`` of a runner stand for, as in master/runner.py.
+SHARED_ARGUMENTS = {"common": ("cluster", "pillar", "test", "saltenv", "pillarenv"), "environments": ("saltenv", "pillarenv")}
 ARGUMENT = re.compile(r"^(\w+(?:, \w+)*)\n((?: {4}.+\n?)+)", re.M)
 
 
 def functions(path: Path) -> Iterator[tuple[str, ast.FunctionDef]]:
     for node in ast.parse(path.read_text()).body:
         if isinstance(node, ast.FunctionDef) and not node.name.startswith("_"):
-            yield f"{path.stem}.{node.name}", node
+            yield f"{path.stem}.{node.name}", with_shared_arguments(node)
+
+
+def with_shared_arguments(function: ast.FunctionDef) -> ast.FunctionDef:
+    """Give a function the arguments that Salt sees."""
+    arguments = function.args
+    if shared := SHARED_ARGUMENTS.get(arguments.kwarg.arg if arguments.kwarg else ""):
+        added = [name for name in shared if name not in [argument.arg for argument in arguments.args]]
+        arguments.args += map(ast.arg, added)
+        arguments.defaults += [ast.Constant(None)] * len(added)
+        arguments.kwarg = None
+    return function
 
 
 def signature(function: ast.FunctionDef) -> str:

@@ -11,6 +11,7 @@ import argparse
 import ast
 import json
 import re
+import runpy
 import subprocess
 import sys
 import tempfile
@@ -21,6 +22,7 @@ import yaml
 
 ROOT = Path(__file__).parents[2]
 RELEASES = Path(__file__).parent / "releases"
+public_functions = runpy.run_path(str(ROOT / "docs/tools/commands.py"))["functions"]
 CORE = "_utils/k8s_core"
 SOURCES = ("_*/**/*.py", "kubernetes_controller/**/*")
 HEADER = "# Written by tests/contract/interface.py. A release does not change: never edit this file to make a test pass.\n"
@@ -126,12 +128,11 @@ def signatures(directory: Path) -> dict[str, str]:
     """Return the arguments of each public function, as Python writes them but without annotations."""
     functions = {}
     for path in sorted(directory.glob("*.py")):
-        for function in ast.parse(path.read_text()).body:
-            if isinstance(function, ast.FunctionDef) and not function.name.startswith("_"):
-                for node in ast.walk(function.args):
-                    if isinstance(node, ast.arg):
-                        node.annotation = None
-                functions[f"{path.stem}.{function.name}"] = f"({ast.unparse(function.args)})"
+        for name, function in public_functions(path):
+            for node in ast.walk(function.args):
+                if isinstance(node, ast.arg):
+                    node.annotation = None
+            functions[name] = f"({ast.unparse(function.args)})"
     return functions
 
 

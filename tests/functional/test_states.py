@@ -923,7 +923,7 @@ def test_what_root_put_there_is_told_with_the_command_that_gives_it_to_the_maste
         ret = node.state("k8s_pki.managed", test=testmode, **pki(EXTERNAL))
     assert ret.result is False
     assert ret.comment.startswith(f"{top / closed}")
-    assert ret.comment.endswith(f"As root, run `chown -R nobody {top}`, and run this again.")
+    assert ret.comment.endswith(f"\n  As root: chown -R nobody {top}")
 
 
 @pytest.mark.parametrize("place", ["brought", "brought/controller-1"])
@@ -1034,7 +1034,7 @@ def test_a_rotation_is_brought_to_a_step_once(node, apply, testmode, pki, step):
     assert ret.changes == {"kubernetes": {"old": before, "new": step}}
     assert ret.result is expected(testmode)
     said = "kubernetes CA: rotated." if step == "end" else f"kubernetes CA: step {STEPS.index(step) + 1} of 3, {step}: "
-    assert ret.comment.startswith("Would be next: " * testmode + said)
+    assert ret.comment.startswith("This stage would follow: " * testmode + said)
 
 
 def test_a_rotation_that_is_beyond_a_step_stays_there_and_says_where(node, apply, testmode, pki):
@@ -1277,7 +1277,7 @@ def test_what_is_brought_in_der_and_a_row_that_no_certificate_can_have_are_sente
     strange["pki"]["certificates"][0]["sans"].append("DNS:k\u00fcbe.example.com")
     ret = node.state("k8s_pki.managed", **strange)
     assert ret.result is False
-    assert "cannot be made as kubernetes_controller:pki declares: " in ret.comment
+    assert "cannot issue what kubernetes_controller:pki declares: " in ret.comment
 
 
 @pytest.mark.parametrize("again", [True, False])

@@ -120,7 +120,7 @@ def test_what_is_no_node_gets_nothing(master, config, made, helpers, worker, say
     ("layer", "says"),
     [
         ({}, "There is no cluster yet for worker-1 to join."),
-        ({"pki": {"authorities": {"kubernetes": {"managed": False}}}}, "the master has no key of this CA"),
+        ({"pki": {"authorities": {"kubernetes": {"managed": False}}}}, "the master lacks this CA's key"),
     ],
 )
 def test_without_a_ca_that_signs_there_is_one_sentence(master, config, layer, says):
@@ -217,7 +217,7 @@ def test_any_other_worker_is_named_until_it_has_its_certificate(master, config, 
     ret = master.state("k8s_workers.renewed", name="workers", cfg=config())
     (said,) = ret.warnings
     assert (ret.result, ret.changes) == (True, {})
-    assert said.startswith("Workers with a former certificate: worker-1.")
+    assert said.startswith("These workers still use an old certificate: worker-1.")
     assert said.endswith(f"scp {made}/hosts/worker-1/kubernetes_worker/kubelet.{{crt,key}} root@127.0.0.1:/etc/kubernetes/")
     kubelet()
     assert master.state("k8s_workers.renewed", name="workers", cfg=config()).warnings == []

@@ -28,13 +28,13 @@ def test_advice_gives_access(tmp_path, existing, target):
     (tmp_path / existing).mkdir(parents=True)
     with pytest.raises(PermissionError) as error:
         as_nobody(os.makedirs, tmp_path / target)
-    advice = as_nobody(files.access_advice, str(error.value.filename), str(tmp_path / "srv/clusters/a/pki"))
-    subprocess.run(re.search("`(.*)`", advice)[1].split(), check=True)
+    advice = as_nobody(files.explain, error.value, str(tmp_path / "srv/clusters/a/pki"))
+    subprocess.run(re.search("\n  As root: (.*)", advice)[1].split(), check=True)
     as_nobody(os.makedirs, tmp_path / target)
     assert (tmp_path / target).stat().st_uid == NOBODY
 
 
 def test_closed_parent_is_named(tmp_path):
     (tmp_path / "root").mkdir(mode=0o700)
-    advice = as_nobody(files.access_advice, f"{tmp_path}/root/pki", f"{tmp_path}/root/pki")
+    advice = as_nobody(files.explain, PermissionError(13, "Permission denied", f"{tmp_path}/root/pki"), f"{tmp_path}/root/pki")
     assert f"outside of {tmp_path}/root," in advice

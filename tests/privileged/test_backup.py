@@ -237,7 +237,7 @@ def test_the_question_says_what_would_be_lost():
     said = restoring.question({**made, "differing": differing}, Request(Workflow.RESTORE), {"controller-1": "10.8.0.101"}, [])
     for part in (
         "1 would be lost (pods 1)",
-        "\nLost would be: pods/a/new.\n",
+        "\nThese would be lost: pods/a/new.\n",
         "was not tried",
         f"k8s_rollout.restore from=controller-1 confirm={NAME}",
     ):
@@ -248,7 +248,7 @@ def test_the_question_names_what_controllers_cannot_make_again():
     present = {f"/registry/pods/shop/web-{number}": 1 for number in range(20)}
     present |= dict.fromkeys(["/registry/example.com/orders/shop/one", "/registry/services/specs/shop/web"], 1)
     said = restoring.describe_differences(preview.compared({**present, "/registry/namespaces/shop": 1}, {}, "/registry"))
-    assert "Lost would be: namespaces/shop, orders/shop/one, services/shop/web, pods/shop/web-0, " in said
+    assert "These would be lost: namespaces/shop, orders/shop/one, services/shop/web, pods/shop/web-0, " in said
     assert said.endswith(" and 15 more.")
 
 
@@ -256,7 +256,7 @@ def test_the_question_names_what_controllers_cannot_make_again():
     ("confirm", "source", "age_s", "state", "said"),
     [
         (NAME, {"file": "/a b"}, 10, restoring.ASKED, ""),
-        ("yes", {"file": "/a b"}, 10, restoring.ASKED, "not what the last run named"),
+        ("yes", {"file": "/a b"}, 10, restoring.ASKED, "not the token of the last preview"),
         (NAME, {"file": "/other"}, 10, restoring.ASKED, "belongs to another source"),
         (NAME, {"file": "/a b"}, 4000, restoring.ASKED, "older than an hour"),
         (NAME, {"file": "/a b"}, 4000, restoring.BEGUN, ""),

@@ -436,7 +436,7 @@ def test_snapshot_gives_no_keys(read, empty_pki):
     snapshot = read(SNAPSHOT)
     assert (snapshot.pki, snapshot.pillar) == ({}, b"")
     for contents, source in ((None, ""), (snapshot, snapshot.label)):
-        with pytest.raises(FormulaError, match=f"{source}.*k8s_rollout.deploy"):
+        with pytest.raises(FormulaError, match=f"{source}.*\n  salt-run k8s_rollout.deploy$"):
             keys.require_either(contents, empty_pki)
     assert not os.listdir(empty_pki["directory"])
 

@@ -4,6 +4,7 @@ import ast
 import importlib
 import inspect
 import re
+import runpy
 from pathlib import Path
 
 import pytest
@@ -12,12 +13,12 @@ import salt.loader
 import yaml
 
 ROOT = Path(__file__).parents[2]
+PUBLIC = runpy.run_path(str(ROOT / "docs/tools/commands.py"))["functions"]
 FUNCTIONS = [
     (kind, path.stem, node)
     for kind in ("_modules", "_states", "_runners")
     for path in sorted((ROOT / kind).glob("*.py"))
-    for node in ast.parse(path.read_text()).body
-    if isinstance(node, ast.FunctionDef) and not node.name.startswith("_")
+    for _, node in PUBLIC(path)
 ]
 MODULES = sorted({(kind, module) for kind, module, _ in FUNCTIONS})
 # Only the master, or an orchestration of release 0.2.0, calls these. They need a docstring, but no example.
@@ -75,6 +76,12 @@ def runners():
 def test_every_public_function_is_callable_through_salts_loader(node, runners, kind, module):
     loader = {"_modules": node.modules, "_states": node.compiler.states, "_runners": runners}[kind]
     assert [function.name for function, _ in public(kind, module) if f"{module}.{function.name}" not in loader] == []
+
+
+def test_runners_have_the_arguments_that_are_documented(runners):
+    documented = {f"{module}.{node.name}": node.args.args for kind, module, node in FUNCTIONS if kind == "_runners"}
+    loaded = {name: inspect.getfullargspec(runners[name].func).args for name in documented}
+    assert loaded == {name: [argument.arg for argument in arguments] for name, arguments in documented.items()}
 
 
 @pytest.mark.parametrize("kind", ["_modules", "_runners"])

@@ -3,6 +3,7 @@
 import ast
 import json
 import re
+import runpy
 import sys
 from pathlib import Path
 from typing import get_args
@@ -11,6 +12,7 @@ import pytest
 import yaml
 
 from k8s_core.model.config import kinds, normalise, sections
+from k8s_core.model.record import LABELS
 from k8s_core.node.rollout import promotion
 
 ROOT = Path(__file__).parents[2]
@@ -85,13 +87,13 @@ def test_each_place_in_the_docs_that_code_and_pillar_name_exists():
 @pytest.fixture(scope="module")
 def functions():
     """The functions that people call: {module.function: (names of arguments, whether any other is taken)}."""
-    found = {}
-    for path in (path for kind in ("_runners", "_modules") for path in (ROOT / kind).glob("*.py")):
-        for node in ast.parse(path.read_text()).body:
-            if isinstance(node, ast.FunctionDef):
-                names = [one.arg for one in node.args.args + node.args.kwonlyargs]
-                found[f"{path.stem}.{node.name}"] = names, bool(node.args.kwarg)
-    return found
+    public = runpy.run_path(str(ROOT / "docs/tools/commands.py"))["functions"]
+    return {
+        name: ([argument.arg for argument in node.args.args + node.args.kwonlyargs], bool(node.args.kwarg))
+        for kind in ("_runners", "_modules")
+        for path in (ROOT / kind).glob("*.py")
+        for name, node in public(path)
+    }
 
 
 @EACH
@@ -153,7 +155,7 @@ def test_the_reference_has_each_area_of_the_pillar(defaults):
 
 def test_the_reference_explains_each_step_of_a_change():
     section = (ROOT / "docs/concepts.md").read_text().partition("## The steps of a change")[2].partition("\n## ")[0]
-    assert re.findall(r"^\| `(\w+)` \|", section, re.M) == [step.value for step in promotion.Step]
+    assert re.findall(r"^\| `([\w ]+)` \|", section, re.M) == [LABELS.get(step.value, step.value) for step in promotion.Step]
 
 
 def sentences():

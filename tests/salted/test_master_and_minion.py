@@ -19,7 +19,7 @@ from cryptography import x509
 MINION = "controller-1"
 DEPLOY, PKI = ("kubernetes_controller.orchestrate.deploy", "kubernetes_controller.orchestrate.pki")
 UNKNOWABLE = "no modules of this version of the formula. They are synced by the first real run, or now by"
-SURVEY = "Every controller answers and has a valid pillar"
+SURVEY = "Survey the controllers"
 pytestmark = pytest.mark.xdist_group("master and minion")  # one master for all of them
 
 
@@ -141,7 +141,7 @@ def test_a_minion_that_was_never_synced_gets_the_modules_by_state_apply_and_the_
 
 # -- certificates -------------------------------------------------------------------------------------------------------
 
-CERTIFICATES = "The certificates of the cluster are as declared"
+CERTIFICATES = "Issue the certificates"
 
 
 @pytest.fixture
@@ -186,7 +186,7 @@ def test_a_cluster_with_a_name_has_files_of_its_own_and_its_minion_gets_them_by_
     states, status = synced.orchestrate(PKI, "pillar={kubernetes_controller_cluster: a}")
     assert status == 0, said(states)
     assert (synced.pki / f"hosts/{MINION}").resolve() == synced.directory / f"a/hosts/{MINION}"
-    assert f"{MINION}: have their files from the master." in said(states)
+    assert f"Delivered to {MINION}." in said(states)
     for words, sentence in (((), "This master has a, b: add `cluster=a`"), (("b",), "kubernetes_controller:a: no such key")):
         refused = synced.run("k8s_rollout.plan", *words)
         assert refused.returncode == 1

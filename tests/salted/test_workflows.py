@@ -22,9 +22,9 @@ from k8s_core.system import synced
 
 MINION, NO_ARCHIVE = "controller-1", "controller-2"
 CONTROLLERS, PKI, DEPLOY = (f"kubernetes_controller.orchestrate.{name}" for name in ("controllers", "pki", "deploy"))
-SURVEY = "Every controller answers and has a valid pillar"
-CERTIFICATES = "The certificates of the cluster are as declared"
-STEPS = {CONTROLLERS: [SURVEY], PKI: [SURVEY, CERTIFICATES, "Every controller has its files from the master"]}
+SURVEY = "Survey the controllers"
+CERTIFICATES = "Issue the certificates"
+STEPS = {CONTROLLERS: [SURVEY], PKI: [SURVEY, CERTIFICATES, "Deliver the certificates"]}
 PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")
 SETTINGS = {"enable_fqdns_grains": False, "enable_gpu_grains": False, "pillarenv": "base"}
 REACTION = """
@@ -199,7 +199,7 @@ def test_refused_rollout_takes_certificates_back_despite_failhard(salted, helper
         shutil.rmtree(live.parent)
     assert (status, "https://127.0.0.1:9" in json.dumps(states)) == (1, True), states
     assert {Path(path).name for path in states[CERTIFICATES]["changes"]} == {"apiserver.crt", "apiserver.key"}
-    assert states["A refused pillar leaves no certificates"]["changes"].keys() == states[CERTIFICATES]["changes"].keys()
+    assert states["Revert the new certificates"]["changes"].keys() == states[CERTIFICATES]["changes"].keys()
     assert helpers.tree(salted.pki / "hosts") == before
 
 

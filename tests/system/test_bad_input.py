@@ -70,7 +70,7 @@ def test_a_rollout_that_is_refused_leaves_the_former_pillar_nothing_to_do(cluste
     garbage = {"files": {"audit-policy.yaml": {"yaml": {"kind": "NoSuchKind"}}}}
     cluster.pillar({"pki": {"certificates": {"apiserver": {"sans": names}}}, "apiserver": garbage})
     done = cluster.orchestrate(sls=["k8s_rollout.deploy"])
-    assert done.returncode == 1 and f"Every controller passes preflight and rehearsal: Failed on {NODE}" in done.stdout
+    assert done.returncode == 1 and "Run preflight and rehearsal: failed" in done.stdout
     assert re.search(rf"^FAILED on {NODE}\b.*: rehearsal$", done.stdout, re.MULTILINE), done.stdout
     for words in ("The rehearsal failed: kube-apiserver", "audit", "Nothing was touched"):
         assert words in done.stdout

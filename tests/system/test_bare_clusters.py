@@ -111,8 +111,8 @@ def test_after_a_cluster_that_fails_no_other_one_is_begun(fleet):
     before = fleet.records("eu")
     status, said = fleet.run("fleet", "us,eu")
     assert status == 1
-    assert "Look at `salt-run k8s_rollout.last us`." in said
-    assert said.splitlines()[-1] == "Not begun: eu"
+    assert "\n  Next: salt-run k8s_rollout.last us\n" in said
+    assert said.splitlines()[-1] == "Not started: eu"
     assert fleet.records("eu") == before
 
 

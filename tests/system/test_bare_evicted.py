@@ -112,9 +112,7 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(disposable, tmp_path):
     disposable.kubectl("create", "clusterrolebinding", "of-the-thief", *grant)
 
     refused = disposable.lab.salt_run("k8s_rollout.evict", taken.name, "confirm=True", check=False)
-    assert (refused.returncode, f"controllers:{taken.name} is declared. Take it out" in refused.stdout) == (1, True), (
-        refused.stdout
-    )
+    assert (refused.returncode, f"controllers:{taken.name} is declared. Remove it" in refused.stdout) == (1, True), refused.stdout
     disposable.pillar({"controllers": {taken.name: None}})
     asked = disposable.lab.salt_run("k8s_rollout.evict", taken.name, check=False)
     assert (asked.returncode, "run this again with confirm=True" in asked.stdout) == (1, True), asked.stdout
@@ -125,7 +123,7 @@ def test_a_thief_who_was_root_on_a_controller_is_put_out(disposable, tmp_path):
 
     try:
         with Watch(disposable, [first, last]) as watch:
-            stop = "Every controller is stopped and has the new keys: starts"
+            stop = "Stop all controllers and switch keys: starts"
             status, output = signalled(disposable, ["k8s_rollout.evict", taken.name, "confirm=True"], after=stop)
             assert (status, "STOPPED" in output, "API is DOWN" in output) == (1, True, False)
             assert [disposable.get(node, "/readyz")[0] for node in (first, last)] == [200, 200]

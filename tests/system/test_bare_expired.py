@@ -90,5 +90,5 @@ def test_a_cluster_whose_certificates_have_all_ended_is_brought_back_as_the_docs
     assert status == 0, table
     assert "kube-system" in bare.kubectl("get", "namespaces", "-o", "name").stdout
     done = bare.lab.salt_run("k8s_rollout.deploy", check=False, timeout=600)
-    assert (done.returncode, "succeeded" in done.stdout) == (0, True), done.stdout[-3000:]
+    assert (done.returncode, "up to date and healthy" in done.stdout) == (0, True), done.stdout[-3000:]
     assert "Nothing to do" in done.stdout

@@ -117,7 +117,7 @@ def test_interrupted_rotation_of_the_encryption_key_is_finished(cluster, servers
 
         cluster.pillar(NEW_KEY | UNREHEARSED)
         output = watch.said(runner(cluster, ROTATE))
-    assert re.search(r"^The rotation of .* succeeded after ", output, re.M)
+    assert re.search(r"^The rotation succeeded after ", output, re.M)
     leaks.nowhere(cluster, watch)
     assert stored_keys(cluster, servers[0]) == ["encryption-key2"] * len(SECRETS)
     assert_readable(cluster)

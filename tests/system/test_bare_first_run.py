@@ -70,11 +70,11 @@ def test_test_mode_on_bare_nodes_changes_nothing_and_names_what_to_run(bare_shar
     assert snapshots(bare_shared) == before
 
     assert steps.ok, steps.failures
-    made = steps.changes["The certificates of the cluster are as declared"]
+    made = steps.changes["Issue the certificates"]
     for name in ("authorities/kubernetes-ca.key", "hosts/controller-1/kubernetes_controller_pki/apiserver.crt"):
         assert f"{PKI}/{name}" in made
     assert "controller-1, controller-2, controller-3: no modules of this version of the formula" in steps.comments
-    assert "`salt -L controller-1,controller-2,controller-3 saltutil.sync_all`; then test again" in steps.comments
+    assert "Next: salt -L controller-1,controller-2,controller-3 saltutil.sync_all" in steps.comments
     for minion, answer in answers.items():
         assert answer.ok, answer.failures
         assert answer.pending, minion

@@ -109,7 +109,7 @@ def test_damaged_member_is_rebuilt(cluster, healthy):
     rollout = run(cluster, "deploy")
     assert rollout.returncode
     assert entry["next"] in rollout.stdout
-    (place,) = set(re.findall(r"former data of etcd are in (\S+)\. ", repair(cluster, entry)))
+    (place,) = set(re.findall(r"previous etcd data are in (\S+)\. ", repair(cluster, entry)))
     new_master.run(node, f"cmp -n 8192 /dev/zero {place}/member/snap/db && rm -r {place}")
 
 

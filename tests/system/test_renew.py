@@ -46,7 +46,7 @@ def test_all_certificates_are_renewed_when_asked_and_the_record_has_them(cluster
         assert record["certificates"][node.name] == found
         assert {name: "tls.crt" in files or "server.crt" in files for name, files in found.items()} == dict.fromkeys(PORTS, True)
     assert {"kubernetes-ca.crt", "etcd-ca.crt"} <= set(record["certificates"]["master"]["authorities"])
-    assert "The next certificate to expire: " in said.stderr
+    assert "The certificate " not in said.stderr  # none expires soon
 
 
 def test_no_run_goes_on_from_a_cached_pillar_of_the_master(cluster):

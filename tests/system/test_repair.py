@@ -89,7 +89,7 @@ def test_member_restored_alone_is_rebuilt(cluster):
     assert (entry["nodes"], entry["next"]) == ([node.name], "salt-run k8s_rollout.repair")
     etcdctl(node, "put /only-here written-during-the-split")
     assert "would be missing from the cluster" in run(cluster, "repair").stdout
-    (place,) = set(re.findall(r"former data of etcd are in (\S+)\. Writes that only", repair(cluster, entry)))
+    (place,) = set(re.findall(r"previous etcd data are in (\S+)\. Writes that only", repair(cluster, entry)))
     assert place.startswith("/var/lib/etcd.before-repair-")
     assert not etcdctl(node, "get /only-here").strip()
     new_master.run(node, f"grep -q written-during-the-split {place}/member/snap/db && rm -r {place}")

@@ -120,13 +120,13 @@ def test_runner_waits_for_state_orchestrate(cluster):
         while kill -0 $first && [ ! -s {RECORDS}/running ]; do sleep 0.05; done
         kill -STOP $first
         salt-run k8s_rollout.deploy >/run/second 2>&1 & second=$!
-        while kill -0 $second && ! grep -q "waits for" /run/second; do sleep 0.1; done
+        while kill -0 $second && ! grep -q "waiting for the" /run/second; do sleep 0.1; done
         kill -CONT $first
         wait $first; echo $?; wait $second; echo $?; cat /run/second
     """
     first, second, output = cluster.lab.master.exec(["bash", "-c", script], timeout=600).stdout.split("\n", 2)
     assert (first, second) == ("0", "0"), output
-    assert "waits for the rollout of " in output
+    assert "waiting for the rollout started at " in output
 
 
 def test_a_changed_flag_is_told_as_it_happens_and_in_a_table(cluster, deploy):
@@ -137,18 +137,18 @@ def test_a_changed_flag_is_told_as_it_happens_and_in_a_table(cluster, deploy):
     for node in NODES:
         steps = [line.split()[3] for line in lines if line.split()[1:3] == [node, "kube-scheduler"]]
         assert (steps[0], steps[-1]) == ("rehearsal", "done")
-        assert [step for step in steps if step in ("prepare", "turn", "promote", "gate")] == [
+        assert [step for step in steps if step in ("prepare", "lock", "promote", "gate")] == [
             "prepare",
-            "turn",
+            "lock",
             "promote",
             "gate",
         ]
-        started.append(next(i for i, line in enumerate(lines) if f"scheduler of {node}: starts" in line))
-        ended = next(i for i, line in enumerate(lines) if f"scheduler of {node}: Changed {node}" in line)
+        started.append(next(i for i, line in enumerate(lines) if f"scheduler on {node}: starts" in line))
+        ended = next(i for i, line in enumerate(lines) if f"scheduler on {node}: changed" in line)
         assert any("kube-scheduler" in line and node in line for line in lines[started[-1] : ended])
         assert re.search(rf"^{node} +kube-scheduler .* \d+\.\d s ", rest[rest.index("\nnode ") :], re.M)
     assert started == sorted(started)
-    assert re.search(r"^node +component +from +to +took +not serving +result$", done.stdout, re.M)
+    assert re.search(r"^node +component +from +to +took +downtime +result$", done.stdout, re.M)
     assert "_|-" not in done.stdout  # no dump of Salt's beside it
     assert done.stderr == ""
     record = last(cluster)
@@ -158,9 +158,9 @@ def test_a_changed_flag_is_told_as_it_happens_and_in_a_table(cluster, deploy):
     ]
     again = cluster.lab.salt_run("k8s_rollout.last", check=False)
     assert again.returncode == 0
-    assert again.stdout.strip() in done.stdout
+    assert again.stdout.partition("\n")[2].strip() in done.stdout
     page = cluster.lab.master.exec(["cat", cluster.lab.salt_run("k8s_rollout.report").stdout.strip()]).stdout
-    assert [page.count(f"<b>{node}  kube-scheduler</b>  new serving") for node in NODES] == [1, 1, 1]
+    assert [page.count(f"<b>{node}  kube-scheduler</b>  ready") for node in NODES] == [1, 1, 1]
     assert '<b class="plus">+ --v=6\n</b>' in page
 
 
@@ -168,20 +168,20 @@ def test_interrupted_run_is_resumed(cluster):
     """One change meets Ctrl-C at the first node, the death of runner and master at the second, and a closed terminal."""
     before = cluster.processes()
     cluster.pillar({"scheduler": {"settings": {"v": 5}}, **UNREHEARSED})
-    status, output = signalled(cluster, DEPLOY, "of controller-1: starts")
+    status, output = signalled(cluster, DEPLOY, "on controller-1: starts")
     earlier, _, later = output.partition("stopping: the current step finishes")
     assert (status, last(cluster)["result"]) == (1, "stopped")
     assert ": starts" in earlier
     assert ": starts" not in later
     assert "STOPPED" in later
 
-    signalled(cluster, DEPLOY, "scheduler of controller-2: starts", "KILL")
+    signalled(cluster, DEPLOY, "scheduler on controller-2: starts", "KILL")
     cluster.lab.master.exec(["systemctl", "kill", "--signal=KILL", "salt-master"])
     new_master.wait_for_minions(cluster.lab)
-    assert "was cut off" in cluster.lab.salt_run("k8s_rollout.last", check=False).stdout
+    assert "was interrupted" in cluster.lab.salt_run("k8s_rollout.last", check=False).stdout
     cluster.wait_for("the end of what still runs", lambda: not any(cluster.salt("saltutil.is_running", "state.*").values()))
 
-    status, _ = signalled(cluster, DEPLOY, "scheduler of controller-3: starts", "HUP")
+    status, _ = signalled(cluster, DEPLOY, "scheduler on controller-3: starts", "HUP")
     assert (status, last(cluster)["result"]) == (0, "ok")
     assert cluster.renewed(before) == {(node, "kube-scheduler") for node in NODES}
 

@@ -139,7 +139,7 @@ def test_a_rollout_brings_a_renewed_certificate_to_a_kubelet_without_a_restart(c
     (cluster.lab.master.root / f"srv/kubernetes_controller/pki/hosts/{node.name}/kubernetes_worker/kubelet.key").unlink()
     done = cluster.orchestrate(sls=["k8s_rollout.renew"])
     assert done.returncode == 0
-    assert f"Workers serve their present certificates: {node.name} got a renewed certificate." in done.stdout
+    assert f"Renew the certificates of workers: {node.name} got a renewed certificate." in done.stdout
     assert cluster.serial(node, 10250) != serial
     assert node.exec(pid).stdout == process
     assert cluster.kubectl("logs", web[node.name]).stdout == "serving\n"
@@ -258,8 +258,8 @@ def test_a_rotation_tells_its_rollouts_and_no_secret(cluster, rotation):
     for node in cluster.nodes:
         for component in ("etcd", "kube-apiserver"):
             assert re.search(rf"^\d\d:\d\d:\d\d  {node.name} +{component} +gate ", rotation.output, re.M)
-            assert re.search(rf"^{node.name} +{component} .* new serving$", rotation.output, re.M)
-    assert re.search(r"^The rotation of .* succeeded after ", rotation.output, re.M)
+            assert re.search(rf"^{node.name} +{component} .* ready$", rotation.output, re.M)
+    assert re.search(r"^The rotation succeeded after ", rotation.output, re.M)
     assert "kubernetes CA: rotated. signer CA: rotated. etcd CA: rotated. front-proxy CA: rotated." in rotation.output
     tokens = {f"the {age} token": getattr(rotation, age).token.rpartition(".")[2] for age in ("old", "new")}
     leaks.nowhere(cluster, rotation.watch, tokens)

@@ -91,7 +91,7 @@ class Operator(RuleBasedStateMachine):
         pending = {node: cluster.pending(node) for node in cluster.nodes}
         was_restoring = restoring.plan(cluster.config["backups"]["sets"]).get("state") == restoring.BEGUN
         trace = cluster.run(workflow, interruption, **arguments)
-        text = trace.text.partition("schedule.md).")[2] if workflow == "status" else trace.text
+        text = trace.text.partition("schedule.md)")[2] if workflow == "status" else trace.text
         responses = {state["state"]["comment"] for _, nodes in trace.errors for state in nodes.values() if state}
         self.log.append(f"{workflow} {arguments} {interruption or ''}: {trace.outcome} {responses or ''}\n{text.strip()}")
         self.rebooted |= {node: cluster.now() for node in machines if cluster.machines[node].boots > machines[node].boots}
@@ -334,7 +334,7 @@ class Operator(RuleBasedStateMachine):
         trace = self.run(workflow, **arguments)
         if trace.outcome is Outcome.UNCONFIRMED:
             trace = self.run(workflow, **arguments, confirm=True)
-        if re.search("[Tt]ake (it|the change) back until", trace.text):
+        if re.search("Revert (it|that change) until", trace.text):
             cluster.pillar = {
                 **cluster.pillar,
                 "release": max(machine.live[API].release for machine in self._declared() if machine.live),

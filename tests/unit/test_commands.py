@@ -92,7 +92,27 @@ def test_refused_rollout_prints_its_reason_once(cluster, runner, minions, capsys
     text = "".join(capsys.readouterr())
     assert (text.count("vv: no such flag"), runner.context["retcode"]) == (1, 1)
     assert minions.targets("state.sls") == [NODES]
-    assert record["not_started"][0] in text.splitlines()[-1]
+    assert f"Not started: {len(record['not_started'])} steps" in text.splitlines()[-1]
+
+
+@pytest.mark.parametrize(
+    ("due", "titles"),
+    [
+        (["kube-apiserver"], ["the API server"]),
+        (["kube-scheduler"], ["objects and host settings", "the scheduler"]),
+        (list(ORDER), ["etcd", "the API server", "the controller manager and the scheduler"]),
+    ],
+)
+def test_step_is_named_for_what_is_due(cluster, runner, due, titles):
+    cluster.converged, cluster.due = False, due
+    names = [step["name"] for step in runner.deploy()["steps"] if step["name"].endswith(NODES[0])]
+    assert names == [f"Update {title} on {NODES[0]}" for title in titles]
+
+
+def test_last_tells_of_a_later_run_without_a_record(cluster, runner, tmp_path, capsys):
+    (tmp_path / "records/rollout-29991231T000000Z.json").touch()  # all that a full disk takes
+    runner.last()
+    assert "left no record" in capsys.readouterr().out.splitlines()[-1]
 
 
 def test_invalid_pillar_on_all_nodes_is_printed_once(cluster, runner, capsys):

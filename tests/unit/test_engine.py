@@ -132,9 +132,12 @@ def test_undo_runs_in_reverse_also_if_one_fails(execute):
 
 
 @pytest.mark.parametrize("kind", [Do, Plan])
-@pytest.mark.parametrize("error", [FormulaError("disk full"), OSError(28, "disk full")])
-def test_expected_error_is_its_message(execute, kind, error):
-    assert [failure["said"] for failure in execute(kind("a", fail(error)))["failures"]] == [str(error)]
+@pytest.mark.parametrize(
+    ("error", "message"),
+    [(FormulaError("disk full"), "disk full"), (OSError(5, "Input/output error", "/a"), "/a: Input/output error.")],
+)
+def test_expected_error_is_its_message(execute, kind, error, message):
+    assert [failure["said"] for failure in execute(kind("a", fail(error)))["failures"]] == [message]
 
 
 @pytest.mark.parametrize("kind", [Do, Plan])

@@ -20,7 +20,7 @@ LEFT = {node: address for node, address in NODES.items() if node != "controller-
             "controller-2",
             NODES,
             True,
-            "kubernetes_controller:controllers:controller-2 is declared. Take it out of the pillar first",
+            "kubernetes_controller:controllers:controller-2 is declared. Remove it from the pillar first",
         ),
         ("controler-2", LEFT, False, "This master never had a controller 'controler-2' (the last rollout had controller-1, "),
         (

@@ -4,14 +4,13 @@ import base64
 import contextlib
 import gzip
 import json
-from types import SimpleNamespace
 
 import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import extraction as on_master
-from k8s_core.master.step import Stopped
+from k8s_core.master.step import Run, Stopped
 from k8s_core.model import manifests, resources
 from k8s_core.model.backup import Contents, File
 from k8s_core.model.extraction import Extraction
@@ -183,7 +182,7 @@ def test_file_is_private_ordered_and_replaces_nothing(tmp_path):
 
     def write(stop=False):
         with contextlib.ExitStack() as cleanup:
-            on_master.write(SimpleNamespace(stop_requested=lambda: stop, cleanup=cleanup), str(source), str(target))
+            on_master.write(Run(None, {}, None, None, interrupted=lambda: stop, cleanup=cleanup), str(source), str(target))
 
     with pytest.raises(Stopped):
         write(stop=True)

@@ -3,7 +3,9 @@
 import pytest
 import yaml
 
+from k8s_core.model import causes
 from k8s_core.model.status import file_fingerprint
+from k8s_core.node.report import health, inspection
 
 
 @pytest.fixture
@@ -43,3 +45,12 @@ def test_unrendered_pillar_is_marked(survey, node):
 def test_fingerprint_ignores_type_and_outer_white_space():
     assert file_fingerprint("a\n") == file_fingerprint(b"a") == file_fingerprint(" a\n\n")
     assert file_fingerprint("a") != file_fingerprint("b")
+
+
+@pytest.mark.parametrize("is_serving", [True, False])
+def test_survey_names_a_check_that_could_not_run_unless_the_api_server_is_down(monkeypatch, is_serving):
+    monkeypatch.setattr(inspection, "__opts__", {"id": "c1"})
+    monkeypatch.setattr(health, "_host", lambda config: [])
+    monkeypatch.setattr(health, "_of_cluster", lambda *_, **__: [causes.unknown("admission webhooks", "status 500")])
+    notes = inspection._risks({"controllers": {"c1": "10.8.0.101"}}, is_serving)
+    assert ["admission webhooks failed: status 500" in note for note in notes] == [True] * is_serving

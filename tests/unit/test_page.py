@@ -69,7 +69,7 @@ def test_the_page_tells_what_changed_what_failed_and_what_ends(data):
     for said in (
         "It FAILED.", "FAILED on controller-2: kube-scheduler runs as declared", "its journal: unknown flag",
         "- --v=2", "+ --v=3",
-        "new serving, down for 0.5 s", "restart (flag v)", "kubectl was linked", "not started", "tls.crt",
+        "ready, down for 0.5 s", "restart (flag v)", "kubectl was linked", "not started", "tls.crt",
     ):  # fmt: skip
         assert said in text, said
     certificates = text[text.index("Certificates by days left") :]
@@ -117,7 +117,7 @@ def stretches(data, component, node="controller-1"):
 
 def test_the_time_line_tells_work_waiting_interruption_and_service_apart(data):
     assert stretches(data, "kube-scheduler") == [
-        ("ready", 2.0, 10.0), ("turn", 20.0, 22.0), ("away", 22.0, 25.0), ("good", 25.0, 26.0), ("good", 26.0, 40.0),
+        ("ready", 2.0, 10.0), ("lock", 20.0, 22.0), ("away", 22.0, 25.0), ("good", 25.0, 26.0), ("good", 26.0, 40.0),
     ]  # fmt: skip
     assert stretches(data, "kube-apiserver") == [("ready", 2.0, 10.0)]
     assert stretches(data, "kube-scheduler", "controller-2") == [("away", 30.0, 31.0), ("bad", 31.0, 40.0)]
@@ -182,4 +182,4 @@ def test_facts_of_an_unexpected_type_do_not_prevent_the_page(data, strange):
     ],
 )  # fmt: skip
 def test_changes_are_lines_of_a_diff(change, lines):
-    assert changes.lines(json.loads(json.dumps(change))) == lines
+    assert [*changes.lines(json.loads(json.dumps(change)))] == lines

@@ -49,7 +49,7 @@ def test_distant_parts_of_a_file_are_told_apart():
 )
 def test_the_command_at_the_end_rolls_out_what_the_plan_showed(values, command):
     assert plan.command(Request(Workflow.DEPLOY, **values)) == command
-    assert plan.text(record([row("a")]), {}, command).endswith(f"To roll out: `{command}`.")
+    assert plan.text(record([row("a")]), {}, command).endswith(f"\n  To roll out: {command}")
 
 
 def test_a_change_stands_once_with_its_reason_its_nodes_and_the_order():
@@ -71,7 +71,8 @@ def test_a_change_stands_once_with_its_reason_its_nodes_and_the_order():
         "   2  controller-1  etcd  reload",
         "   3  controller-2  kube-scheduler  restart  (the last one took 1 s)",
         "",
-        "3 components would change. Nothing was changed yet. To roll out: `salt-run k8s_rollout.deploy`.",
+        "3 components would change. Nothing was changed yet.",
+        "  To roll out: salt-run k8s_rollout.deploy",
     ]
 
 
@@ -84,11 +85,11 @@ def test_a_change_stands_once_with_its_reason_its_nodes_and_the_order():
         (record(others=[told("master", "certificates", "2 files would be made.")]), 2, "0 components would change."),
         (record(unknown=[told("a", "x", "y")]), 2, "0 components would change."),
         (record([row("a")], retcode=1, failures=[told("a", "preflight", "vv: no such flag")]), 1, "REFUSED"),
-        ({**record([row("a")], retcode=1), "result": "stopped"}, 1, "STOPPED before every node had said what would change."),
+        ({**record([row("a")], retcode=1), "result": "stopped"}, 1, "STOPPED before every node reported what would change."),
     ],
 )
 def test_the_exit_status_is_fit_for_a_pipeline(data, status, verdict):
     assert plan.status(data) == status
     text = plan.text(data, {})
-    assert text.splitlines()[-1].startswith(verdict)
+    assert text.split("\n\n")[-1].startswith(verdict)
     assert all(one["said"] in text for one in data["failures"])

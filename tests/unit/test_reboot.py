@@ -59,9 +59,10 @@ def test_stops_at_a_node_that_does_not_return(cluster):
     cluster.machines["c2"].on_reboot = "hang"
     command = "salt-run k8s_rollout.reboot sls=site.patches confirm=True"
     for _ in range(2):
-        ((message, _),) = run(cluster).errors
-        assert (message.startswith("c2 "), command in message, boots(cluster)) == (True, True, [1, 1, 0])
-    assert (progress(cluster)["done"], progress(cluster)["command"]) == (["c1"], command)
+        trace = run(cluster)
+        ((message, _),) = trace.errors
+        assert (message.startswith("c2 "), trace.text.count(f"  Next: {command}\n"), boots(cluster)) == (True, 1, [1, 1, 0])
+    assert progress(cluster)["done"] == ["c1"]
     assert run(cluster, confirm=False).outcome is Outcome.UNCONFIRMED
     cluster.machines["c2"].responds = True
     trace = run(cluster)

@@ -83,13 +83,13 @@ def test_table_has_what_changed(recorder):
     restart(recorder)
     *lines, verdict = end(recorder).splitlines()
     assert lines == [
-        "node          component       from             to                 took   not serving  result",
-        "controller-1  kube-scheduler  1.37.2 8ec40bbe  1.37.2 abc77f5a.2  1.0 s  0.5 s        new serving",
+        "node          component       from             to                 took   downtime  result",
+        "controller-1  kube-scheduler  1.37.2 8ec40bbe  1.37.2 abc77f5a.2  1.0 s  0.5 s     ready",
         "",
         "unchanged: controller-2, controller-3",
         "",
     ]
-    assert all(fact in verdict for fact in ("2026-11-24T20:54:19Z", "14.0 s", "1 component changed"))
+    assert all(fact in verdict for fact in ("rollout succeeded", "14.0 s", "1 component changed"))
     assert status(recorder) == ("ok", 0)
 
 
@@ -140,14 +140,14 @@ def test_node_with_other_changes_is_not_unchanged(recorder):
     assert recorder.record["others"] == [
         {"node": "controller-2", "state": "links", "part": "links", "said": "kubectl was linked."}
     ]
-    assert "changes beside components: controller-2\n\nunchanged: controller-3\n" in end(recorder)
+    assert "other changes: controller-2\n\nunchanged: controller-3\n" in end(recorder)
 
 
 def test_interrupted_component_names_its_last_step(recorder):
     progress(recorder, "promote")
     progress(recorder, "prepare", node="controller-2")
     text = end(recorder, Outcome.FAILED)
-    assert re.search(r"controller-1 +kube-scheduler .* cut off after promote\n", text)
+    assert re.search(r"controller-1 +kube-scheduler .* interrupted at promote\n", text)
     assert "unchanged: controller-2, controller-3" in text
 
 
@@ -171,17 +171,31 @@ def test_same_failure_on_three_nodes_is_shown_once(recorder):
         "    Nothing was touched.",
         "",
     ]
-    assert all(fact in verdict for fact in ("FAILED", "2 steps", "first step"))
+    assert all(fact in verdict for fact in ("FAILED", "2 steps"))
     assert status(recorder) == ("failed", 1)
 
 
 def test_common_lines_of_different_failures_are_shown_once(recorder):
-    state_run(recorder, {node: preflight(f"port of {node}\nadvice") for node in NODES[:2]})
+    state_run(recorder, {node: preflight(f"port {node[-1]}\nadvice") for node in NODES[:2]})
     assert summary.headed(recorder.record, "failures") == [
-        ("FAILED on controller-1: preflight", "port of controller-1"),
-        ("FAILED on controller-2: preflight", "port of controller-2"),
+        ("FAILED on controller-1: preflight", "port 1"),
+        ("FAILED on controller-2: preflight", "port 2"),
         ("FAILED on controller-1, controller-2: preflight", "advice"),
     ]
+
+
+def test_failure_in_which_each_node_names_itself_is_shown_once(recorder):
+    state_run(recorder, {node: preflight(f"{node} has no tap9.") for node in NODES} | {"controller-10": preflight("other")})
+    assert summary.headed(recorder.record, "failures") == [
+        ("FAILED on controller-10: preflight", "other"),
+        (f"FAILED on {', '.join(NODES)}: preflight", "controller-1 has no tap9."),
+    ]
+
+
+def test_failed_rehearsal_has_no_row_in_the_table(recorder):
+    progress(recorder, "rehearsal", result="failed")
+    state_run(recorder, {"controller-1": preflight("why")})
+    assert end(recorder, Outcome.FAILED).startswith("FAILED on controller-1")
 
 
 def test_silent_node_is_not_called_unchanged(recorder):
@@ -229,7 +243,7 @@ def test_test_run_shows_what_would_change():
     recorder = new_recorder(test=True)
     state_run(recorder, {"controller-1": component(None, CHANGES) | component(True, name="etcd")})
     assert results(recorder) == [("controller-1", "kube-scheduler", "would restart (flag v)")]
-    assert re.search(r"test run .* 1 component would change\.$", end(recorder))
+    assert re.search(r"dry run .* 1 component would change\.$", end(recorder))
 
 
 def test_comments_of_salts_states_are_shortened():
@@ -295,7 +309,7 @@ def test_command_ends_with_its_own_result(what):
     assert text.endswith("Its own result.")
     assert "0 components" not in text
     restart(recorder)
-    assert end(recorder).endswith("1 component changed. Its own result.")
+    assert end(recorder).endswith("1 component changed.\nIts own result.")
 
 
 def test_defragmentation_counts_members():
@@ -310,15 +324,15 @@ def test_running_and_killed_runs_differ(recorder, monkeypatch):
     progress(recorder, "turn", component="etcd")
     recorder.record |= {"pids": [2**22 + 1], "awaits": "a step (since 20:54:20)"}  # no such process
     killed = summary.summary(recorder.record)
-    assert re.search(r"kube-scheduler .* cut off after gate\n", killed)
-    assert "cut off" in killed.splitlines()[-1]
+    assert re.search(r"kube-scheduler .* interrupted at gate\n", killed)
+    assert "interrupted" in killed.splitlines()[-1]
     monkeypatch.setattr(summary, "_is_salt", lambda pid: True)
     monkeypatch.setattr(summary.time, "time", lambda: BEGAN + 15)
     running = summary.summary(recorder.record)
-    assert re.search(r"kube-scheduler .* in gate for 11 s\n.* etcd .* in turn for 10 s\n", running)
+    assert re.search(r"kube-scheduler .* at gate for 11 s\n.* etcd .* at lock for 10 s\n", running)
     assert "unchanged so far: controller-2, controller-3\n" in running
     assert "a step (since 20:54:20)" in running.splitlines()[-1]
-    assert "cut off" not in running
+    assert "interrupted" not in running
 
 
 @pytest.mark.parametrize(
@@ -326,11 +340,14 @@ def test_running_and_killed_runs_differ(recorder, monkeypatch):
     [{"own.pem": dict.fromkeys(EXPIRY)}, {"peer.crt": "12 days, until 2026-12-07 (CN=a)"}],
     ids=["unreadable", "in the words of release 0.1.0"],
 )
-def test_next_certificate_to_expire(recorder, unusable):
+def test_certificate_is_mentioned_only_if_it_expires_soon(recorder, unusable):
     recorder.record["certificates"] = {"controller-1": {"etcd": unusable}}
     assert "certificate" not in end(recorder)
     recorder.record["certificates"]["controller-2"] = {"etcd": {"peer.crt": EXPIRY, "ca.crt": {**EXPIRY, "days": 3000}}}
-    assert "controller-2 etcd peer.crt: 29 days, until 2026-12-24 (CN=a)" in end(recorder)
+    recorder.record["certificates"]["master"] = {"admin": {"admin.crt": {**EXPIRY, "days": 10}}}
+    assert "certificate" not in end(recorder)
+    recorder.record["certificates"]["controller-2"]["etcd"]["peer.crt"] = {**EXPIRY, "days": 13}
+    assert "peer.crt of etcd on controller-2 expires in 13 days, on 2026-12-24." in end(recorder).splitlines()[0]
 
 
 # -- nodes are not trusted --------------------------------------------------------------------------------------------
@@ -341,9 +358,9 @@ def test_next_certificate_to_expire(recorder, unusable):
     [7, "x", ["x"], {"etcd": 7}, {"etcd": {"x": "soon days"}}, {"etcd": {"x": {"days": "soon"}}}, {"etcd": {"x": {"days": [1]}}}],
 )
 def test_malformed_certificates_hide_nothing(recorder, response):
-    good = {"kube-scheduler": {"tls.crt": {"days": 5, "until": "2026-11-29", "subject": "CN=a\nb"}}}
+    good = {"kube-scheduler": {"tls.crt": {"days": 5, "until": "2026-11-29\nb", "subject": "CN=a"}}}
     recorder.record["certificates"] = {"controller-1": expiry.judged(response), "controller-2": expiry.judged(good)}
-    assert "controller-2 kube-scheduler tls.crt: 5 days, until 2026-11-29 (CN=a b)" in end(recorder)
+    assert "tls.crt of kube-scheduler on controller-2 expires in 5 days, on 2026-11-29 b." in end(recorder)
 
 
 @pytest.mark.parametrize("event", [{}, {"component": "other"}, {"component": ["etcd"]}])

@@ -63,7 +63,7 @@ def test_rotation_of_one_ca_leaves_the_others(cluster):
 def test_rotation_does_not_begin_while_a_controller_does_not_serve(cluster):
     before = tree(cluster.directory)
     trace = cluster.run("rotate_service_account", Interruption("fail", "CheckHealth"))
-    assert (trace.outcome, trace.steps[-1].title) == (Outcome.FAILED, "Every controller serves before a rotation begins")
+    assert (trace.outcome, trace.steps[-1].title, len(trace.steps)) == (Outcome.FAILED, "Check the health of the cluster", 2)
     assert tree(cluster.directory) == before
 
 

@@ -80,7 +80,7 @@ def test_note_is_printed_whole(reporter, lines, tmp_path):
 
 @pytest.mark.parametrize(
     ("activity", "expected"),
-    [("", "running on controller-2"), ("fetching (30 MiB by now)", "fetching (30 MiB by now) on controller-2")],
+    [("", "waiting for controller-2 to respond"), ("boot", "waiting for controller-2 to boot")],
 )
 def test_long_wait_names_step_and_nodes(reporter, lines, clock, tmp_path, activity, expected):
     with reporter.recording(str(tmp_path)):
@@ -95,13 +95,45 @@ def test_long_wait_names_step_and_nodes(reporter, lines, clock, tmp_path, activi
 
 
 @pytest.mark.parametrize(
-    ("message", "expected"), [("", "waiting until it serves"), ("/readyz said 403", "not ready yet: /readyz said 403")]
+    ("message", "expected"), [("", "waiting until it is ready"), ("/readyz said 403", "not ready yet: /readyz said 403")]
 )
 def test_progress_is_explained_but_recorded_as_sent(reporter, lines, tmp_path, message, expected):
     with reporter.recording(str(tmp_path)):
         reporter.progress("controller-1", {"component": "kube-apiserver", "step": "gate", "said": message})
     assert lines[-1].endswith(f"gate       {expected}")
     assert reporter.record["progress"][0]["said"] == message
+
+
+def test_long_wait_names_the_step_of_a_node(reporter, lines, clock, tmp_path):
+    with reporter.recording(str(tmp_path)):
+        reporter.started(Step("Update"))
+        reporter.progress("controller-1", {"component": "etcd", "step": "turn"})
+        clock.now += 16
+        reporter.waiting(["controller-1"], "", stopping=False)
+    assert lines[-1].endswith("Update: waiting for controller-1 (etcd: lock) (16 s)")
+
+
+@pytest.mark.parametrize(
+    ("step", "message", "expected"),
+    [
+        ("turn", "", "lock       acquiring the restart lock"),
+        ("take_up", "restart (flag v)", "restart    flag v"),
+        ("take_up", "reload (file tls.crt)", "reload     file tls.crt"),
+        ("remember", "", "mark good  keeping this generation"),
+        ("go_back", "why", "rollback   returning to the last good generation"),
+    ],
+)
+def test_step_is_shown_in_plain_words_and_recorded_as_released(reporter, lines, tmp_path, step, message, expected):
+    with reporter.recording(str(tmp_path)):
+        reporter.progress("controller-1", {"component": "etcd", "step": step, "said": message})
+    assert (lines[-1].endswith(expected), reporter.record["progress"][0]["step"]) == (True, step)
+
+
+def test_reason_of_a_rollback_is_left_to_the_summary_and_the_log(reporter, lines, tmp_path):
+    with reporter.recording(str(tmp_path)):
+        reporter.progress("controller-1", {"component": "etcd", "step": "failed", "said": "why", "result": "old serving"})
+    assert lines[-1].endswith("failed     rolled back")
+    assert (tmp_path / "rollout-20261124T205419Z.log").read_text().endswith("rolled back: why\n")
 
 
 def test_stop_request_is_acknowledged_once(reporter, lines, tmp_path):
@@ -126,14 +158,14 @@ def test_run_goes_on_without_a_record(reporter, lines, tmp_path):
     with reporter.recording(str(tmp_path / "records")):
         report(reporter, Step("busy"), Result("made", changes={"a": "b"}))
     assert len(lines) == 2
-    assert all(fact in reporter.location for fact in ("rollout:record_dir", str(tmp_path / "records"), "install -d -m 0700"))
+    assert all(fact in reporter.location for fact in ("rollout:record_dir", str(tmp_path / "records"), "File exists"))
 
 
 def test_full_disk_is_not_taken_for_a_missing_directory(reporter, tmp_path):
     error = OSError(errno.ENOSPC, "No space left on device")
     with mock.patch.object(reporters.store, "save", side_effect=error), reporter.recording(str(tmp_path)):
         report(reporter, Step("busy"), Result("made"))
-    assert reporter.location.endswith(f"{tmp_path}: No space left on device. Free some space on its disk.")
+    assert reporter.location.endswith(f"{tmp_path}: No space left on device. Free some space on that disk.")
 
 
 @pytest.mark.parametrize(

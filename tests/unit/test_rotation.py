@@ -338,9 +338,9 @@ def test_a_plan_names_a_damaged_mark_of_another_rotation(master):
         ),
         ({}, {"a": 1}, None, "Say which CA to rotate"),
         ({}, "kubernets", None, "There is no CA 'kubernets' to rotate. Valid names: kubernetes, signer, etcd, front-proxy"),
-        ({"authorities": {"etcd": {"managed": False}}}, "etcd", None, "etcd was not made by this master but brought by you"),
+        ({"authorities": {"etcd": {"managed": False}}}, "etcd", None, "etcd is your own, and this master does not"),
         ({"authorities": {"signer": {"enabled": False}}}, "signer", None, "The signer CA is disabled"),
-        ({"service_account": {"managed": False}}, "service-account", None, "service-account was not made by this master"),
+        ({"service_account": {"managed": False}}, "service-account", None, "service-account is your own"),
         ({}, "kubernetes", "drop", "until is 'drop', expected trust or sign"),
     ],
 )
@@ -540,7 +540,7 @@ def test_an_exchange_without_overlap_that_is_killed_anywhere_goes_on(master, kil
 def test_without_overlap_there_are_no_steps_to_stop_at_and_nothing_to_exchange_before_the_first_rollout(master):
     assert "leave it out" in master.plan("kubernetes", until="sign", overlap=False)["fault"]
     shutil.rmtree(master.root / "authorities")
-    with pytest.raises(CommandExecutionError, match="there is nothing to exchange"):
+    with pytest.raises(CommandExecutionError, match="there is nothing to replace"):
         master.exchange(["kubernetes"])
 
 

@@ -7,7 +7,7 @@ import stat
 import pytest
 
 from k8s_core.master.report import page, store, summary
-from k8s_core.master.report.record import NO_RESPONSE, Recorder
+from k8s_core.master.report.record import Recorder
 from k8s_core.master.step import CONFIRM
 
 BEGAN = 1795553659.0  # 2026-11-24T20:54:19Z
@@ -82,7 +82,10 @@ def test_released_records_open(helpers, tmp_path, version):
     assert store.durations(str(tmp_path))[f"{row['component']} {row['process']}"] == row["seconds"]
 
 
-@pytest.mark.parametrize(("text", "kind"), [(f"All stop.\n{CONFIRM}", "question"), (NO_RESPONSE, "silence"), ("other", None)])
+@pytest.mark.parametrize(
+    ("text", "kind"),
+    [(f"All stop.\n{CONFIRM}", "question"), ("The next rollout goes on from there.", "silence"), ("other", None)],
+)
 def test_released_failures_get_their_kind(tmp_path, text, kind):
     keep(tmp_path, result="failed", failures=[{"node": "master", "state": "a step", "said": text}])
     record = store.last_rollout(str(tmp_path))

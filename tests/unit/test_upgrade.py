@@ -108,7 +108,7 @@ def test_silent_api_server_only_warns(cluster):
     trace = cluster.run("deploy", cluster="east")
     (warning,) = trace.results[trace.steps.index(CheckUpgrade(ignore=[]))].warnings
     assert (trace.outcome, warning.startswith("c1, c2, c3"), warning.endswith(": it is not ready")) == (Outcome.OK, True, True)
-    assert "`salt-run k8s_rollout.migrate cluster=east`" in trace.results[-1].summary
+    assert "\n  salt-run k8s_rollout.migrate cluster=east" in trace.results[-1].summary
 
 
 @pytest.mark.parametrize(

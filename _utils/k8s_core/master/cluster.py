@@ -93,7 +93,7 @@ def _different_data(reports: Mapping[str, Mapping[str, Any]]) -> str:
         identities.setdefault(uid or f"etcd cluster {report.get('etcd_cluster', 'not known')}", []).append(node)
     listed = "; ".join(f"{', '.join(nodes)}: {identity}" for identity, nodes in identities.items())
     return (
-        f"the controllers serve different data ({listed}), so clients are answered from one or the other. Change nothing, and "
+        f"the controllers serve different data ({listed}), so clients see one or the other. Change nothing, and "
         "find out which are right: servers of an external etcd (kubernetes_controller:etcd:servers) have to be of one cluster; "
         'otherwise see docs/runbook.md, "The members of etcd differ"'
     )

@@ -61,7 +61,7 @@ def run_as_state(name: str, request: Request, declaration: Declaration, jid: str
         if result.changes or result.affected_nodes and result.passed:
             changes[title] = result.affected_nodes or result.message
     passed = None if request.test and any(step["result"] is None for step in steps) else True
-    comment = terminal.printable("\n".join(filter(None, [text, reporter.location])))
+    comment = terminal.layout("\n".join(filter(None, [text, reporter.location])))
     return {
         "name": name,
         "result": record["result"] == "ok" and passed,

@@ -18,7 +18,7 @@ from k8s_core.master.backup import restoring
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.lock import run_lock
 from k8s_core.master.report.reporter import Reporter
-from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.step import Plan, Run, Step, refusal, warning
 from k8s_core.master.transport import Transport
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import READ_ONLY, Request
@@ -26,8 +26,7 @@ from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files
 
 Steps = Callable[[Config, Request], Iterable[Step]]
-VALID_PILLAR = "The pillar of kubernetes_controller is valid"
-NO_OPERATION, RESUMED = "No unfinished operation is in the way", "An unfinished operation is resumed"
+VALID_PILLAR = "Validate the pillar"
 
 
 class Observer(Protocol):
@@ -58,7 +57,7 @@ def run(workflow: Steps, request: Request, declaration: Declaration, reporter: R
             return not stop_requested()
 
         if not request.test and not stack.enter_context(run_lock(directory, reporter.description, keep_waiting)):
-            reporter.refused(refusal("This run has the lock", "Another run still changes this cluster. Nothing was started."))
+            reporter.refused(refusal("Acquire the run lock", "Another run is still changing this cluster. Nothing was started."))
             return
         if reporter.has_lock():  # after a wait, in which the pillar may have changed
             declaration = declaration.reload()
@@ -96,20 +95,20 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
         unfinished = [] if run.request.workflow in READ_ONLY else operations.unfinished(run)
         if error := operations.refusal(run, unfinished):
             is_refused = True
-            yield refusal(NO_OPERATION, error)
+            yield refusal("Check for unfinished operations", error)
             return
         if not run.test:
             with suppress(OSError):  # what an expired preview has staged
                 restoring.clear(run.config["backups"]["sets"])
         if text := operations.introduction(run, unfinished):
-            yield Report(RESUMED, Result("See the warning.", warnings=[text]))
+            yield warning("Resume the unfinished operation", text)
         yield from workflow(run.config, run.request)
 
-    outcome = execute([Plan("The workflow is planned", admit)], run, observer)
+    outcome = execute([Plan("Plan the workflow", admit)], run, observer)
     try:
         warnings = [] if is_refused else operations.conclude(run, outcome in (Outcome.OK, Outcome.PAUSED))
     except (CommandExecutionError, OSError) as exc:
-        warnings = [f"Cannot update the record of unfinished operations: {exc}"] * bool(run.operation)
+        warnings = [f"Cannot update the record of unfinished operations: {files.explain(exc)}"] * bool(run.operation)
     observer.advise(warnings)
     return outcome
 

@@ -14,12 +14,12 @@ from k8s_core.system import files
 
 # What is refused as soon as each pair is exchanged, and the way on.
 ENDS = {
-    "kubernetes": "kubeconfigs and kubelets that trust the former kubernetes CA or have a certificate of it, until you hand out "
-    "`admin/kubernetes-ca.crt` and new certificates; and pods that ask the API server, until you restart them",
+    "kubernetes": "kubeconfigs and kubelets that trust the former kubernetes CA or have a certificate of it, until you "
+    "distribute `admin/kubernetes-ca.crt` and new certificates; and pods that call the API server, until you restart them",
     "signer": "kubelets and users with a certificate that the cluster signed: each kubelet has to join again",
     "etcd": "other clients of etcd, such as your own backups",
     "front-proxy": "aggregated API servers, until they have read the new CA (a minute)",
-    rotation.SERVICE_ACCOUNT: "every service account token: restart all pods that ask the API server",
+    rotation.SERVICE_ACCOUNT: "every service account token: restart all pods that call the API server",
 }
 WORKER_CAS = ("kubernetes", "signer")
 LOGINS = (
@@ -32,16 +32,11 @@ def refusal(minion: str, controllers: Mapping[str, str], mark: Mark, known: bool
     """
     Return why a machine cannot be evicted now, or "".
 
-    known
-        Whether the master ever handed anything to it.
-    controllers, mark
-        See ``other_controllers``.
-    evicted
-        Other machines whose eviction is unfinished.
+    ``known`` tells whether the master ever handed anything to it. ``evicted`` are the machines whose eviction is unfinished.
     """
     if minion in controllers:
         return (
-            f"kubernetes_controller:controllers:{minion} is declared. Take it out of the pillar first, so that it gets no "
+            f"kubernetes_controller:controllers:{minion} is declared. Remove it from the pillar first, so that it gets no "
             "new key, then run this again."
         )
     nodes = mark.get("nodes") or {}
@@ -95,15 +90,17 @@ def by_hand(cfg: Config, minion: str) -> list[str]:
         for text in [files.text(f"{directory}/shared/{name}")]
         if text and text in map(files.text, _handed(pki, minion, name))
     ]
-    found = [f"{', '.join(brought)}: not made by this master. First replace it, and all that it signed."] * bool(brought)
+    items = [f"{', '.join(brought)}: not managed by this master. First replace it, and everything that it signed."] * bool(
+        brought
+    )
     if keys:
-        found.append(
+        items.append(
             f"{', '.join(keys)}: what etcd stores is encrypted with it. Declare another key in its place "
             "(kubernetes_controller:encryption) after this, then `salt-run k8s_rollout.rotate_encryption`."
         )
     if any(path.split("/")[-2] == workers.KEY for path in _handed(pki, minion)):
-        found.append(f"tokens of its pods, and Secrets that they use. `kubectl delete node {minion}` ends the tokens.")
-    return [*found, LOGINS]
+        items.append(f"tokens of its pods, and Secrets that they use. `kubectl delete node {minion}` invalidates the tokens.")
+    return [*items, LOGINS]
 
 
 def changed_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> list[str]:
@@ -114,32 +111,20 @@ def changed_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Col
 
 
 def other_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Collection[str] = ()) -> str:
-    """
-    Return why nothing can be exchanged while the declared controllers are others than those of the last rollout, or "".
-
-    mark
-        What the master knows of the cluster.
-    controllers
-        {minion: address} of all that the pillar declares.
-    """
+    """Return why no key can be replaced while the declared controllers differ from those of the last rollout, or ""."""
     if not (differing := changed_controllers(mark, controllers, leaving)):
         return ""
     return (
-        f"kubernetes_controller:controllers is not as in the last rollout ({', '.join(differing)}). Keys do not change "
-        "together with it: first `salt-run k8s_rollout.deploy`, or take the change back until the keys are exchanged."
+        f"kubernetes_controller:controllers is not as in the last rollout ({', '.join(differing)}). Keys cannot be "
+        "replaced in the same run. Revert that change until they are, or roll it out first: `salt-run k8s_rollout.deploy`."
     )
 
 
 def ends(names: list[str], controllers: list[str], workers: Sequence[str] = ()) -> str:
-    """
-    Return what the operator is to know before pairs are exchanged without overlap.
-
-    workers
-        Those that know one of the CAs, and are no minions.
-    """
+    """Return the consequences of a replacement without overlap. ``workers`` know one of the CAs, and are not minions."""
     cut_off = (
-        f"- kubelets of workers that are no minions of this master: {messages.some(workers, 20)}. At its end, this run names the "
-        "commands that bring them back"
+        f"- kubelets of workers that this master does not manage: {messages.some(workers, 20)}. This run ends by listing the "
+        "commands that update them"
     )
     return "\n".join(
         [
@@ -158,7 +143,7 @@ def question(minion: str, names: list[str], controllers: list[str], more: list[s
         "all keys that it had are replaced."
     ]
     lines += [ends(names, controllers, workers)] if names else ["No CA or service-account key that it had is in use any more."]
-    lines += ["It also had these, which you have to replace yourself:", *(f"- {one}" for one in more)] if more else []
+    lines += ["It also had these, which you have to replace yourself:", *(f"- {item}" for item in more)] if more else []
     return "\n".join(lines)
 
 

@@ -82,7 +82,7 @@ def describe(operation: Operation) -> str:
 def advice(operation: Operation, request: Request) -> str:
     lines = [describe(operation), f"  Next: {operation.next(time.time())}"]
     if not operation.data.get("must_finish") and operation.command != abandon_command(request, operation.kind):
-        lines.append(f"  Or give it up: {abandon_command(request, operation.kind)}")
+        lines.append(f"  Or abandon it: {abandon_command(request, operation.kind)}")
     return "\n".join(lines)
 
 
@@ -91,8 +91,8 @@ def abandon_command(request: Request, kind: Kind) -> str:
 
 
 def history(operation: Operation) -> str:
-    steps = "; ".join(f"{title} ({clock.timestamp(moment)})" for moment, title in operation.done)
-    return f"The last steps that earlier runs completed: {steps}." if steps else ""
+    steps = "".join(f"\n  {clock.timestamp(moment)}  {title}" for moment, title in operation.done)
+    return f"The last steps that earlier runs completed:{steps}" if steps else ""
 
 
 def introduction(run: Run, operations: Sequence[Operation]) -> str:
@@ -139,7 +139,7 @@ class Begin(Step):
 
 
 def begin(kind: Kind, title: str, resume: str, subject: str = "", **data: Any) -> Begin:
-    return Begin(f"The {title} is recorded", Operation(kind, title, resume, subject, data=data))
+    return Begin(f"Record the {title}", Operation(kind, title, resume, subject, data=data))
 
 
 def note_step(run: Run, title: str) -> None:
@@ -272,5 +272,4 @@ def _load(run: Run) -> list[Operation]:
 
 def _write(run: Run, operations: Sequence[Operation]) -> None:
     files.write(_path(run), json.dumps({"operations": [*map(asdict, operations)]}, indent=1) + "\n")
-    with suppress(FileNotFoundError):
-        os.unlink(_path(run, FORMER_REBOOT))
+    files.remove(_path(run, FORMER_REBOOT))

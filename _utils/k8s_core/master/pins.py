@@ -27,37 +27,24 @@ class Pin(NamedTuple):
     proof: str
 
 
-def found(cfg: Config, architectures: Iterable[str], cosign: str | None, trust_http: bool = False) -> Iterator[Pin]:
+def collect(cfg: Config, architectures: Iterable[str], cosign: str | None, trust_http: bool = False) -> Iterator[Pin]:
     """
-    Yield a pin for each file of the declared releases, as soon as it is known.
+    Yield a pin for each file of the declared releases, as soon as it is known. Without the program ``cosign``, the sums that the
+    mirrors publish count; over plain HTTP only with ``trust_http``.
 
-    cfg
-        The configuration of the cluster.
-    architectures
-        Of the controllers, as in dl.k8s.io's paths.
-    cosign
-        Path of the program that verifies signatures; None to believe the sums that the mirrors publish.
-    trust_http
-        Also believe sums that come over plain HTTP.
-
-    Left out are etcd if the pillar does not name its release, and what this master itself hands out. Raises
-    FormulaError if a signature is not right, or if anybody on the way could have answered.
+    Left out are etcd if the pillar does not name its release, and what this master itself hands out. Raises FormulaError if a
+    signature is not right, or if anybody on the way could have answered.
     """
     for arch in sorted(architectures):
         for row in downloads.rows(cfg, arch, {}):
             section: Literal["binaries", "etcd"] = "etcd" if row["members"] else "binaries"
-            is_said = section == "binaries" or "etcd:release" not in cfg["unsaid"]
-            if is_said and not row["source"].startswith(mirror.MASTER):
+            is_declared = section == "binaries" or "etcd:release" not in cfg["unsaid"]
+            if is_declared and not row["source"].startswith(mirror.MASTER):
                 yield Pin(section, os.path.basename(row["source"]), arch, *_learned({**row, "checksum": ""}, cosign, trust_http))
 
 
 def text(pins: Iterable[Pin], title: str) -> str:
-    """
-    Return pins as an SLS of the pillar, with their proofs as comments.
-
-    title
-        The first line.
-    """
+    """Return pins as an SLS of the pillar, with their proofs as comments."""
     lines, sections = [f"# {title}", f"{PILLAR}:"], dict[str, dict[str, list[str]]]()
     for pin in pins:
         entries = sections.setdefault(pin.section, {})

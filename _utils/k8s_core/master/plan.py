@@ -174,12 +174,12 @@ def _membership(config: Config, cluster: ClusterStatus, members: dict[str, Membe
         *(change["said"] for change in changes),
         *(f"{node} does not answer, and stays as it is. If it comes back: {CLEAN.format(node)}" for node in silent),
         *(
-            f"{node} still serves, maybe as the original of this copy, and stays. If it is to go: {CLEAN.format(node)}"
+            f"{node} still serves, maybe as the original of this copy, and stays. To remove it: {CLEAN.format(node)}"
             for node in originals
         ),
         *(
             f"kubernetes_controller:rollout:replace: {node} has data in {config['etcd']['data_dir']}/member, so its member "
-            f"stays. If they are of no use, move them away, and run this again. Otherwise take {node} out of this list."
+            f"stays. If they are of no use, move them away, and run this again. Otherwise remove {node} from this list."
             for node in _kept(config, cluster)
         ),
     ]
@@ -198,10 +198,10 @@ def _membership(config: Config, cluster: ClusterStatus, members: dict[str, Membe
 
 def _workers_cut_off(cluster: ClusterStatus, leaving: Collection[str]) -> str:
     return "\n".join(
-        f"kubernetes_controller:controllers: {node} is not declared any more, but workers find the API servers only there "
+        f"kubernetes_controller:controllers: {node} is not declared any more, but workers know no other API server address "
         f"({messages.some(former.workers, 5)}), and would be NotReady. Declare it again, give the API servers an address that "
-        "stays (kubernetes_controller:endpoint), and roll out. Then lead the workers there (docs/workers.md, Point workers to "
-        f"another address), and take {node} out. {messages.override('names')}"
+        "stays (kubernetes_controller:endpoint), and roll out. Then point the workers at it (docs/workers.md, Point workers to "
+        f"another address), and remove {node}. {messages.override('names')}"
         for node, former in cluster.former.items()
         if node in leaving and former.workers and former.serving  # where no API server runs, nothing is lost
     )

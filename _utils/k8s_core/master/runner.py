@@ -17,13 +17,19 @@ from k8s_core.master.declaration import Declaration
 from k8s_core.master.report import terminal
 from k8s_core.model import arguments
 from k8s_core.model.record import Record
-from k8s_core.system import synced
+from k8s_core.system import files, synced
 
 Command = Callable[..., Any]
 CLIENT_KEYWORDS = ("timeout", "full_return", "print_event", "tgt", "tgt_type")  # salt-api passes them on with the arguments
 OLDEST_MASTER = (3008, 2)  # as in map.jinja and FORMULA
 SHOWN = "k8s_shown"  # in the context: the command has printed its own result
 RESTARTED = "k8s_restarted"  # in the context: the environment that the code was just synced from
+# A command that takes ``**common`` or ``**environments`` has these arguments after its own, unless it lists them itself.
+ENVIRONMENTS = {"saltenv": arguments.OptionalName, "pillarenv": arguments.OptionalName}
+SHARED_ARGUMENTS: Mapping[str, Mapping[str, Any]] = {
+    "common": {"cluster": arguments.KnownName, "pillar": arguments.Overrides, "test": arguments.Test, **ENVIRONMENTS},
+    "environments": ENVIRONMENTS,
+}
 
 
 class _Outdated(Exception):
@@ -48,6 +54,9 @@ class Runner:
         """
 
         def decorate(function: Command) -> Command:
+            parameters = _parameters(function)
+            vars(function)["__signature__"] = inspect.Signature(parameters)
+
             @functools.wraps(function)
             def run(*positional: Any, **keywords: Any) -> Any:
                 if tuple(salt.version.__version_info__[:2]) < OLDEST_MASTER:
@@ -66,11 +75,10 @@ class Runner:
                     return self._restart(function.__name__, positional, keywords, str(outdated))
                 except ConfigError as exc:
                     return self.failed(f"{exc}\nNothing was started.")
-                except CommandExecutionError as exc:
-                    return self.failed(str(exc))
+                except (CommandExecutionError, OSError) as exc:
+                    return self.failed(files.explain(exc))
 
             # Salt checks keywords against the wrapped function, and passes unknown ones only to a signature that takes any.
-            parameters = [p for p in inspect.signature(function).parameters.values() if p.kind is not p.VAR_KEYWORD]
             signature = inspect.Signature([*parameters, inspect.Parameter("options", inspect.Parameter.VAR_KEYWORD)])
             del run.__wrapped__
             vars(run)["__signature__"] = signature
@@ -78,7 +86,7 @@ class Runner:
 
         return decorate
 
-    def declaration(self, saltenv: str | None, pillarenv: str | None) -> Declaration:
+    def declaration(self, saltenv: str | None = None, pillarenv: str | None = None) -> Declaration:
         """A ``saltenv`` in the master's configuration counts as if the command named it."""
         return Declaration(self._opts, saltenv or self._opts.get("saltenv"), pillarenv)
 
@@ -131,7 +139,7 @@ class Runner:
         """
         if self._is_synced and RESTARTED not in self._context:
             with suppress(FormulaError):  # a command that needs the formula reports that it is not served
-                self.sync(self.declaration(saltenv if isinstance(saltenv, str) else None, None))
+                self.sync(self.declaration(saltenv if isinstance(saltenv, str) else None))
 
     def _restart(self, function: str, positional: Sequence[Any], keywords: Mapping[str, Any], saltenv: str) -> Any:
         context: dict[str, Any] = {RESTARTED: saltenv}
@@ -162,6 +170,18 @@ def command_line(opts: Mapping[str, Any]) -> arguments.Typed:
 
 def _is_shown(record: logging.LogRecord) -> bool:
     return not str(record.msg).startswith("unclosed ")
+
+
+def _parameters(function: Command) -> list[inspect.Parameter]:
+    """Return the named parameters, with the shared ones that the function takes."""
+    parameters = dict(inspect.signature(function).parameters)
+    for keywords in [name for name, parameter in parameters.items() if parameter.kind is parameter.VAR_KEYWORD]:
+        del parameters[keywords]
+        for name, kind in SHARED_ARGUMENTS.get(keywords, {}).items():
+            parameters.setdefault(
+                name, inspect.Parameter(name, inspect.Parameter.POSITIONAL_OR_KEYWORD, default=None, annotation=kind)
+            )
+    return [*parameters.values()]
 
 
 def _bind(

@@ -17,28 +17,21 @@ class Answered(NamedTuple):
     """What became of a request."""
 
     name: str
-    said: str
+    message: str
     ok: bool
 
 
 def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
-    """
-    Sign all approved requests that wait, or refuse them.
-
-    test
-        Say what would become of them, and answer none.
-
-    Raises FormulaError if the master is not to sign, or no API server answers.
-    """
+    """Sign or refuse all approved requests. Raises FormulaError if the master is not the signer, or no API server answers."""
     signer = cfg["pki"]["authorities"]["signer"]
     if signer["key_on_nodes"] or not signer["enabled"]:
         who = "The controller managers sign" if signer["enabled"] else "Nobody signs"
         raise FormulaError(f"{who} requests of this cluster ({PLACE}). With key_on_nodes: false the master does.")
     for node in cfg["controllers"]:  # all would tell the same
-        told = transport.call([node], "k8s_csr.waiting").get(node)
-        if isinstance(told, list):
-            return [_answer(transport, cfg, node, request, test) for request in csr.shaped(told)]
-    raise FormulaError(f"No API server answered. Look at `salt -L {','.join(cfg['controllers'])} k8s_health.status`.")
+        requests = transport.call([node], "k8s_csr.waiting").get(node)
+        if isinstance(requests, list):
+            return [_answer(transport, cfg, node, request, test) for request in csr.shaped(requests)]
+    raise FormulaError(f"No API server answered. Check `salt -L {','.join(cfg['controllers'])} k8s_health.status`.")
 
 
 def _answer(transport: Transport, cfg: Config, node: str, request: Request, test: bool) -> Answered:
@@ -49,7 +42,7 @@ def _answer(transport: Transport, cfg: Config, node: str, request: Request, test
         refusal = str(exc)
     what = f"{request['signer']}, asked by {request['user']}"
     answer: dict[str, Any] = {"name": request["name"], "certificate": certificate, "refusal": refusal}
-    said = "" if test else transport.call([node], "k8s_csr.answer", **answer).get(node, f"{node} did not respond")
-    if said:  # a function that returns nothing says only why it failed
-        return Answered(request["name"], f"{what}: not answered: {said}", False)
+    error = "" if test else transport.call([node], "k8s_csr.answer", **answer).get(node, f"{node} did not respond")
+    if error:  # a function that returns nothing says only why it failed
+        return Answered(request["name"], f"{what}: not updated: {error}", False)
     return Answered(request["name"], f"{what}: " + (f"refused: {refusal}" if refusal else "signed"), not refusal)

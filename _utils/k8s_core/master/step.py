@@ -1,8 +1,8 @@
 """What a workflow consists of: steps, which are values, and the run in which the engine executes them."""
 
 import contextlib
-import os
-from collections.abc import Callable, Iterable
+import time
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass, field, replace
 from typing import Any, ClassVar, TypeVar
 
@@ -20,8 +20,9 @@ from k8s_core.model.status import ClusterStatus, Health
 from k8s_core.system import files
 from k8s_core.system.run import last_line
 
-CONFIRM = "Nothing was changed. To do it, run this again with confirm=True."
+CONFIRM = "To do it, run this again with confirm=True."
 STOPPED = "Stopped, as requested."
+IN_BACKUP_DIRECTORY = ("backup", "drill", "extraction", "restore")  # the parts that stream files into backups:sets
 Response = TypeVar("Response")
 
 
@@ -56,6 +57,15 @@ class Run:
         """A request to stop waits until the API servers are started again."""
         return self.interrupted() and not self.outage
 
+    def stop_if_requested(self) -> None:
+        if self.stop_requested():
+            raise Stopped
+
+    def give_up_after(self, timeout_s: float) -> Callable[[], bool]:
+        """Return a ``give_up`` for the transport, which also heeds a request to stop."""
+        deadline = time.monotonic() + timeout_s
+        return lambda: self.stop_requested() or time.monotonic() > deadline
+
     @property
     def test(self) -> bool:
         return self.request.test
@@ -82,9 +92,10 @@ def error_of(response: object) -> str:
 class Step:
     """In a test run, a step changes nothing and reports what it would change."""
 
-    title: str  # what is true after it
+    title: str  # what it does, in the imperative
     on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
     part: ClassVar[str] = ""  # what a failure is about, for its heading
+    activity: ClassVar[str] = "respond"  # completes "waiting for NODE to"
     changes_nodes: ClassVar[bool] = False  # then its start is printed, too
     listed: ClassVar[bool] = True  # False for bookkeeping that tells the operator nothing
 
@@ -105,11 +116,10 @@ class Step:
         return replace(result, warnings=[*result.warnings, *warnings]) if warnings else result
 
     def explain(self, error: Exception, run: Run) -> str:
-        if isinstance(error, PermissionError) and os.geteuid() and "pki" in run.config:
-            advice = files.access_advice(str(error.filename), run.config["pki"]["directory"])
-            user = files.account()
-            return f"{error.filename}: the salt-master runs as {user}, who has no access to it. {advice}, and run this again."
-        return str(error)
+        config: Mapping[str, Any] = run.config  # that of a single state may lack either section
+        if self.part in IN_BACKUP_DIRECTORY and not getattr(error, "filename", None):
+            return files.explain(error, config.get("backups", {}).get("sets", ""))
+        return files.explain(error, config.get("pki", {}).get("directory", "") * isinstance(error, PermissionError))
 
 
 @dataclass(frozen=True)
@@ -132,6 +142,15 @@ class Report(Step):
 
 def refusal(title: str, message: str) -> Report:
     return Report(title, Result(message, Outcome.FAILED))
+
+
+def warning(title: str, *texts: str) -> Report:
+    return Report(title, Result("See the warning.", warnings=texts))
+
+
+def answer(title: str, message: str) -> Report:
+    """The last words of a command."""
+    return Report(title, Result(message, summary=message))
 
 
 def question(title: str, message: str) -> Report:

@@ -8,8 +8,8 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master import minion_keys
 from k8s_core.master.formula import Formula
 from k8s_core.master.pki import workers
-from k8s_core.master.step import Run, Stopped
-from k8s_core.model import bootstrap, salt_settings
+from k8s_core.master.step import Run
+from k8s_core.model import bootstrap, messages, salt_settings
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.status import ClusterStatus, FormerController, Health, NodeStatus
 from k8s_core.system import pillar, synced
@@ -24,8 +24,7 @@ def ask(run: Run, nodes: Sequence[str], **question: Any) -> dict[str, Any]:
     """Return the responses to ``k8s_controller.survey``: a NodeStatus, or a string from a minion that cannot run it."""
     pillar.forget(run.transport.opts, nodes)
     responses = run.transport.call(nodes, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
-    if run.stop_requested():
-        raise Stopped
+    run.stop_if_requested()
     _note_health(run, {node: status.get("health") for node, status in responses.items() if isinstance(status, dict)})
     return responses
 
@@ -101,13 +100,9 @@ def _note_health(run: Run, responses: Mapping[str, Any]) -> None:
             run.health[node] = cast(Health, health)
 
 
-def grouped(messages: Mapping[str, Sequence[str]]) -> list[str]:
+def grouped(texts: Mapping[str, Sequence[str]]) -> list[str]:
     """Return each message of some nodes once, after all nodes that have it."""
-    nodes: dict[str, list[str]] = {}
-    for node, texts in messages.items():
-        for text in texts:
-            nodes.setdefault(text, []).append(node)
-    return [f"{', '.join(names)}: {text}" for text, names in nodes.items()]
+    return [f"{', '.join(nodes)}: {text}" for nodes, text in dict.fromkeys(messages.by_nodes(texts))]
 
 
 def _is_current(response: object, formula: Formula) -> bool:

@@ -2,8 +2,9 @@
 
 import difflib
 import json
+import re
 import shlex
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Any
 
 
@@ -18,20 +19,24 @@ def hint(word: str, known: Iterable[str]) -> str:
 
 
 def nearest(word: str, known: Iterable[str]) -> str:
-    """
-    Return the hint at the nearest known name, to add to a sentence on an unknown one.
-
-    word
-        What was written.
-    known
-        What could have been meant (list).
-    """
+    """Return the nearest known name, or else all of them, to add to a sentence on an unknown one."""
     return hint(word, known) or f" (known: {', '.join(sorted(map(str, known)))})"
 
 
 def some(names: Collection[str], at_most: int) -> str:
     """Return so many of some names at most, joined by commas, with the number of the others."""
     return ", ".join([*names][:at_most]) + (f" and {len(names) - at_most} more" if len(names) > at_most else "")
+
+
+def by_nodes(texts: Mapping[str, Sequence[str]]) -> list[tuple[tuple[str, ...], str]]:
+    """Return each text of some nodes once, with all that have it. If each names itself in it, the first node's text counts."""
+    groups = []
+    for node, own in texts.items():
+        for text in own:
+            parts = re.split(rf"(?<![\w.-]){re.escape(node)}(?![\w-])", text)
+            nodes = tuple(other for other in texts if text in texts[other] or other.join(parts) in texts[other])
+            groups += [(nodes, text)] * (node == nodes[0])
+    return groups
 
 
 def make_pki(masterless: bool) -> str:
@@ -42,12 +47,7 @@ def make_pki(masterless: bool) -> str:
 
 
 def override(name: str | dict[str, Any]) -> str:
-    """
-    Return the sentence that tells how to override a refusal once.
-
-    name
-        What to put into ``rollout:ignore`` (str), or else what to put below ``rollout`` (dict).
-    """
+    """Return how to override a refusal once. ``name`` goes into ``rollout:ignore``, and a dictionary below ``rollout``."""
     return f"To override this for one run: {once({'ignore': [name]} if isinstance(name, str) else name)}."
 
 

@@ -9,11 +9,20 @@ Status = Literal["running", "ok", "failed", "stopped", "paused"]
 RETCODES: dict[Status, int] = {"ok": 0, "failed": 1, "stopped": 1, "paused": 3}
 FACTS = ("from", "to", "process", "seconds", "away_s", "result", "step")  # of a row of the table
 UNKNOWN = "not known yet"  # the result of a row in a test run
+# What the operator reads for some released values of ``step`` and ``result``.
+LABELS = {
+    "turn": "lock", "take_up": "restart", "remember": "mark good", "go_back": "rollback", "room": "quota",
+    "new serving": "ready", "old serving": "rolled back", "not serving": "NOT READY", "as before": "previous data",
+}  # fmt: skip
 TableRow = dict[str, Any]  # node, component, FACTS (None for what is not known), and ``changes`` as its state has them
 
 
+def label(value: object) -> str:
+    return LABELS.get(str(value), str(value))
+
+
 class Step(TypedDict):
-    """A step that ended."""
+    """A step that ended. Its name is for people, and can change."""
 
     name: str
     seconds: float
@@ -41,7 +50,7 @@ class Message(_Kind):
     """The comment of a state or step."""
 
     node: str
-    state: str  # its name, which says what should be
+    state: str  # its ID, or the title of the step
     part: str  # what it is about
     said: str
 

@@ -5,6 +5,7 @@ There is one way to write a file that something else relies on: set owner and mo
 final place, sync, rename, and sync the directory. Whatever else was changed is flushed before it is reported as done.
 """
 
+import contextlib
 import ctypes
 import errno
 import glob
@@ -14,8 +15,9 @@ import os
 import pathlib
 import pwd
 import re
+import shlex
 import tempfile
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from k8s_core.errors import log_ignored, suppress
@@ -33,42 +35,45 @@ EXACTLY: dict[str, Any] = {
 
 def write(path: str, text: str, mode: str = "0600", user: str | None = None, group: str | None = None) -> None:
     """
-    Write a file by one rename, and flush it to disk.
-
-    path, text
-        Absolute path and content. Its directory must exist.
-    mode
-        Octal string (default "0600"). The file has it from its first byte on.
-    user, group
-        Names of owner and group (default: those of the file that is there, else of whoever writes it). The file has them, too.
+    Write a file by one rename, and flush it to disk. It has its mode and owners from its first byte on; by default the owners of
+    the file that it replaces.
 
     Scratch files of killed writers are removed. Raises OSError, which leaves the file as it was, and LookupError if there is no
     such user or group.
     """
     directory, owner = os.path.dirname(path), _ids(path, user, group)
     for left in orphans(f"{glob.escape(directory)}/{SCRATCH}*"):
-        with suppress(FileNotFoundError):
-            os.unlink(left)
+        remove(left)
     handle, scratch = tempfile.mkstemp(prefix=f"{SCRATCH}{os.getpid()}-", dir=directory)
     try:
-        with os.fdopen(handle, "w", **EXACTLY) as file:
+        with naming(path), os.fdopen(handle, "w", **EXACTLY) as file:
             os.fchown(handle, *owner)
             os.fchmod(handle, int(mode, 8))
             file.write(text)
         move(scratch, path)
     except OSError:
-        with suppress(FileNotFoundError):
-            os.unlink(scratch)
+        remove(scratch)
         raise
 
 
-def move(source: str, target: str) -> None:
-    """
-    Rename a file within its directory. Its content is flushed to disk before, and the rename after.
+@contextlib.contextmanager
+def naming(path: str) -> Iterator[None]:
+    """Give an OSError this path if it has none, as after a failed write."""
+    try:
+        yield
+    except OSError as exc:
+        if exc.errno and not exc.filename:
+            exc.filename = path
+        raise
 
-    source, target
-        Absolute paths in one file system.
-    """
+
+def remove(path: str) -> None:
+    with suppress(FileNotFoundError):
+        os.unlink(path)
+
+
+def move(source: str, target: str) -> None:
+    """Rename a file within a file system. Its content is flushed to disk before, and the rename after."""
     sync(source)
     os.replace(source, target)
     for directory in dict.fromkeys(map(os.path.dirname, (target, source))):
@@ -76,15 +81,11 @@ def move(source: str, target: str) -> None:
 
 
 def sync(path: str) -> None:
-    """
-    Flush a file, or the names in a directory, to disk.
-
-    path
-        Absolute path.
-    """
+    """Flush a file, or the names in a directory, to disk."""
     handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
     try:
-        os.fsync(handle)
+        with naming(path):
+            os.fsync(handle)
     finally:
         os.close(handle)
 
@@ -111,23 +112,13 @@ def flush(paths: Iterable[str]) -> None:
 
 
 def orphans(pattern: str) -> list[str]:
-    """
-    Return what processes that are gone have left unfinished: paths that end with the number of such a process, and a word.
-
-    pattern
-        Absolute path with wildcards, as for ``glob``.
-    """
+    """Return the matches of a glob that dead processes left unfinished: their names end with the process ID and a word."""
     writers = {path: OF_PROCESS.search(path) for path in sorted(glob.glob(pattern))}
     return [path for path, writer in writers.items() if writer and not os.path.exists(f"/proc/{writer[1]}")]
 
 
 def text(path: str) -> str:
-    """
-    Return the content of a text file; "" if it cannot be read.
-
-    path
-        Absolute path. The file is decoded by ``encoding.plain``.
-    """
+    """Return the content of a text file; "" if it cannot be read."""
     try:
         with open(path, "rb") as file:
             return encoding.plain(file.read())
@@ -142,25 +133,13 @@ def private(path: str, flags: int) -> int:
 
 
 def aside(directory: str, label: str) -> str:
-    """
-    Return where to put what is moved out of a directory, so that a move is a rename: beside it, or within if it is a mount.
-
-    directory
-        Absolute path.
-    label
-        Tells what is there, for instance ``removed-20261217T201500Z``.
-    """
+    """Return where to put what is moved out of a directory, so that a move is a rename: beside it, or inside a mount."""
     place = os.path.realpath(directory)
     return os.path.join(place, label) if os.path.ismount(place) else f"{place}.{label}"
 
 
 def load(path: str) -> dict[str, Any]:
-    """
-    Return what a JSON file holds (dict); {} if it cannot be read.
-
-    path
-        Absolute path.
-    """
+    """Return the object in a JSON file; {} if it cannot be read."""
     try:
         document = json.loads(text(path) or "{}")
     except ValueError as exc:
@@ -170,22 +149,12 @@ def load(path: str) -> dict[str, Any]:
 
 
 def owner(status: os.stat_result) -> tuple[str, str]:
-    """
-    Return the names of user and group that a file belongs to; a number if it has no name.
-
-    status
-        What ``os.stat`` says of the file.
-    """
+    """Return the names of user and group that a file belongs to; a number if it has no name."""
     return _name(pwd.getpwuid, status.st_uid), _name(grp.getgrgid, status.st_gid)
 
 
 def refuse_closed(directories: Iterable[str]) -> None:
-    """
-    Raise PermissionError if this process cannot read and change one of these directories: what is in it would count as missing.
-
-    directories
-        Absolute paths. One that is not there is passed over.
-    """
+    """Raise PermissionError if one of these directories exists and is closed to us: its content would count as missing."""
     for path in map(os.path.normpath, directories):
         if os.path.isdir(path) and not os.access(path, os.R_OK | os.W_OK | os.X_OK, effective_ids=True):
             raise PermissionError(errno.EACCES, os.strerror(errno.EACCES), path)
@@ -196,27 +165,28 @@ def account() -> str:
     return _name(pwd.getpwuid, os.geteuid())
 
 
-def access_advice(denied: str, directory: str) -> str:
+def explain(error: Exception, directory: str = "") -> str:
     """
-    Return the sentence that tells how this process, which is not root's, gets access to a path.
+    Return the message of an error. That of an OSError has its path, and its fix if there is a usual one.
 
-    directory
-        What is to belong to its account altogether. If ``denied`` is unrelated to it, that path's own directory counts.
+    ``directory`` is the private one of this account that was being written to. It stands in for a path that the error lacks.
     """
-    if not holds(directory, denied) and not holds(denied, directory):
-        directory = os.path.dirname(denied)
+    if not isinstance(error, OSError):
+        return str(error)
+    path = str(error.filename or directory)
+    message = ": ".join(filter(None, [path, f"{error.strerror or error}."]))
+    if error.errno in (errno.ENOSPC, errno.EDQUOT):
+        return f"{message} Free some space on that disk."
+    if not (isinstance(error, PermissionError) and directory and os.geteuid()):
+        return message
+    message += f" Salt runs as {account()}."
+    if not holds(directory, path) and not holds(path, directory):
+        directory = os.path.dirname(path)
     for parent in reversed(pathlib.Path(directory).parents):
         if parent.is_dir() and not os.access(parent, os.X_OK, effective_ids=True):
-            return f"Use a directory outside of {parent}, or let {account()} enter it"
+            return f"{message} Use a directory outside of {parent}, or let {account()} enter it."
     command = f"chown -R {account()}" if os.path.isdir(directory) else f"install -d -m 0700 -o {account()}"
-    return f"As root, run `{command} {directory}`"
-
-
-def directory_advice(directory: str, error: OSError) -> str:
-    """Return what to do about a private directory of this account that could not be created or written to."""
-    if error.errno in (errno.ENOSPC, errno.EDQUOT):
-        return "Free some space on its disk."
-    return f"As root: install -d -m 0700 -o {account()} {directory}"
+    return f"{message}\n  As root: {command} {shlex.quote(directory)}"
 
 
 def _name(look_up: Callable[[int], pwd.struct_passwd | grp.struct_group], number: int) -> str:

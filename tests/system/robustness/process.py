@@ -13,7 +13,7 @@ from kclab.node import ENVIRONMENT
 
 RECORDS = "var/log/kubernetes_controller"
 MASTER_STEP = re.compile(r"\S+  master +(?P<name>.+?): starts(?: on (?P<node>[\w-]+).*)?")
-NODE_STEP = re.compile(r"\S+  (?P<node>controller-\d) +(?P<component>\S+) +(?P<phase>\S+) +(?P<text>.*)")
+NODE_STEP = re.compile(r"\S+  (?P<node>controller-\d) +(?P<component>\S+) +(?P<phase>mark good|\S+) *(?P<text>.*)")
 TIMEOUT_S = 1500
 
 

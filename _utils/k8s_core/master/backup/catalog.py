@@ -31,8 +31,7 @@ def provide(directory: str) -> None:
         os.makedirs(directory, mode=0o700, exist_ok=True)
         os.chmod(directory, 0o700)
     except OSError as exc:
-        advice = files.directory_advice(directory, exc)
-        raise FormulaError(f"kubernetes_controller:backups:sets: {directory}: {exc.strerror}. {advice}") from exc
+        raise FormulaError(f"kubernetes_controller:backups:sets: {files.explain(exc, directory)}") from exc
 
 
 def destination(run: Run, timeout_s: float = math.inf) -> Destination:
@@ -64,7 +63,7 @@ def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[s
                         sizes = {name: int(size) for name, size in result["sizes"].items()}
                         listed += backup.copies(node, settings["directory"], sizes, result["notes"])
         except (FormulaError, OSError) as exc:
-            errors.append(str(exc))
+            errors.append(files.explain(exc))
     return listed, errors
 
 
@@ -129,7 +128,7 @@ def open_backup(run: Run, source: str | Copy) -> Contents:
     request, target = run.request, staged(run) if "backups" in run.config else ""
     if target:
         provide(os.path.dirname(target))
-        run.cleanup.callback(remove, target)
+        run.cleanup.callback(files.remove, target)
     signers = signing.trusted(run.config["pki"]["directory"], request.identity, request.signer)
     copy = find(run, source) if isinstance(source, str) and is_name(source) else source
     if isinstance(copy, str) or copy["location"] == MASTER:
@@ -159,9 +158,4 @@ def _fetched(run: Run, copy: Copy) -> Iterator[str]:
             transfer.fetch(run, node, transfer.ask(run.transport, [node], "offer", {"file": file})[node], path)
         yield path
     finally:
-        remove(path)
-
-
-def remove(path: str) -> None:
-    with suppress(FileNotFoundError):
-        os.unlink(path)
+        files.remove(path)

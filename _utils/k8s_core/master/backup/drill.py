@@ -43,7 +43,7 @@ def prove(run: Run, source: str) -> str:
     document = keys.encryption_config(contents, pki, run.config["encryption"], node)
     order = {"name": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
     path = os.path.join(run.config["backups"]["sets"], catalog.ENCRYPTION)
-    run.cleanup.callback(catalog.remove, path)
+    run.cleanup.callback(files.remove, path)
     try:
         transfer.deliver(run, [node], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
         files.write(path, go_yaml.dump(document))

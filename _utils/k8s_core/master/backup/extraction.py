@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
-from k8s_core.master.step import Run, Stopped
+from k8s_core.master.step import Run
 from k8s_core.model import backup, manifests
 from k8s_core.model.backup import Contents
 from k8s_core.model.config.schema import PROVIDERS
@@ -37,20 +37,20 @@ def fetch(run: Run, node: str, contents: Contents, selection: Selection) -> tupl
     directory, order = run.config["backups"]["sets"], {"name": time.strftime(backup.STAMP, time.gmtime())}
     encryption, path = os.path.join(directory, catalog.ENCRYPTION), os.path.join(directory, FETCHED)
     for file in (encryption, path, f"{path}.part"):
-        catalog.remove(file)  # of a run that was killed
-        run.cleanup.callback(catalog.remove, file)
+        files.remove(file)  # of a run that was killed
+        run.cleanup.callback(files.remove, file)
     files.write(encryption, go_yaml.dump(encryption_config(contents, run.config, node)))
     sent = {"snapshot": catalog.staged(run), "encryption": encryption}
     sha256s = [checksums.digests(file)["sha256"] for file in sent.values()]
     try:
         for what, file in sent.items():
-            _stop_if_requested(run)
+            run.stop_if_requested()
             transfer.deliver(run, [node], {**order, "what": what, "unpacked": contents.size * (what == "snapshot")}, file)
-        _stop_if_requested(run)
+        run.stop_if_requested()
         run.say(f"{node} reads the backup in its sandbox")
         wanted = {"namespaces": [*selection.namespaces], "kinds": [*selection.kinds], "names": [*selection.names]}
         report = transfer.ask(run.transport, [node], "extract", {**order, "selection": wanted})[node]
-        _stop_if_requested(run)
+        run.stop_if_requested()
         transfer.fetch(run, node, report["offer"], path)
     finally:
         if errors := transfer.ask_any(run.transport, [node], "discard", {**order, "sha256s": sha256s})[1]:
@@ -88,15 +88,16 @@ def write(run: Run, source: str, target: str) -> Written:
     with tempfile.TemporaryFile(dir=os.path.dirname(source)) as spool:
         with gzip.open(source) as lines:
             for line in lines:
-                _stop_if_requested(run)
+                run.stop_if_requested()
                 manifest = json.loads(line)
                 document = f"---\n{go_yaml.dump(manifest)}".encode()
                 places.append((manifests.rank(manifest["kind"]), spool.tell(), len(document)))
                 spool.write(document)
                 kinds[manifest["kind"]] += 1
                 largest = max(largest, len(line))
-        with tempfile.NamedTemporaryFile(prefix=f"{files.SCRATCH}{os.getpid()}-", dir=directory, delete=False) as file:
-            run.cleanup.callback(catalog.remove, file.name)
+        prefix = f"{files.SCRATCH}{os.getpid()}-"
+        with files.naming(target), tempfile.NamedTemporaryFile(prefix=prefix, dir=directory, delete=False) as file:
+            run.cleanup.callback(files.remove, file.name)
             for _, offset, size in sorted(places):
                 spool.seek(offset)
                 file.write(spool.read(size))
@@ -119,8 +120,3 @@ def _key_bytes(secret: str) -> int:
     with suppress(ValueError):
         return len(base64.b64decode(secret, validate=True))
     return 0
-
-
-def _stop_if_requested(run: Run) -> None:
-    if run.stop_requested():
-        raise Stopped

@@ -40,7 +40,7 @@ def require_either(contents: Contents | None, pki: Pki) -> None:
         raise FormulaError(
             f"{pki['directory']} has no certificates and keys of a cluster, and {source} has "
             "none either. New ones could not read its Secrets. Restore a complete backup, or put the directory back first. To "
-            "bootstrap a new cluster instead: salt-run k8s_rollout.deploy"
+            "bootstrap a new cluster instead:\n  salt-run k8s_rollout.deploy"
         )
     require(contents)
 
@@ -54,7 +54,7 @@ def adopt(members: Mapping[str, File], pki: Pki, label: str) -> Result:
         kept = [archive.keep(root, os.path.join(root, path), stamp=stamp) for path in replaced]
         archives.write_directory(root, {path: file for path, file in members.items() if path != ".lock"})
     warnings = [f"The backup replaced files of this master, which are archived: {', '.join(kept)}."] * bool(kept)
-    message = f"The master had no certificates, and has those of {label}."
+    message = f"The master had no certificates, and imported those of {label}."
     return Result(message, changes={root: f"{len(members)} files"}, warnings=warnings)
 
 
@@ -74,9 +74,8 @@ def notes(contents: Contents | None, pki: Pki) -> list[str]:
     theirs = {name: contents.texts[path] for name, path in paths.items() if path in contents.pki}
     own = {name: files.text(os.path.join(root, paths[name])) for name in theirs}
     others = [name for name in theirs if pem.public_keys(theirs[name])[:1] != pem.public_keys(own[name])[:1]]
-    return [f"This master keeps its own CAs and keys. The backup has others, which are not used: {', '.join(others)}."] * bool(
-        others
-    )
+    note = f"This master keeps its own CAs and keys. The backup has others, which are not used: {', '.join(others)}."
+    return [note] if others else []
 
 
 def refuse_older(contents: Contents, pki: Pki, live: fingerprints.Reports) -> None:

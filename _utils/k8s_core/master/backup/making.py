@@ -8,7 +8,7 @@ import os
 import time
 from typing import Any, NamedTuple
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError
 from k8s_core.master import plan
 from k8s_core.master.backup import catalog, part, signing, transfer
 from k8s_core.master.step import Run, Stopped
@@ -167,5 +167,4 @@ def _write(run: Run, pending: dict[str, Any], encrypt: bool, warnings: list[str]
 
 def _remove_unfinished(directory: str) -> None:
     for path in [path for pattern in UNFINISHED for path in glob.glob(f"{glob.escape(directory)}/{pattern}")]:
-        with suppress(FileNotFoundError):
-            os.unlink(path)
+        files.remove(path)

@@ -11,7 +11,7 @@ from k8s_core.model import backup, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.tasks import Task
-from k8s_core.system import clock
+from k8s_core.system import clock, files
 
 Listing = concurrent.futures.Future[list[Copy]]
 
@@ -24,7 +24,7 @@ def start_listing(run: Run, timeout_s: float) -> Listing:
         try:
             future.set_result(destination.copies())
         except (FormulaError, OSError, ValueError) as exc:
-            future.set_exception(FormulaError(str(exc)))
+            future.set_exception(FormulaError(files.explain(exc)))
 
     threading.Thread(target=list_copies, daemon=True).start()
     return future

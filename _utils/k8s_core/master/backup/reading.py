@@ -91,7 +91,7 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
                 raise FormulaError(f"{contents.label} is empty.")
             if staged:
                 backups.require_room(os.path.dirname(staged), size, "the snapshot")
-            contents.taken = f"the file is of {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(os.path.getmtime(path)))}"
+            contents.taken = f"the file is dated {time.strftime('%Y-%m-%d %H:%M:%S UTC', time.gmtime(os.path.getmtime(path)))}"
             stream = Stream(file)
             if encrypted := stream.head.lstrip().startswith(age.MAGIC):
                 stream = Stream(stack.enter_context(age.decrypting(file, identity, contents.label)))
@@ -104,8 +104,8 @@ def read(path: str, staged: str = "", identity: str = "", signers: Collection[st
             raise
         account = files.account()
         raise FormulaError(
-            f"{path}: the salt-master runs as {account}, who cannot read it. As root, copy it to a directory of {account}: "
-            f"install -m 0600 -o {account} {path} DIRECTORY"
+            f"{path}: the salt-master runs as {account}, who cannot read it. As root, copy it to a directory of {account}:"
+            f"\n  install -m 0600 -o {account} {path} DIRECTORY"
         ) from exc
     except (OSError, *DAMAGE) as exc:
         if isinstance(exc, OSError) and exc.errno:

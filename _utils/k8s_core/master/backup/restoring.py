@@ -12,7 +12,6 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from k8s_core.errors import suppress
 from k8s_core.model import operation, request
 from k8s_core.model.request import Request
 from k8s_core.system import clock, files
@@ -32,8 +31,7 @@ def write(directory: str, restore: Plan) -> None:
 
 
 def remove(directory: str) -> None:
-    with suppress(FileNotFoundError):
-        os.unlink(os.path.join(directory, PLAN))
+    files.remove(os.path.join(directory, PLAN))
     clear(directory)
 
 
@@ -72,14 +70,14 @@ def command(wanted: Request, source: Mapping[str, str], confirm: str = "") -> st
 
 def refusal(restore: Plan, wanted: Request, source: Mapping[str, str], confirm: str, controllers: Mapping[str, str]) -> str:
     """Return why a restore cannot be confirmed so; "" if it can. Whether one that has begun has expired depends on the nodes."""
-    preview = f"First run it without confirm: {restore.get('preview') or command(wanted, source)}"
+    preview = f"Preview it first.\n  Next: {restore.get('preview') or command(wanted, source)}"
     if restore.get("state") == BEGUN:
         if restore.get("abandoned") or restore.get("controllers", controllers) != controllers:
             return f"The restore {restore['name']} cannot be continued.\n  Next: {request.command(wanted, 'abandon', 'restore')}"
         return "" if (restore["name"], restore["source"]) == (confirm, source) else unfinished(restore, wanted)
     if restore.get("name") != confirm or restore["source"] != source:
-        reason = "belongs to another source" if restore.get("name") == confirm else "is not what the last run named"
-        return f"confirm={confirm} {reason}. First run it without confirm: {command(wanted, source)}"
+        reason = "belongs to another source" if restore.get("name") == confirm else "is not the token of the last preview"
+        return f"confirm={confirm} {reason}. Preview it first.\n  Next: {command(wanted, source)}"
     if restore["state"] == ASKED and not operation.is_fresh(restore["at"], time.time()):
         return f"confirm={confirm} is older than an hour, and the cluster has changed since. {preview}"
     if restore["state"] == ASKED and restore.get("controllers", controllers) != controllers:
@@ -89,7 +87,7 @@ def refusal(restore: Plan, wanted: Request, source: Mapping[str, str], confirm: 
 
 def unfinished(restore: Plan, wanted: Request) -> str:
     resume = command(wanted, restore["source"], restore["name"])
-    return f"The restore {restore['name']} has begun and is not complete. To continue: {resume}"
+    return f"The restore {restore['name']} has begun and is not complete.\n  Next: {resume}"
 
 
 def question(restore: Plan, wanted: Request, controllers: Mapping[str, str], notes: list[str]) -> str:
@@ -100,13 +98,13 @@ def question(restore: Plan, wanted: Request, controllers: Mapping[str, str], not
     elif restore.get("node"):
         tried = f"passed its rehearsal on {restore['node']} in {restore['seconds']} s"
     differing = restore.get("differing")
-    unknown = "The difference from the present data is not known: etcd does not answer, or has no data."
+    unknown = "The difference from the current data is not known: etcd does not answer, or has no data."
     lines = [
         f"The snapshot ({restore['taken']}; revision {restore['revision']}, {restore['totalKey']} keys) {tried}.",
         unknown if differing is None else describe_differences(differing),
         *notes,
-        f"A restore stops the control plane on {', '.join(controllers)} for about a minute, and moves the present data aside.",
-        f"Nothing was stopped yet. To restore: {command(wanted, restore['source'], restore['name'])}",
+        f"A restore stops the control plane on {', '.join(controllers)} for about a minute, and moves the current data aside.",
+        f"  To restore: {command(wanted, restore['source'], restore['name'])}",
     ]
     return "\n".join(lines)
 
@@ -118,10 +116,10 @@ def describe_differences(differing: dict[str, Any]) -> str:
         f"{sum(differing[way].values())} {verb} ({_by_kind(differing[way])})" for way, verb in verbs.items() if differing[way]
     ]
     if not parts:
-        return "The cluster's objects are the same in it."
+        return "The snapshot has the same objects as the cluster."
     more = sum(differing["lost"].values()) - len(differing["names"])
-    lost = f"\nLost would be: {', '.join(differing['names'])}{f' and {more} more' * bool(more)}." * bool(differing["names"])
-    return f"Of the cluster's objects {'; '.join(parts)}.{lost}"
+    lost = f"\nThese would be lost: {', '.join(differing['names'])}{f' and {more} more' * bool(more)}." * bool(differing["names"])
+    return f"Of the cluster's objects, {'; '.join(parts)}.{lost}"
 
 
 def _by_kind(counts: dict[str, int], most: int = 6) -> str:
@@ -132,9 +130,11 @@ def _by_kind(counts: dict[str, int], most: int = 6) -> str:
 
 def ended(restore: Plan, wanted: Request, earlier: bool = False) -> str:
     """Return what the operator reads when all members have the data."""
-    back = f"The previous data are kept. To go back: {command(wanted, {'former': restore['name']})}"
+    back = f"The previous data are kept.\n  To go back: {command(wanted, {'former': restore['name']})}"
     if earlier:
-        return f"An earlier run restored the snapshot at {clock.timestamp(restore['ended'])}, and this one did not again. {back}"
+        return (
+            f"An earlier run restored the snapshot at {clock.timestamp(restore['ended'])}, so this one did not repeat it. {back}"
+        )
     away = f" No API server served for {restore['away_s']} s." if restore.get("away_s") else ""
     return f"All members of etcd have the data of the snapshot.{away} {back}"
 

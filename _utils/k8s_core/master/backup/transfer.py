@@ -32,11 +32,11 @@ EVENT_WINDOW = 32 * PIECE  # which is held in memory
 ATTEMPTS = 3  # of a window
 PROGRESS_S = 2
 DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
-ACTIVITIES = {  # for the operator, who waits
-    "save": "making a snapshot of the data", "give": "fetching the snapshot", "take": "sending the snapshot",
-    "check": "verifying the snapshot", "rehearse": "trying the snapshot", "prepare": "writing the data of the snapshot",
-    "stop": "stopping all components", "replace": "exchanging the data", "start": "starting all components",
-    "drill": "starting an API server on the backup", "extract": "reading the objects in the backup",
+ACTIVITIES = {  # each completes "waiting for NODE to"
+    "save": "take a snapshot", "give": "send the snapshot", "take": "receive the snapshot",
+    "check": "verify the snapshot", "rehearse": "test the snapshot", "prepare": "write the restored data",
+    "stop": "stop all components", "replace": "replace the data", "start": "start all components",
+    "drill": "start an API server on the backup", "extract": "read the objects in the backup",
 }  # fmt: skip
 NO_PUSH = "This transfer uses the event bus, and slows other Salt commands. `file_recv: True` on the master is much faster."
 NO_ROOT = (
@@ -114,8 +114,7 @@ def fetch(run: Run, node: str, offer: Mapping[str, Any], target: str) -> None:
         if digest.hexdigest() != offer["sha256"]:
             raise ValueError("its checksum differs")
     except (KeyError, TypeError, ValueError) as exc:
-        with suppress(FileNotFoundError):
-            os.unlink(partial)
+        files.remove(partial)
         raise FormulaError(f"{node} did not send the file that it offered: {exc}. Run this again.") from exc
     files.move(partial, target)
 

@@ -17,11 +17,7 @@ EMERGENCY_USER = "kubernetes-emergency"
 
 def unresolvable_endpoint_error(cfg: Config) -> str:
     """
-    Return why the operator's kubeconfig must not lead to the declared server: the present one leads elsewhere, and the new name
-    has no address here. "" for nothing.
-
-    cfg
-        The configuration of the cluster.
+    Return an error if the admin kubeconfig would move to a server whose name has no address here; "" otherwise.
 
     Where nobody has a kubeconfig yet, nothing is lost: the name may come later (``kubeconfig.unknown_server``).
     """
@@ -34,24 +30,13 @@ def unresolvable_endpoint_error(cfg: Config) -> str:
         return ""
     key = "endpoint:host" if host == net.host(net.url(endpoint, 0)) else "admin:server"
     return (
-        f"kubernetes_controller:{key}: {host} has no address on this master ({why}). The operator's kubeconfig leads to "
-        f"{present} now, and would lead nowhere. Correct the name, or add it to DNS. {messages.override('endpoint')}"
+        f"kubernetes_controller:{key}: {host} has no address on this master ({why}). The admin kubeconfig points to "
+        f"{present} now, and would stop working. Correct the name, or add it to DNS. {messages.override('endpoint')}"
     )
 
 
 def emergency(cfg: Config, name: str, days: int) -> None:
-    """
-    Write a kubeconfig of ``system:masters``, whom the API server lets do everything without asking RBAC.
-
-    cfg
-        The configuration of the cluster.
-    name
-        Absolute path.
-    days
-        How long it is valid.
-
-    Raises FormulaError if the CA's key is not on this master.
-    """
+    """Write a kubeconfig of ``system:masters``, which bypasses RBAC. Raises FormulaError if the master lacks the CA's key."""
     if not cfg["pki"]["authorities"]["kubernetes"]["managed"]:
         raise FormulaError("The CA of the cluster is yours: have it sign a client certificate with O=system:masters.")
     kubeconfig.write(name, for_user(cfg, User(EMERGENCY_USER, ("system:masters",), days), "kubernetes")[0])

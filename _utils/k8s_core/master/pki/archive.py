@@ -31,14 +31,9 @@ RESTORABLE = re.compile(r"(authorities|shared)/[A-Za-z0-9][\w.-]*")
 
 def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | None = None) -> str:
     """
-    Move a file that is no longer declared aside; it comes back if it is declared again. Returns its new path.
+    Move a file that is no longer declared aside, and return its new path. It comes back if it is declared again.
 
-    path
-        The file, below ``directory``.
-    stamp
-        See ``keep``: of more than four that were withdrawn the first is kept under it.
-    spared
-        What was withdrawn there and is about to be taken back (a path, default none): it stays.
+    Of more than four withdrawn versions, the oldest is archived under ``stamp``, unless it is ``spared``: about to be taken back.
     """
     places = [_withdrawn_to(directory, path, place) for place in WITHDRAWN]
     target = next((place for place in places if not os.path.exists(place)), None)
@@ -52,14 +47,7 @@ def withdraw(directory: str, path: str, stamp: str | None = None, spared: str | 
 
 
 def put(directory: str, path: str, text: str | None, stamp: str | None = None, spared: str | None = None) -> Undo:
-    """
-    Write a file that the pillar asks for, and withdraw the one of another pillar that was there. Returns what undoes it.
-
-    directory, path, stamp, spared
-        See ``withdraw``.
-    text
-        What is written; None if the pillar no longer declares the file.
-    """
+    """Withdraw the file of another pillar, and write ``text`` unless that is None. Returns what undoes it."""
     former = withdraw(directory, path, stamp, spared) if os.path.exists(path) else ""
     if text is not None:
         files.write(path, text)
@@ -74,35 +62,21 @@ def undo(directory: str, changes: Sequence[Undo]) -> None:
 
 
 def forgo(directory: str, path: str, stamp: str | None = None) -> None:
-    """
-    Keep the withdrawn versions of a file like all that was replaced: they no longer come back.
-
-    directory, path, stamp
-        See ``withdraw``.
-    """
+    """Archive the withdrawn versions of a file, so that they no longer come back."""
     for former in withdrawn(directory, path):
         _forgo(directory, path, former, stamp)
 
 
 def withdrawn(directory: str, path: str) -> list[str]:
-    """
-    Return the withdrawn versions of a file (list of paths, the latest first).
-
-    directory, path
-        See ``withdraw``.
-    """
+    """Return the withdrawn versions of a file, the latest first."""
     places = [_withdrawn_to(directory, path, place) for place in WITHDRAWN]
     return sorted(filter(os.path.exists, places), key=os.path.getmtime, reverse=True)
 
 
 def candidates(directory: str, name: str) -> list[str]:
     """
-    Return the files of this master from which a lost one can be restored: they fit what is left of it.
-
-    name
-        Path below it, such as ``authorities/kubernetes-ca.key``.
-
-    Kept versions count, and copies in the shares of minions. If its other half is lost, too, none can be proven to fit.
+    Return the archived versions and the copies in shares that fit what is left of a lost file, such as
+    ``authorities/kubernetes-ca.key``. If its other half is lost, too, none can be proven to fit.
     """
     paths = listed(directory, name)
     paths += sorted(glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name)))))

@@ -24,7 +24,7 @@ DAY_S = 24 * 3600
 
 
 def shaped(response: Any) -> list[Request]:
-    """Return those requests of a controller's answer that are such. Plain function."""
+    """Return the well-formed requests in a controller's response."""
     fields, items = ("name", "signer", "user", "request"), response if isinstance(response, list) else []
     return [
         cast(Request, item)
@@ -38,11 +38,7 @@ def shaped(response: Any) -> list[Request]:
 
 
 def sign(pki: Pki, request: Request) -> str:
-    """
-    Return the certificate (PEM) that a request asks for.
-
-    Raises FormulaError with the reason if it must not have one.
-    """
+    """Return the certificate (PEM) that a request asks for. Raises FormulaError with the reason if it must not have one."""
     try:
         csr = x509.load_pem_x509_csr(request["request"].encode())
         valid = csr.is_signature_valid
@@ -59,17 +55,12 @@ def sign(pki: Pki, request: Request) -> str:
 
 
 def refusal(request: Request, subject: x509.Name, names: x509.SubjectAlternativeName | None) -> str:
-    """
-    Return why a request must not be signed, or "". Plain function.
-
-    subject, names
-        What it asks for.
-    """
+    """Return why a request for this subject and these names must not be signed, or ""."""
     signer, usages = request["signer"], set(map(str, request["usages"]))
     groups = [str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.ORGANIZATION_NAME)]
     users = [str(attribute.value) for attribute in subject.get_attributes_for_oid(NameOID.COMMON_NAME)]
     if signer not in USAGE:
-        return f"{signer} is no signer of this formula"
+        return f"{signer} is not a signer of this formula"
     usage = "server auth" if signer == SERVING else "client auth"
     if not {usage} <= usages <= {usage, *ALWAYS}:
         return f"usages: {', '.join(sorted(usages))}; {signer} signs for {usage}"

@@ -18,10 +18,7 @@ class Coming(TypedDict):
 
 def coming(pki: Pki, force: bool = False) -> dict[str, dict[str, Coming]]:
     """
-    Return the files that the master would make or exchange: {minion: {name of the file: what is known of it}}. No secrets.
-
-    force
-        Whether all leaf certificates are renewed (default False).
+    Return what is known of the files that the master would make or replace, by minion and name. It has no secrets.
 
     There are none if the master's files are not in order, which ``k8s_pki.managed`` reports.
     """

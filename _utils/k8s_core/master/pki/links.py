@@ -15,16 +15,7 @@ from k8s_core.model.config.types import Pki
 
 
 def lacking(pki: Pki, shares: Iterable[str]) -> Iterator[tuple[str, Callable[[], None]]]:
-    """
-    Yield each link that is missing, with a function that makes it.
-
-    pki
-        The key ``pki`` of the cluster's configuration.
-    shares
-        Directories of what minions get. Others are passed over.
-
-    Raises FormulaError if a minion has files of another cluster.
-    """
+    """Yield each missing link to a share with its action. Raises FormulaError for a minion of another cluster."""
     hosts = os.path.join(pki["directory"], "hosts")
     for own in sorted({os.path.dirname(share) for share in shares}):
         if not pki["file_tree"] or os.path.dirname(own) != hosts:
@@ -34,8 +25,8 @@ def lacking(pki: Pki, shares: Iterable[str]) -> Iterator[tuple[str, Callable[[],
             continue
         if foreign := [os.path.realpath(path) for path in glob.glob(f"{glob.escape(link)}/*/*") if os.path.isfile(path)]:
             raise FormulaError(
-                f"{os.path.basename(own)} belongs to another cluster: its files are in {os.path.dirname(foreign[0])}. Take "
-                "it out there and roll that cluster out, or remove that directory if the cluster is gone."
+                f"{os.path.basename(own)} belongs to another cluster: its files are in {os.path.dirname(foreign[0])}. Remove "
+                "it from that cluster and roll it out, or remove that directory if the cluster is gone."
             )
         yield link, functools.partial(_link, link, own)
 

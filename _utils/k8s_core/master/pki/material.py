@@ -81,27 +81,12 @@ def differences(
 
 
 def make(pki: Pki, force: bool = False, exists: str = "", dropped: bool = False, mark: Mark | None = None) -> dict[str, Change]:
-    """
-    Make and hand out what is not as declared: each file in one rename, readable by its owner alone. Files that are no longer
-    declared are kept and removed.
-
-    pki, force, exists, dropped, mark
-        See ``differences``. Returns and raises what that does.
-    """
+    """Apply the ``differences``, each file in one rename and for its owner alone. Undeclared files are archived."""
     return _take(pki, lambda pki: _steps(pki, force, exists, dropped, mark))
 
 
 def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run: bool = False) -> dict[str, Change]:
-    """
-    Make the files that a machine needs to join as a worker, if they are not as declared.
-
-    cfg, worker, address, server
-        See ``workers.texts``.
-    dry_run
-        True: nothing is written (default False).
-
-    Returns and raises what ``differences`` does. ``make`` renews the certificate later on.
-    """
+    """Make the files that a worker needs to join (``workers.texts``), and return the changes. ``make`` renews them later."""
     try:
         server = server and arguments.https_url(server)
     except ValueError as exc:
@@ -109,7 +94,7 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
     pki, texts = cfg["pki"], workers.texts(cfg, worker, address, server)
     row, authorities = workers.certificate(pki, worker, [f"DNS:{worker}", f"IP:{address}"]), workers.authorities(pki, worker)
     if not os.path.exists(authorities[0]["sources"][0]):
-        raise FormulaError(f"There is no cluster yet for {worker} to join. First run: salt-run k8s_rollout.deploy")
+        raise FormulaError(f"There is no cluster yet for {worker} to join.\n  Next: salt-run k8s_rollout.deploy")
 
     def steps(pki: Pki) -> Iterator[Step]:
         yield from _directories(pki, {workers.share(pki, worker)})
@@ -205,9 +190,7 @@ def _directories(pki: Pki, shares: set[str]) -> Iterator[Step]:
 
 
 def _pair(pki: Pki, name: str) -> Iterator[Step]:
-    """
-    Make a CA, or the key pair of service accounts. If a rotation was cut off, finish what it does with these files first.
-    """
+    """Make a CA, or the key pair of service accounts. An interrupted rotation first finishes with these files."""
     paths, exchanged = rotation.paths_of(pki["directory"], name), rotation.pending(pki, name)
     for path, why in exchanged.items():
         yield Step(path, why, lambda: rotation.settle(pki, name))
@@ -330,10 +313,8 @@ def _replace_mark(path: str, text: str) -> archive.Undo | None:
     """Write the mark over another one. Returns what undoes it; None if the state of the cluster changed."""
     former = files.text(path)
     files.write(path, text)
-    same = bootstrap.parsed(former).get("state") == bootstrap.parsed(text).get(
-        "state"
-    )  # then only the declared controllers differ
-    return functools.partial(files.write, path, former) if same else None
+    only_controllers_differ = bootstrap.parsed(former).get("state") == bootstrap.parsed(text).get("state")
+    return functools.partial(files.write, path, former) if only_controllers_differ else None
 
 
 def _source(row: Delivery) -> str:
@@ -353,12 +334,8 @@ def _delivery(pki: Pki, row: Delivery) -> Iterator[Step]:
         yield Step(row["target"], "missing", lambda: _put_in_place(pki, row["target"], _bundle(source, row)))
     elif text != issue.read_text(row["target"]):
         brought = source.startswith(f"{pki['directory']}/brought/")  # the share may be the last copy of what it was
-        act = (
-            functools.partial(_replace, pki, row["target"], text)
-            if brought
-            else functools.partial(files.write, row["target"], text)
-        )
-        yield Step(row["target"], f"differs from {source}", act)
+        write = functools.partial(_replace, pki) if brought else files.write
+        yield Step(row["target"], f"differs from {source}", functools.partial(write, row["target"], text))
 
 
 def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:

@@ -26,9 +26,9 @@ __all__ = ["SERVICE_ACCOUNT", "managed", "paths_of"]  # the master uses these th
 Step = Literal["trust", "sign", "drop", "end"]  # at the end the mark is removed
 STEPS: tuple[Step, ...] = ("trust", "sign", "drop")
 DESCRIPTIONS = {
-    "trust": "all trust the next one, too; the present one signs",
-    "sign": "the new one signs; all still trust the former one",
-    "drop": "nobody trusts the former one any more",
+    "trust": "the new one is trusted too, and the old one still signs",
+    "sign": "the new one signs, and the old one is still trusted",
+    "drop": "the old one is no longer trusted",
 }
 Changes = dict[str, dict[str, Step | None]]  # {name: {"old": step or None, "new": step}}
 Moves = Iterator[tuple[str, str, Callable[[], object]]]  # path, why, and the action
@@ -96,7 +96,7 @@ def status(directory: str) -> dict[str, str]:
     for name in _under_way(directory):
         try:
             if mark := _mark(directory, name):
-                description = said(name, mark["step"]) if mark["overlap"] else _way_on(name)
+                description = describe(name, mark["step"]) if mark["overlap"] else _way_on(name)
                 descriptions[name] = f"{description} Since {mark['since']}, begun {mark['begun']}."
         except FormulaError as exc:
             descriptions[name] = str(exc)
@@ -122,13 +122,8 @@ def cancel(pki: Pki, name: str) -> None:
         os.unlink(paths["mark"])
 
 
-def said(name: str, step: Step) -> str:
-    """
-    Return a sentence on the present step of a rotation.
-
-    name, step
-        Name of the CA (or ``service-account``), and ``trust``, ``sign``, ``drop`` or ``end``.
-    """
+def describe(name: str, step: Step) -> str:
+    """Return a sentence on the current step of the rotation of a CA, or of ``service-account``."""
     what = "service-account key" if name == SERVICE_ACCOUNT else f"{name} CA"
     if step == "end":
         return f"{what}: rotated."
@@ -136,14 +131,7 @@ def said(name: str, step: Step) -> str:
 
 
 def differences(pki: Pki, names: list[str], step: Step) -> Changes:
-    """
-    Return the rotations that have not reached ``step``.
-
-    names
-        Names of CAs, or ``service-account`` (list).
-    step
-        ``trust``, ``sign``, ``drop``, or ``end`` after the last rollout.
-    """
+    """Return the rotations that have not reached ``step``."""
     changes = {}
     for name in names:
         old = _step(pki["directory"], name)
@@ -154,10 +142,7 @@ def differences(pki: Pki, names: list[str], step: Step) -> Changes:
 
 def advance(pki: Pki, names: list[str], step: Step) -> Changes:
     """
-    Bring rotations to ``step``: first write the mark, then change the pair's files. Returns what ``differences`` does.
-
-    pki, names, step
-        See ``differences``.
+    Bring rotations to ``step``: first write the mark, then change the pair's files. Returns the ``differences``.
 
     Raises FormulaError, before anything is changed, if a step would be left out or a file that it needs is lost.
     """
@@ -212,10 +197,8 @@ def rewind(pki: Pki, name: str, step: Step, former: str) -> None:
     Take the files of a rotation back to ``trust`` or ``sign``, by the moves of ``_moves`` in reverse. So if it is cut off, the
     files are as after a step that was cut off.
 
-    former
-        Path of the certificate or public key that the rotation replaces.
-
-    Raises FormulaError, before anything is changed, if its private key is not kept.
+    ``former`` is the path of the certificate or public key that the rotation replaces. Raises FormulaError, before anything is
+    changed, if its private key is not kept.
     """
     directory, paths = pki["directory"], paths_of(pki["directory"], name)
     with archive.locked(directory):
@@ -268,15 +251,11 @@ def unexchanged(pki: Pki, names: list[str]) -> Changes:
 
 def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Changes:
     """
-    Exchange pairs without overlap: a new one signs, and no other is trusted. Returns what ``unexchanged`` does.
-
-    pki, names
-        See ``differences``.
-    stolen
-        Those of which an attacker may have even the pair that an unfinished exchange has made. They get yet another one.
+    Replace pairs without overlap: a new one signs, and no other is trusted. Returns what ``unexchanged`` does.
 
     The present key and certificate may be lost. If a rotation with overlap is under way and its new pair signs already, that
-    rotation is ended first and another pair is made: the attacker may know the new pair, too.
+    rotation is ended first and another pair is made: the attacker may know the new pair, too. For the same reason, the ``stolen``
+    ones get yet another pair if an unfinished replacement has made one.
     """
     changes, begun = unexchanged(pki, names), exchanged(pki["directory"])
     again = [name for name in begun if name in stolen]
@@ -287,7 +266,7 @@ def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Change
         if name not in managed(pki):
             raise FormulaError(_fault(pki, [name], None))
         if not any(os.path.exists(paths[what]) for what in ("key", "public", "mark")):
-            raise FormulaError(f"{paths['key']} does not exist, so there is nothing to exchange. Is there a cluster?")
+            raise FormulaError(f"{paths['key']} does not exist, so there is nothing to replace. Is there a cluster?")
     for name, change in changes.items():
         if name not in begun and change["old"] in STEPS[1:]:
             settle(pki, name)
@@ -302,35 +281,18 @@ def exchange(pki: Pki, names: list[str], stolen: Collection[str] = ()) -> Change
 
 
 def pending(pki: Pki, name: str) -> dict[str, str]:
-    """
-    Return the files of a pair that differ from what the step of its rotation needs: {path: why}; {} if none, or no rotation.
-
-    pki, name
-        See ``differences``.
-
-    Raises FormulaError if a file that the step needs is lost.
-    """
+    """Return why each file of a pair differs from what its rotation's step needs. Raises FormulaError if one is lost."""
     return {path: why for path, why, _ in _moves(pki, name)}
 
 
 def settle(pki: Pki, name: str) -> None:
-    """
-    Bring the files of a pair to the present step of its rotation.
-
-    pki, name
-        See ``differences``.
-    """
+    """Bring the files of a pair to the current step of its rotation."""
     for _, _, act in _moves(pki, name):
         act()
 
 
 def chain(pki: Pki, name: str) -> str | None:
-    """
-    Return the path of the chain that follows each certificate of a CA, or None. It exists only during the step ``sign``.
-
-    pki, name
-        See ``differences``.
-    """
+    """Return the path of the chain that follows each certificate of a CA. It exists only during the step ``sign``."""
     mark = _mark(pki["directory"], name)
     if not mark or mark["step"] != "sign" or not mark["overlap"]:
         return None
@@ -434,7 +396,7 @@ def _way_on(name: str) -> str:
     """Return a sentence on an exchange without overlap that has not reached all controllers."""
     what = "rotate_service_account" if name == SERVICE_ACCOUNT else f"rotate_ca {name}"
     return (
-        f"{name}: exchanged without overlap on the master, but not on all controllers yet. To go on, run "
+        f"{name}: replaced without overlap on the master, but not on all controllers yet. To continue, run "
         f"`salt-run k8s_rollout.{what} overlap=False confirm=True`."
     )
 
@@ -511,7 +473,7 @@ def _fault(pki: Pki, requested: object, until: str | None) -> str:
         if name in managed(pki):
             continue
         if name == SERVICE_ACCOUNT or (row and not row["managed"]):
-            return f"{name} was not made by this master but brought by you (pki in the pillar): rotate it yourself. {valid}"
+            return f"{name} is your own, and this master does not manage it (pki in the pillar). Rotate it yourself. {valid}"
         if row:
             return f"The {name} CA is disabled (kubernetes_controller:pki:authorities:{name}:enabled). {valid}"
         return f"There is no CA {name!r} to rotate. {valid}"

@@ -14,11 +14,8 @@ Texts = dict[str, dict[str, tuple[str, str]]]  # by minion and name: the path of
 
 def refuse_strangers(pki: Pki) -> None:
     """
-    Raise FormulaError if an API server could not read the Secrets of another one, or would refuse its tokens, since each
-    has a key of its own. In a first rollout no controller could tell: none serves yet.
-
-    pki
-        The key ``pki`` of the cluster's configuration. What is missing is told by ``material``.
+    Raise FormulaError if an API server could not read the Secrets of another one, or would refuse its tokens, since each has a
+    key of its own. In a first rollout no controller could tell: none serves yet. ``material`` reports missing files.
     """
     texts: Texts = {}
     for row in [] if pki["encryption"]["managed"] and pki["service_account"]["managed"] else pki["deliveries"]:
@@ -32,14 +29,7 @@ def refuse_strangers(pki: Pki) -> None:
 
 
 def former(pki: Pki, new: Collection[str], live: Collection[str]) -> list[str]:
-    """
-    Return a sentence for each encryption key that comes back: the master has it since before one that is live was made.
-
-    pki
-        See ``refuse_strangers``.
-    new, live
-        Names of the keys that are to encrypt and do not yet, and of those that are live.
-    """
+    """Return a warning for each ``new`` encryption key that the master made before one that is ``live``."""
     made = {name: f"{pki['directory']}/shared/{name}" for name in (*new, *live) if pki["encryption"]["managed"]}
     since = {name: os.stat(path).st_mtime for name, path in made.items() if os.path.isfile(path)}
     latest = max((since[name] for name in live if name in since), default=0)

@@ -74,18 +74,7 @@ def addresses(pki: Pki) -> dict[str, str]:
 
 
 def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]:
-    """
-    Return the declared files of a worker: {path on the master: content}.
-
-    cfg
-        The cluster's configuration.
-    worker, address
-        Name and IP address of the node.
-    server
-        URL at which it finds the API servers (default: the one that the operator's kubeconfig has).
-
-    Raises FormulaError if one of them cannot be what it should.
-    """
+    """Return a worker's declared files by their paths on the master. ``server`` defaults to that of the admin kubeconfig."""
     if not NODE.fullmatch(worker):
         raise FormulaError(f"{worker!r} cannot be the name of a node: lower-case letters, digits, hyphens and dots.")
     if not net.is_ip(address):
@@ -96,12 +85,7 @@ def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]
 
 
 def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
-    """
-    Return the row of a worker's certificate.
-
-    sans
-        Its names and addresses, as ``IP:…`` and ``DNS:…``.
-    """
+    """Return a worker's certificate. ``sans`` are written ``IP:…`` and ``DNS:…``."""
     return {
         "name": "kubelet",
         "minion": worker,
@@ -129,12 +113,7 @@ def led_to(pki: Pki, addresses: Collection[str]) -> list[str]:
 
 
 def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
-    """
-    Keep and remove the files of a worker that gets no new ones. Returns their paths.
-
-    dry_run
-        True: nothing is changed (default False).
-    """
+    """Archive and remove the files of a worker that gets no new ones. Returns their paths."""
     paths = sorted(glob.glob(f"{glob.escape(share(pki, worker))}/*"))
     if paths and not dry_run:
         with archive.locked(pki["directory"]):
@@ -161,8 +140,8 @@ def authorities(pki: Pki, worker: str) -> list[Delivery]:
     own = next((row for row in pki["deliveries"] if row["minion"] is None), None)
     if own is None:
         raise FormulaError(
-            "kubernetes_controller:pki:authorities:kubernetes: the master has no key of this CA, so it makes no certificate for "
-            f'{worker}. docs/workers.md has the way by hand ("With a CA that you brought").'
+            "kubernetes_controller:pki:authorities:kubernetes: the master lacks this CA's key, so it cannot issue a certificate "
+            f'for {worker}. docs/workers.md has the manual steps ("With a CA that you brought").'
         )
     signer = rotation.paths_of(pki["directory"], "signer")
     clients = [signer[half] for half in ("public", "next_public", "former")] if pki["authorities"]["signer"]["enabled"] else []

@@ -1,7 +1,7 @@
 """
 The record of a rollout as a page of HTML that needs nothing else: no script, no font, no network.
 
-Much of a record was said by nodes, and nodes are not trusted: whatever is put into an element is escaped, unless it is an element
+Much of a record comes from nodes, and nodes are not trusted: whatever is put into an element is escaped, unless it is an element
 itself, and the page forbids scripts to the browser. All but ``write`` are plain functions.
 """
 
@@ -11,38 +11,38 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.report import changes, summary
+from k8s_core.master.report.record import describe
 from k8s_core.model.formats.html import Html, element
 from k8s_core.model.record import Progress, Record, TableRow
-from k8s_core.system.files import account
-from k8s_core.system.files import write as to_disk
+from k8s_core.system import files
 
 POLICY = "default-src 'none'; style-src 'unsafe-inline'; base-uri 'none'; form-action 'none'"
-NOBODY_KNOWS = float("inf")  # the days of a certificate that cannot be read
-SOON_DAYS, LATER_DAYS = 14, 60  # a certificate is marked as urgent, or as one to think of
+UNKNOWN_DAYS = float("inf")  # the days of a certificate that cannot be read
+LATER_DAYS = 60  # a certificate is marked as one to think of
 MOST = 200  # lines of one diff; the record has all of it
 KINDS = {  # of a stretch of the time line, with its name in the legend
     "ready": "prepared, rehearsed",
-    "turn": "waits for its turn",
-    "away": "restarts or reloads, is checked",
-    "good": "serves",
+    "lock": "waiting for the restart lock",
+    "away": "restart or reload, gate",
+    "good": "ready",
     "bad": "refused or failed",
 }
 STEPS = {  # which kind of stretch begins with a step
-    "rehearsal": "ready", "rehearse": "ready", "prepare": "ready", "snapshot": "ready", "join": "ready", "turn": "turn",
+    "rehearsal": "ready", "rehearse": "ready", "prepare": "ready", "snapshot": "ready", "join": "ready", "turn": "lock",
     "promote": "away", "take_up": "away", "gate": "away", "remember": "good", "settle": "good", "done": "good",
     "go_back": "bad", "failed": "bad",
 }  # fmt: skip
 MARKS_S = (1, 2, 5, 10, 20, 30, 60, 120, 300, 600, 1800, 3600, 7200)  # of the time line: how far apart they may be
 STYLE = """
 :root{color-scheme:light dark;--back:#fff;--text:#1c2024;--faint:#60666d;--line:#d9dde1;--track:#eef0f2;
---ready:#7aa7d9;--turn:#d9b44a;--away:#e07b39;--good:#3d9a5f;--bad:#c9362f}
+--ready:#7aa7d9;--lock:#d9b44a;--away:#e07b39;--good:#3d9a5f;--bad:#c9362f}
 @media(prefers-color-scheme:dark){:root{--back:#16191c;--text:#e6e8ea;--faint:#9aa1a8;--line:#353a40;--track:#24282d;
 --good:#46b06d;--bad:#e8635c}}
 *{box-sizing:border-box}
 body{margin:0 auto;padding:1rem;max-width:60rem;background:var(--back);color:var(--text);font:16px/1.45 system-ui,sans-serif}
 h1{font-size:1.4rem;margin:0 0 .3rem}h2{font-size:1.1rem;margin:2rem 0 .6rem;border-bottom:1px solid var(--line)}
 h3{font-size:1rem;margin:1rem 0 .2rem}p{margin:.3rem 0}.faint{color:var(--faint);font-size:.85rem}
-.verdict{border-left:.4rem solid var(--turn);padding:.4rem .8rem;background:var(--track);overflow-wrap:anywhere}
+.verdict{border-left:.4rem solid var(--lock);padding:.4rem .8rem;background:var(--track);overflow-wrap:anywhere}
 .verdict.ok{border-color:var(--good)}.verdict.failed{border-color:var(--bad)}
 .legend span{display:inline-block;margin-right:1rem}.legend i{display:inline-block;width:.8rem;height:.8rem;margin-right:.3rem}
 .axis{position:relative;height:1.4rem}
@@ -50,7 +50,7 @@ h3{font-size:1rem;margin:1rem 0 .2rem}p{margin:.3rem 0}.faint{color:var(--faint)
 .lane{margin:.45rem 0}.lane summary{color:inherit;overflow-wrap:anywhere}
 .track{display:block;position:relative;height:.8rem;background:var(--track)}
 .track i{position:absolute;top:0;bottom:0;min-width:2px}
-.ready{background:var(--ready)}.turn{background:var(--turn)}.away{background:var(--away)}.good{background:var(--good)}
+.ready{background:var(--ready)}.lock{background:var(--lock)}.away{background:var(--away)}.good{background:var(--good)}
 .bad{background:var(--bad)}pre{margin:.3rem 0;padding:.5rem;background:var(--track);font-size:.8rem;white-space:pre-wrap;
 overflow-wrap:anywhere}pre b{font-weight:400}pre b.plus{color:var(--good)}pre b.minus{color:var(--bad)}
 pre.failure{border-left:.3rem solid var(--bad)}details{margin:.2rem 0}summary{cursor:pointer;color:var(--faint);font-size:.85rem}
@@ -63,37 +63,20 @@ td{display:inline-block;border:0;padding:0 .7rem 0 0}}
 
 
 def write(source: str, data: Record, path: str | None) -> str:
-    """
-    Write a record as a page, for its owner alone, and return the path of that.
-
-    source, data
-        Path of the record and its content, as ``store`` returns them.
-    path
-        Where to write it (default: beside the record).
-
-    Raises FormulaError if there is no record, or the page cannot be written.
-    """
+    """Write the record from ``source`` as a page for its owner alone, by default beside it. Returns the page's path."""
     if "error" in data:
         raise FormulaError(data["error"])
     path = os.path.abspath(path or f"{source.removesuffix('.json')}.html")
     try:
-        to_disk(path, build(data, summary.verdict(data)), mode="600")
+        files.write(path, build(data, summary.verdict(data)), mode="600")
     except OSError as exc:
-        raise FormulaError(f"{path} cannot be written: {exc.strerror} (salt-run runs as {account()})") from exc
+        raise FormulaError(f"{path} cannot be written: {exc.strerror} (salt-run runs as {files.account()})") from exc
     return path
 
 
 def build(data: Record, verdict: str) -> str:
-    """
-    Return the record as a page of HTML.
-
-    data
-        The record. Those of older releases have no time line.
-    verdict
-        The sentence on how it ended, from ``summary.verdict``.
-    """
-    what = "Test run" if data.get("test") else str(data.get("what") or "rollout").capitalize()
-    title = f"{what} of {str(data.get('started')).replace('T', ' ').rstrip('Z')}"
+    """Records of older releases have no timeline."""
+    title = f"{summary.noun(data).capitalize()} started at {str(data.get('started')).replace('T', ' ').rstrip('Z')}"
     content = [
         element("h1", title),
         element("p", verdict, kind=f"verdict {data.get('result') if data.get('result') in ('ok', 'failed') else ''}".strip()),
@@ -116,36 +99,36 @@ def build(data: Record, verdict: str) -> str:
 
 def _failures(data: Record) -> Iterable[Html]:
     """Return each failure, and each thing that is not known yet, once, with all nodes that report it."""
-    for title, found, kind in (
+    for title, sections, kind in (
         ("What it would do" if summary.asks(data) else "What failed", summary.headed(data, "failures"), "failure"),
         ("Not known yet", summary.headed(data, "unknown"), ""),
     ):
-        if found:
+        if sections:
             yield element("h2", title)
-        for heading, said in found:
+        for heading, text in sections:
             yield element("h3", heading)
-            yield element("pre", said, kind=kind)
+            yield element("pre", text, kind=kind)
 
 
 def _time_line(data: Record) -> Iterable[Html]:
     """Return a lane for each node and component that reported progress, in the order in which they were interrupted."""
     lanes: dict[tuple[str, str], list[Progress]] = {}
-    for told in data.get("progress", []):
-        for component in told["component"].split(", "):
-            lanes.setdefault((told["node"], component), []).append(told)
+    for event in data.get("progress", []):
+        for component in event["component"].split(", "):
+            lanes.setdefault((event["node"], component), []).append(event)
     if not lanes:
         return
-    end = max([_number(data.get("seconds")), *(told["after_s"] for told in data["progress"]), 1.0])
-    yield element("h2", "Time line")
+    end = max([_number(data.get("seconds")), *(event["after_s"] for event in data["progress"]), 1.0])
+    yield element("h2", "Timeline")
     yield element("p", *[element("span", element("i", kind=kind), name) for kind, name in KINDS.items()], kind="legend faint")
     yield element("div", *_marks(end), kind="axis faint")
     for (node, component), progress in sorted(lanes.items(), key=lambda lane: (_interrupted(lane[1]), lane[0])):
         rows = [row for row in data.get("rows", []) if (row["node"], row["component"]) == (node, component)]
         stretches = [
-            element("i", kind=kind, style=f"left:{100 * start / end:.2f}%;width:{100 * (stop - start) / end:.2f}%", title=said)
-            for kind, start, stop, said in _stretches(progress, end, any(row.get("result") == "old serving" for row in rows))
+            element("i", kind=kind, style=f"left:{100 * start / end:.2f}%;width:{100 * (stop - start) / end:.2f}%", title=text)
+            for kind, start, stop, text in _stretches(progress, end, any(row.get("result") == "old serving" for row in rows))
         ]
-        steps = [f"{one['after_s']:7.1f} s  {one['step']:<9}  {one['said']}\n" for one in progress]
+        steps = ["{:7.1f} s  {:<9}  {}\n".format(event["after_s"], *describe(event["step"], event["said"])) for event in progress]
         yield element(
             "details",
             element(
@@ -161,7 +144,7 @@ def _time_line(data: Record) -> Iterable[Html]:
 
 def _marks(end: float) -> Iterable[Html]:
     """Return the marks above the time line, at round times."""
-    apart = next((one for one in MARKS_S if end / one <= 6), end)
+    apart = next((seconds for seconds in MARKS_S if end / seconds <= 6), end)
     for number in range(int(end / apart) + 1):
         after = number * apart
         if after < 0.9 * end:  # the text would not fit beside the last one
@@ -170,8 +153,8 @@ def _marks(end: float) -> Iterable[Html]:
 
 
 def _interrupted(progress: list[Progress]) -> float:
-    """Return when a component was no longer only prepared: it waited for its turn, restarted or failed."""
-    return min((told["after_s"] for told in progress if STEPS.get(told["step"], "ready") != "ready"), default=float("inf"))
+    """Return when a component was no longer only prepared: it waited for the lock, restarted or failed."""
+    return min((event["after_s"] for event in progress if STEPS.get(event["step"], "ready") != "ready"), default=float("inf"))
 
 
 def _stretches(progress: list[Progress], end: float, old_serves: bool = False) -> Iterable[tuple[str, float, float, str]]:
@@ -180,12 +163,12 @@ def _stretches(progress: list[Progress], end: float, old_serves: bool = False) -
 
     If the former generation serves again after a failure (``old_serves``), only the way back is marked as bad.
     """
-    for told, after in zip(progress, [*progress[1:], None], strict=True):
-        kind = "bad" if told["ok"] is False else STEPS.get(told["step"], "ready")
-        if old_serves and told["step"] == "failed":
+    for event, after in zip(progress, [*progress[1:], None], strict=True):
+        kind = "bad" if event["ok"] is False else STEPS.get(event["step"], "ready")
+        if old_serves and event["step"] == "failed":
             kind = "good"
-        if told["ok"] is None or kind in ("good", "bad"):  # what only passed its rehearsal waits, as before
-            yield kind, told["after_s"], after["after_s"] if after else end, f"{told['step']} {told['said']}"
+        if event["ok"] is None or kind in ("good", "bad"):  # what only passed its rehearsal waits, as before
+            yield kind, event["after_s"], after["after_s"] if after else end, " ".join(describe(event["step"], event["said"]))
 
 
 def _outcome(row: TableRow, data: Record) -> str:
@@ -197,11 +180,11 @@ def _outcome(row: TableRow, data: Record) -> str:
 
 def _what_changed(data: Record) -> Iterable[Html]:
     """Return what differs, as a diff; nodes on which it is the same stand together."""
-    found, others = changes.grouped(data.get("rows", [])), summary.grouped(data.get("others", []))
-    if found or others:
+    differences, others = changes.grouped(data.get("rows", [])), summary.grouped(data.get("others", []))
+    if differences or others:
         yield element("h2", "What would change" if data.get("test") else "What changed")
     heading = ""
-    for change in found:
+    for change in differences:
         if heading != (heading := ": ".join(filter(None, change[:2]))):
             yield element("h3", heading)
         yield element("p", ", ".join(sorted(change.nodes)), kind="faint")
@@ -210,12 +193,12 @@ def _what_changed(data: Record) -> Iterable[Html]:
             yield element("pre", *[element("b", f"{line}\n", kind=signs.get(line[:1], "")) for line in change.diff[:MOST]])
     if others:
         yield element("h3", "Other changes")
-    said_by: dict[str, list[str]] = {}
-    for state, said, nodes in others:
-        said_by.setdefault(", ".join(nodes), []).append(f"{said or state}\n")
-    for names, told in said_by.items():
+    by_nodes: dict[str, list[str]] = {}
+    for state, comment, nodes in others:
+        by_nodes.setdefault(", ".join(nodes), []).append(f"{comment or state}\n")
+    for names, lines in by_nodes.items():
         yield element("p", names, kind="faint")
-        yield element("pre", *told[:MOST])
+        yield element("pre", *lines[:MOST])
 
 
 def _steps(data: Record) -> Iterable[Html]:
@@ -233,17 +216,17 @@ def _steps(data: Record) -> Iterable[Html]:
         yield element("details", element("summary", f"all {len(rows)}"), element("table", heading, *rows))
 
 
-def _certificates(found: Any) -> Iterable[Html]:
+def _certificates(by_node: Any) -> Iterable[Html]:
     """Return the certificates with their days left, the next to end first. Those of one day and the same nodes share a line."""
     ends: dict[tuple[float, str, str, str], list[str]] = {}
-    for who, parts in found.items() if isinstance(found, dict) else ():
-        for part, files in parts.items() if isinstance(parts, dict) else ():
-            for file, facts in files.items() if isinstance(files, dict) else ():
+    for who, parts in by_node.items() if isinstance(by_node, dict) else ():
+        for part, by_file in parts.items() if isinstance(parts, dict) else ():
+            for file, facts in by_file.items() if isinstance(by_file, dict) else ():
                 days = facts.get("days") if isinstance(facts, dict) else None
                 if isinstance(days, (int, float)):
                     key = (float(days), str(facts.get("until")), str(part), str(file))
                 else:
-                    key = (NOBODY_KNOWS, str(facts if isinstance(facts, str) else "cannot be read"), str(part), str(file))
+                    key = (UNKNOWN_DAYS, str(facts if isinstance(facts, str) else "cannot be read"), str(part), str(file))
                 ends.setdefault(key, []).append(str(who))
     if ends:
         yield element("h2", "Certificates by days left")
@@ -255,9 +238,9 @@ def _certificates(found: Any) -> Iterable[Html]:
 
 
 def _certificate(days: float, until: str, nodes: str, parts: dict[str, list[str]]) -> Html:
-    known = days != NOBODY_KNOWS
-    kind = "bad" if not known or days < SOON_DAYS else "turn" if days < LATER_DAYS else "good"
-    names = "; ".join(f"{part}: {', '.join(files)}" for part, files in parts.items())
+    known = days != UNKNOWN_DAYS
+    kind = "bad" if not known or days < summary.SOON_DAYS else "lock" if days < LATER_DAYS else "good"
+    names = "; ".join(f"{part}: {', '.join(names)}" for part, names in parts.items())
     return element(
         "tr",
         element("td", element("i", kind=kind), f"{days:.0f} days" if known else "?", kind="days"),

@@ -1,4 +1,4 @@
-"""What a rollout would do, as a diff with reasons and an order, from the record of a test run. Plain functions."""
+"""What a rollout would do, as a diff with reasons and an order, from the record of a test run."""
 
 import json
 from collections.abc import Iterable
@@ -14,12 +14,6 @@ DEPLOY = "salt-run k8s_rollout.deploy"
 
 
 def status(record: Record) -> int:
-    """
-    Return the exit status of a plan: 0 if there is nothing to do, 2 if something would change, 1 if the rollout is refused.
-
-    record
-        The record of a test run.
-    """
     if record["retcode"]:
         return REFUSED
     return CHANGES if record["rows"] or record["others"] or record["unknown"] else NOTHING
@@ -31,30 +25,20 @@ def command(request: Request) -> str:
     return requests.command(request, "deploy", pillar=pillar)
 
 
-def text(record: Record, took: dict[str, float], way: str = DEPLOY) -> str:
-    """
-    Return the plan: what changes and why, then in which order.
-
-    record
-        The record of a test run.
-    took
-        How long the last change of each kind took, in seconds, as far as that is known; see ``store.durations``.
-    way
-        The command that rolls it out (default: without a pillar for that run).
-    """
+def text(record: Record, took: dict[str, float], deploy: str = DEPLOY) -> str:
+    """Return what would change and why, then in which order. ``took`` is from ``store.durations``."""
     blocks = []
     for change in changes.grouped(record["rows"]):
         heading = f"{change.component}: {change.process}  [{', '.join(change.nodes)}]"
         blocks.append("\n".join([heading, *(f"  {line}" for line in change.diff)]))
     others = summary.grouped(record["others"])
     if others:
-        blocks.append("\n".join(f"{said or state}  [{', '.join(nodes)}]" for state, said, nodes in others))
-    for heading, said in [*summary.headed(record, "unknown"), *summary.headed(record, "failures")]:
-        blocks.append("\n".join([heading, *(f"  {line}" for line in said.splitlines())]))
+        blocks.append("\n".join(f"{comment or state}  [{', '.join(nodes)}]" for state, comment, nodes in others))
+    blocks += map(summary.section, [*summary.headed(record, "unknown"), *summary.headed(record, "failures")])
     order = list(_order(record["rows"], took))
     if order:
         blocks.append("\n".join(["In this order:", *order]))
-    return "\n\n".join([*blocks, *record.get("warnings", []), _verdict(record, way)])
+    return "\n\n".join([*blocks, *record.get("warnings", []), _verdict(record, deploy)])
 
 
 def _order(rows: Iterable[TableRow], took: dict[str, float]) -> Iterable[str]:
@@ -66,15 +50,14 @@ def _order(rows: Iterable[TableRow], took: dict[str, float]) -> Iterable[str]:
         yield f"  {number:>2}  {row['node']}  {change.replace(' ', '  ')}{last}"
 
 
-def _verdict(record: Record, way: str) -> str:
-    found = status(record)
+def _verdict(record: Record, deploy: str) -> str:
     if record["result"] == "stopped":
-        return "STOPPED before every node had said what would change. Nothing was changed."
-    if found == REFUSED:
+        return "STOPPED before every node reported what would change. Nothing was changed."
+    if status(record) == REFUSED:
         return "REFUSED: a rollout would fail for the reasons above. Nothing was changed."
-    if found == NOTHING:
+    if status(record) == NOTHING:
         return "Nothing to do: all nodes run what is declared."
     planned = [row for row in record["rows"] if row["result"] != UNKNOWN]
     unknown = [f"{row['component']} of {row['node']}" for row in record["rows"] if row["result"] == UNKNOWN]
     more = f", {len(unknown)} {UNKNOWN} ({', '.join(unknown)})" if unknown else ""
-    return f"{summary.count(planned, 'component')} would change{more}. Nothing was changed yet. To roll out: `{way}`."
+    return f"{summary.count(planned, 'component')} would change{more}. Nothing was changed yet.\n  To roll out: {deploy}"

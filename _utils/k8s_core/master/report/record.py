@@ -6,18 +6,26 @@ from typing import Any, cast
 
 from k8s_core.model import result as responses
 from k8s_core.model.config.schema import ORDER
-from k8s_core.model.record import FACTS, RETCODES, UNKNOWN, Message, Record, Status, TableRow
+from k8s_core.model.record import FACTS, RETCODES, UNKNOWN, Message, Record, Status, TableRow, label
 from k8s_core.model.result import Outcome, Result, Tag
 from k8s_core.system import clock
 
 SUCCESSES = ("new serving", "defragmented")  # results of a row
-QUOTA = "room"  # a step of a component that is about etcd's data, and has no row
-NO_RESPONSE = "The minion did not answer. If salt-minion does not run there, start it. The next rollout goes on from there."
-NO_REASON = "It failed, and gave no reason. Salt's log on that machine may tell more."
+WITHOUT_ROW = ("room", "migrate")  # steps that are about the data, and change no component
+NO_RESPONSE = "The minion did not answer. Start salt-minion there if it is not running. The next rollout resumes from here."
+NO_REASON = "No reason was reported. Check Salt's log on that machine."
 TRACEBACK = "Traceback (most recent call last):"
 STATUSES: dict[Outcome, Status] = {Outcome.OK: "ok", Outcome.STOPPED: "stopped", Outcome.PAUSED: "paused"}
 MAX_ROWS, MAX_FACT_CHARS = 1000, 300
 MAX_EVENTS, MAX_EVENT_CHARS = 5000, 1000  # a rotation of all CAs has 800 events
+# What a node does in a step whose event has no text, and what the text of an event is about.
+ACTIVITIES = {"turn": "acquiring the restart lock", "gate": "waiting until it is ready", "remember": "keeping this generation"}
+PREFIXES = {
+    "rehearse": "generation ",
+    "promote": "switching to generation ",
+    "gate": "not ready yet: ",
+    "settle": "waiting for load balancers, ",
+}
 
 
 class Recorder:
@@ -37,7 +45,7 @@ class Recorder:
         component, step = event.get("component"), word(event.get("step"))
         if not isinstance(component, str) or not set(component.split(", ")) <= {*ORDER}:
             return False
-        if step != QUOTA:
+        if step not in WITHOUT_ROW:
             row = self._row(node, component, next_change="result" not in event)
             row |= {key: _fact(key, event[key]) for key in FACTS if event.get(key) is not None}
             if "result" in event and (node, component) in self._switched:  # the node knows only its own part of the outage
@@ -144,6 +152,14 @@ class Recorder:
 
     def _after(self, now: float) -> float:
         return round(max(0.0, now - clock.epoch(self.record["started"])), 1)
+
+
+def describe(step: str, text: str) -> tuple[str, str]:
+    """Return what the operator reads for the step and the text of a progress event."""
+    action, _, reason = text.partition(" ")
+    if step == "take_up" and action in ("start", "reload", "restart"):  # a reload must not look like a restart
+        return action, reason.removeprefix("(").removesuffix(")")
+    return label(step), PREFIXES.get(step, "") + text if text else ACTIVITIES.get(step, "")
 
 
 def part_of(sls: object) -> str:

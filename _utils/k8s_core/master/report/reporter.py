@@ -10,11 +10,11 @@ from typing import Any
 
 from k8s_core.errors import suppress
 from k8s_core.master.pki import workers
-from k8s_core.master.report import store, terminal
-from k8s_core.master.report.record import Recorder, part_of, word
+from k8s_core.master.report import store, summary, terminal
+from k8s_core.master.report.record import Recorder, describe, part_of, word
 from k8s_core.master.step import Report, Run, Step
 from k8s_core.master.steps.nodes import Apply
-from k8s_core.model.record import Record
+from k8s_core.model.record import Record, label
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files
@@ -24,20 +24,6 @@ Printer = Callable[[str], None]
 QUIET_S = 15  # without a line, until one tells what is being waited for
 MAX_LINE_CHARS = 2000
 STOPPING = "the current step finishes, and no other step starts"
-# What a node does in a step whose event has no text, and what the text of an event is about.
-ACTIVITIES = {
-    "turn": "acquiring the restart lock",
-    "gate": "waiting until it serves",
-    "remember": "it serves; keeping this generation",
-}
-PREFIXES = {
-    "prepare": "writing the generation: ",
-    "rehearse": "generation ",
-    "promote": "switching to generation ",
-    "gate": "not ready yet: ",
-    "settle": "waiting for load balancers, ",
-    "go_back": "rolling back: ",
-}
 
 
 class Reporter:
@@ -49,7 +35,8 @@ class Reporter:
         cluster = f" of {request.cluster}" if request.cluster else ""
         self._heading = f"{what} {jid}{cluster}, all times UTC. Ctrl-C stops it after the current step."
         self._path: str | None = None  # of record and log, without the suffix
-        self._step, self._began, self._spoke = "", 0.0, time.monotonic()
+        self._step, self._began, self._spoke = Step(""), 0.0, time.monotonic()
+        self._doing: dict[str, str] = {}  # by node: the component and step that it last reported
         self._waited = self._stopping = False
         self.results: list[tuple[Step, Result, float]] = []  # with the seconds that each took
         self.location = ""  # for the operator: where the record is, or why there is none
@@ -60,7 +47,7 @@ class Reporter:
 
     @property
     def description(self) -> str:
-        return f"the {self.record['what']} of {self.record['started']}"
+        return f"the {summary.noun(self.record)} started at {self.record['started']}"
 
     @contextlib.contextmanager
     def recording(self, directory: str | None) -> Iterator[None]:
@@ -72,7 +59,7 @@ class Reporter:
             return
         try:
             self._path = store.create(directory, self.record["started"])
-            self.location = f"Record: {self._path}.json, log: {os.path.basename(self._path)}.log"
+            self.location = f"Record: {self._path}.json (and .log)"
         except OSError as exc:
             self._cannot_record(directory, exc)
         with self._printer:
@@ -84,7 +71,7 @@ class Reporter:
     def waits_for_lock(self, holder: str) -> None:
         if not self._waited or holder != self.record["turn"]:
             self._waited, self.record["turn"] = True, holder
-            self._warn(f"waits for {holder} to end. Ctrl-C gives up.")
+            self._warn(f"waiting for {holder} to end. Ctrl-C cancels.")
 
     def has_lock(self) -> bool:
         """Note that the run may begin. Returns whether it had to wait."""
@@ -100,7 +87,7 @@ class Reporter:
         self._save()
 
     def started(self, step: Step) -> None:
-        self._step, self._began = step.title, time.time()
+        self._step, self._began, self._doing = step, time.time(), {}
         self.record["awaits"] = f"{step.title} (since {terminal.time_of_day(self._began)})"
         nodes = step.nodes if isinstance(step, Apply) else ()
         self._recorder.add_nodes(nodes)
@@ -113,11 +100,10 @@ class Reporter:
         now, part = time.time(), ", ".join(map(part_of, step.sls or ["control plane"])) if isinstance(step, Apply) else step.part
         self._recorder.step(step.title, part, result, self._began, now)
         self.results.append((step, result, now - self._began))
-        # A failure, a question and an answer are printed once, at the end.
-        text = result.message if result.passed or result.responses else result.outcome.name.lower()
-        text = "ended" if result.passed and result.summary and "\n" in text else text
-        shown = step.changes_nodes or bool(result.changes and not result.summary) or isinstance(step, Report) and step.prominent
-        self._line(f"{step.title}: {text} ({now - self._began:.1f} s)", shown=shown)
+        is_note = isinstance(step, Report) and step.prominent
+        text, took = _ending(result), "" if is_note else f" ({now - self._began:.1f} s)"
+        shown, detail = step.changes_nodes or bool(result.changes) or is_note, result.message * (text != result.message)
+        self._line(f"{step.title}: {text}{took}", shown=shown, detail=detail * result.passed)
 
     def skipped(self, steps: Iterable[Step]) -> None:
         self.record["not_started"] = [*dict.fromkeys(step.title for step in steps if step.listed)]
@@ -133,8 +119,11 @@ class Reporter:
         self._recorder.add_nodes([node])
         if self._recorder.progress(node, event, time.time()):
             step, text = word(event.get("step")), " ".join(str(event.get("said") or "").split())[:MAX_LINE_CHARS]
-            text = PREFIXES.get(step, "") + text if text else ACTIVITIES.get(step, "")
-            self._line(f"{event['component']:<23}  {step:<9}  {text}", node)
+            (name, text), component, detail = describe(step, text), event["component"], ""
+            if step in ("go_back", "failed") or event.get("result") == "failed":  # the summary has the reason
+                text, detail = label(word(event.get("result") or "returning to the last good generation")), text
+            self._doing[node] = "" if "result" in event or "seconds" in event else f" ({component}: {name})"
+            self._line(f"{component:<23}  {name:<9}  {text}".rstrip(), node, detail=detail)
 
     def note(self, text: str) -> None:
         self._line(text)
@@ -143,10 +132,12 @@ class Reporter:
         if stopping and not self._stopping:
             self._stopping = True
             self._warn(f"stopping: {'the API servers are started first' if outage else STOPPING}")
-        elif time.monotonic() - self._spoke > QUIET_S:
-            what = f"{activity} on" if activity else "running on"
-            self.record["awaits"] = f"{self._step} (since {terminal.time_of_day(self._began)}); {what} {', '.join(nodes)}"
-            self._line(f"{self._step}: after {time.time() - self._began:.0f} s, {what} {', '.join(nodes)}")
+        elif nodes and time.monotonic() - self._spoke > QUIET_S:
+            doing, title = [self._doing.get(node, "") for node in nodes], self._step.title
+            awaited = ", ".join(map("".join, zip(nodes, doing, strict=True)))
+            awaited += "" if any(doing) else f" to {activity or self._step.activity}"
+            self.record["awaits"] = f"{title} (since {terminal.time_of_day(self._began)}); waiting for {awaited}"
+            self._line(f"{title}: waiting for {awaited} ({time.time() - self._began:.0f} s)")
 
     def finish(self, outcome: Outcome, run: Run) -> None:
         record = self.record
@@ -170,14 +161,15 @@ class Reporter:
         self._printer.submit(self._alert, terminal.line("master", text))
         self._line(text, shown=False)
 
-    def _line(self, text: str, source: str = "master", shown: bool = True) -> None:
-        self._write(terminal.line(source, text), shown)
+    def _line(self, text: str, source: str = "master", shown: bool = True, detail: str = "") -> None:
+        self._write(terminal.line(source, text), shown, " ".join(detail.splitlines()))
 
-    def _write(self, text: str, shown: bool = True) -> None:
+    def _write(self, text: str, shown: bool = True, detail: str = "") -> None:
+        """``detail`` goes only to the log."""
         if shown:
             self._spoke = time.monotonic()
             self._printer.submit(self._show, text)
-        self.append_to_log(text)
+        self.append_to_log(f"{text}: {detail}" if detail else text)
         self._save()
 
     def _save(self) -> None:
@@ -190,10 +182,18 @@ class Reporter:
     def _cannot_record(self, directory: str, error: OSError) -> None:
         """The run goes on: a repair must not fail because the master's disk is full."""
         self._path = None
-        self.location = (
-            f"kubernetes_controller:rollout:record_dir: no record of this rollout can be kept in {directory}: {error.strerror}. "
-            f"{files.directory_advice(directory, error)}"
-        )
+        self.location = f"This run has no record in kubernetes_controller:rollout:record_dir. {files.explain(error, directory)}"
+
+
+def _ending(result: Result) -> str:
+    """A failure, a question, a warning and an answer are printed once, at the end of the run."""
+    if not result.passed:
+        return result.outcome.name.lower()
+    if result.responses:
+        return "would change" if result.outcome is Outcome.PLANNED else "changed" if result.affected_nodes else "ok"
+    if result.summary or result.message in result.warnings:
+        return "would change" if result.outcome is Outcome.PLANNED else "done"
+    return result.message
 
 
 def master_certificates(root: str) -> dict[str, Any]:

@@ -72,7 +72,7 @@ def load(path: str) -> Record:
         with open(path, encoding="utf-8") as handle:
             record = json.load(handle)
     except (OSError, ValueError) as exc:
-        return {"retcode": 1, "error": f"{path} cannot be read: {exc}"}
+        return {"retcode": 1, "error": f"{path} cannot be read: {getattr(exc, 'strerror', 'it is not valid JSON')}"}
     for failure, (ending, kind) in itertools.product(record.get("failures", ()), FORMER_KINDS.items()):
         if failure["said"].endswith(ending):
             failure.setdefault("kind", kind)
@@ -82,14 +82,16 @@ def load(path: str) -> Record:
 def last_rollout(directory: str) -> Record:
     """
     Return the newest record of a run that could change a controller; if there is none, the newest. A run that waits for the lock
-    is only named, in ``behind``.
+    or has left no record is only named, in ``behind``.
     """
     newest = load(path_of(directory))
     if "error" in newest:
         return newest
     record = newest if _is_rollout(newest) else next(filter(_is_rollout, _newest_first(directory)), newest)
-    waiting = [run for run in itertools.islice(_newest_first(directory), NEWEST) if run.get("turn") and summary.is_running(run)]
-    return {**record, "behind": [*map(summary.verdict, reversed(waiting))]} if waiting else record
+    runs = [*itertools.islice(_newest_first(directory), NEWEST)]
+    behind = [summary.verdict(run) for run in reversed(runs) if run.get("turn") and summary.is_running(run)]
+    behind += [f"A later run left no record, as on a full disk: {run['error']}." for run in runs[:1] if "error" in run]
+    return {**record, "behind": behind} if behind else record
 
 
 def recent(directory: str, count: int) -> list[str]:

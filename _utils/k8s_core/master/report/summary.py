@@ -7,38 +7,41 @@ from typing import Any, Literal
 
 from k8s_core.errors import log_ignored
 from k8s_core.master.report import terminal
-from k8s_core.model.record import UNKNOWN, Message, Record, TableRow
+from k8s_core.model import messages
+from k8s_core.model.record import UNKNOWN, Message, Record, TableRow, label
 from k8s_core.system import clock
 from k8s_core.system.pki import expiry
 
-HEADINGS = ("node", "component", "from", "to", "took", "not serving", "result")
+HEADINGS = ("node", "component", "from", "to", "took", "downtime", "result")
 # A component that was only made ready, or that waited, runs as before.
 HARMLESS = ("prepare", "rehearse", "rehearsal", "snapshot", "turn")
+UNNAMED = ("kubeconfig", "preparation", "survey", "abandonment", "listing", "status", "support archive")  # no nouns for a run
+SOON_DAYS, ADMIN_SOON_DAYS = 14, 5  # when health warns by default. The admin's certificate is not renewed until 10 days are left
 
 
 def summary(record: Record) -> str:
     """Return the table, what failed, and last of all how it ended."""
     rows = _rows(record)
-    blocks = [_table(rows, record)] if rows else []
+    blocks = _expiring(record.get("certificates") or {}) + ([_table(rows, record)] if rows else [])
     listed = {row["node"] for row in rows} | {
         failure["node"] for failure in record["failures"] if failure.get("kind") == "silence"
     }
     others, so_far = {message["node"] for message in record.get("others", [])}, " so far" * is_running(record)
-    for label, has_others in (("changes beside components", True), (f"unchanged{so_far}", False)):
+    for heading, has_others in (("other changes", True), (f"unchanged{so_far}", False)):
         nodes = [node for node in record["nodes"] if node not in listed and (node in others) is has_others]
         if nodes and (rows or has_others):
-            blocks.append(f"{label}: {', '.join(nodes)}")
-    blocks += map(_section, [*headed(record, "unknown"), *headed(record, "failures")])
-    ending = [_first_to_expire(record.get("certificates") or {}), verdict(record), *record.get("behind", []), *outage(record)]
-    return "\n\n".join([*blocks, *record.get("warnings", []), "\n".join(filter(None, ending))])
+            blocks.append(f"{heading}: {', '.join(nodes)}")
+    blocks += map(section, [*headed(record, "unknown"), *headed(record, "failures")])
+    ending = [verdict(record), *record.get("behind", []), *outage(record)]
+    return "\n\n".join([*blocks, *record.get("warnings", []), "\n".join(ending)])
 
 
 def failures(record: Record) -> str:
-    return "\n\n".join(map(_section, headed(record, "failures"))) or verdict(record)
+    return "\n\n".join(map(section, headed(record, "failures"))) or verdict(record)
 
 
-def _section(section: tuple[str, str]) -> str:
-    return "\n".join([section[0], *(f"    {line}" for line in section[1].splitlines())])
+def section(entry: tuple[str, str]) -> str:
+    return "\n".join([entry[0], *(f"    {line}" for line in entry[1].splitlines())])
 
 
 def outage(record: Record) -> list[str]:
@@ -50,8 +53,8 @@ def outage(record: Record) -> list[str]:
     if record.get("unfinished"):
         then = "Run the next command above"
     is_reader = record.get("what") in ("backup", "drill", "extraction")  # it starts nothing
-    advice = "Next: salt-run k8s_rollout.status" if is_reader else f"{then} to bring it back."
-    return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}. {advice}"]
+    advice = "\n  Next: salt-run k8s_rollout.status" if is_reader else f" {then} to bring it back."
+    return [f"The Kubernetes API is DOWN: no API server is ready on {', '.join(record['api_down'])}.{advice}"]
 
 
 def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[str, str]]:
@@ -66,68 +69,65 @@ def headed(record: Record, kind: Literal["unknown", "failures"]) -> list[tuple[s
         if message.get("kind") != "question":  # a record of release 0.1.0 has no part
             lines = by_part.setdefault(message.get("part", message["state"]), {}).setdefault(message["node"], [])
             lines += [] if message["said"] in "\n".join(lines) else message["said"].splitlines()
-    sections = []
+    sections: dict[str, list[str]] = {}
+    prefix = "FAILED on " if kind == "failures" else ""
     for part, by_node in by_part.items():
-        by_nodes: dict[tuple[str, ...], list[str]] = {}
-        for node, lines in by_node.items():
-            for line in lines:
-                nodes = tuple(other for other in by_node if line in by_node[other])
-                if node == nodes[0]:
-                    by_nodes.setdefault(nodes, []).append(line)
-        prefix = "FAILED on " if kind == "failures" else ""
         # What concerns fewer nodes comes first: the common lines tend to be the advice.
-        sections += [
-            (f"{prefix}{', '.join(sorted(nodes))}: {part}", "\n".join(by_nodes[nodes])) for nodes in sorted(by_nodes, key=len)
-        ]
-    return sections + questions
+        for nodes, line in sorted(messages.by_nodes(by_node), key=lambda group: len(group[0])):
+            sections.setdefault(f"{prefix}{', '.join(sorted(nodes))}: {part}", []).append(line)
+    return [(heading, "\n".join(lines)) for heading, lines in sections.items()] + questions
 
 
-def grouped(messages: Iterable[Message]) -> list[tuple[str, str, list[str]]]:
+def grouped(entries: Iterable[Message]) -> list[tuple[str, str, list[str]]]:
     """Return state, text and nodes of each message once."""
     nodes: dict[tuple[str, str], set[str]] = {}
-    for message in messages:
+    for message in entries:
         nodes.setdefault((message["state"], message["said"]), set()).add(message["node"])
     return [(state, text, sorted(names)) for (state, text), names in nodes.items()]
 
 
 def _rows(record: Record) -> list[TableRow]:
     """Return what changed, could have, or is at work: the rows of the table in the order of the nodes."""
-    rows = [row for row in record["rows"] if row["result"] or row["step"] not in HARMLESS or _begun(row, record) is not None]
+    rows = [
+        row
+        for row in record["rows"]
+        if row["result"] not in (None, "failed") or row["step"] not in HARMLESS or _begun(row, record) is not None
+    ]
     return sorted(rows, key=lambda row: ["master", *record["nodes"]].index(row["node"]))
 
 
-def _first_to_expire(certificates: dict[str, Any]) -> str | None:
-    """Return a sentence on the certificate that ends first, or None."""
+def _expiring(certificates: dict[str, Any]) -> list[str]:
+    """Return a sentence on the next certificate to expire, if that is soon."""
     ends = [
-        (facts["days"], f"{who} {part} {file}: {expiry.said(facts)}")
-        for who, parts in certificates.items()
+        (days, f"{file} of {part} on {node} {'expired' if days < 0 else f'expires in {days} days,'} on {facts['until']}.")
+        for node, parts in certificates.items()
         for part, files in (parts.items() if isinstance(parts, dict) else ())
         for file, facts in files.items()
-        if expiry.days_left(facts) is not None
+        if (days := expiry.days_left(facts)) is not None and days < (ADMIN_SOON_DAYS if part == "admin" else SOON_DAYS)
     ]
-    return f"The next certificate to expire: {min(ends)[1]}." if ends else None
+    return [f"The certificate {min(ends)[1]}"] if ends else []
 
 
 def outcome(row: TableRow, record: Record) -> str:
     """Return how the change of a component of this record ended, or how far it is."""
     if row["result"]:
-        return str(row["result"])
-    since = _begun(row, record)
+        return label(row["result"])
+    since, step = _begun(row, record), label(row["step"])
     if row["step"] in HARMLESS and since is None:
         return ""
     if not is_running(record):
-        return f"cut off after {row['step']}"
-    return f"in {row['step']}" + ("" if since is None else f" for {max(0.0, time.time() - since):.0f} s")
+        return f"interrupted at {step}"
+    return f"at {step}" + ("" if since is None else f" for {max(0.0, time.time() - since):.0f} s")
 
 
 def _begun(row: TableRow, record: Record) -> float | None:
     """Return when (epoch) the step began that a component is in now, or None if it is in none, or nobody knows."""
     place = (row["node"], row["component"])
-    told = [one for one in record.get("progress", []) if (one["node"], one["component"]) == place]
-    if not told or told[-1]["ok"] is not None or not is_running(record):
+    events = [event for event in record.get("progress", []) if (event["node"], event["component"]) == place]
+    if not events or events[-1]["ok"] is not None or not is_running(record):
         return None
     # A step may say more while it lasts; it began with the first of these.
-    first = list(itertools.takewhile(lambda one: one["step"] == told[-1]["step"], reversed(told)))[-1]
+    first = list(itertools.takewhile(lambda event: event["step"] == events[-1]["step"], reversed(events)))[-1]
     return clock.epoch(record["started"]) + first["after_s"]
 
 
@@ -155,46 +155,52 @@ def _seconds(number: object) -> str:
     return f"{number:.1f} s" if isinstance(number, (int, float)) else "-"
 
 
+def noun(record: Record) -> str:
+    what = record.get("what", "rollout")
+    return "dry run" if record.get("test") else "command" if what in UNNAMED else what
+
+
 def verdict(record: Record) -> str:
     """Return how a run ended, with its own result, or that it still runs."""
-    noun, left = record.get("what", "rollout"), record["not_started"]
-    subject = f"The {'test run' if record['test'] else noun} of {record['started']}"
+    subject, left = f"The {noun(record)}", record["not_started"]
     if record["result"] == "running":
         if not is_running(record):
-            return f"{subject} was cut off: nothing more is known of it."
+            return f"{subject} was interrupted, and its result is unknown."
         if record.get("turn"):
-            return f"{subject} waits for {record['turn']} to end."
-        return f"{subject} still runs: {record['awaits']}." if record.get("awaits") else f"{subject} still runs."
+            return f"{subject} is waiting for {record['turn']} to end."
+        return f"{subject} is still running: {record['awaits']}." if record.get("awaits") else f"{subject} is still running."
     if asks(record):
-        return f"The {noun} of {record['started']} has not begun: nothing was changed yet."
+        return f"{subject} is not confirmed: nothing was changed."
     if record["result"] == "ok" and record.get("pending"):
-        return f"The {noun} of {record['started']} {record['pending']}.\n{record.get('summary', '')}".rstrip()
+        return f"{subject} {record['pending']}.\n{record.get('summary', '')}".rstrip()
     if record["result"] == "ok":
-        return f"{subject} succeeded after {record['seconds']} s: {_result(record)}"
-    rest = f" Not started: {count(left, 'step')}, the first is {left[0]!r}." if left else ""
+        return _success(record)
+    rest = f" Not started: {count(left, 'step')}." if left else ""
     if record["result"] == "stopped":
-        return f"{subject} was STOPPED after {record['seconds']} s, as requested. The same command continues from there.{rest}"
+        return f"{subject} was STOPPED after {record['seconds']} s, as requested. Run the same command to resume.{rest}"
     if record["result"] == "paused":
-        return f"{subject} is PAUSED after {record['seconds']} s, for the reason above. The same command continues from there."
+        return f"{subject} is PAUSED after {record['seconds']} s, for the reason above. Run the same command to resume."
     return f"{subject} FAILED after {record['seconds']} s.{rest}"
 
 
-def _result(record: Record) -> str:
-    rows, own = _rows(record), record.get("summary", "")
+def _success(record: Record) -> str:
+    """A command that changed no component ends with its own answer alone."""
+    rows, answer, what = _rows(record), record.get("summary", ""), record.get("what")
     unknown = [row for row in rows if row["result"] == UNKNOWN]
     changed = [row for row in rows if row["result"] != UNKNOWN]
-    if record.get("what") in ("rollout", "renewal") and not rows and not record.get("others") and not record.get("unknown"):
-        return f"{own or '0 components changed.'} Nothing to do."
-    if own and not rows:
-        return own
-    if record.get("what") == "survey" and not rows:
+    if what in ("rollout", "renewal") and not rows and not record.get("others") and not record.get("unknown"):
+        return f"{answer or '0 components changed.'} Nothing to do."
+    if answer and not rows and what not in ("rollout", "renewal"):
+        return answer
+    if what == "survey" and not rows:
         return f"{count(record['nodes'], 'controller')} can take part in a rollout."
-    if record.get("what") == "preparation" and not rows:
-        return " ".join(message["said"] for message in record["others"]) or "the certificates are as declared."
-    if record.get("what") == "defragmentation":
-        return f"{count(changed, 'member')} {'would be ' * record['test']}defragmented." if changed else "no member needs it."
-    more = f", {len(unknown)} {UNKNOWN}" if unknown else ""
-    return f"{count(changed, 'component')} {'would change' if record['test'] else 'changed'}{more}. {own}".rstrip()
+    if what == "preparation" and not rows:
+        return " ".join(message["said"] for message in record["others"]) or "The certificates are up to date."
+    result = f"{count(changed, 'component')} {'would change' if record['test'] else 'changed'}"
+    if what == "defragmentation":
+        result = f"{count(changed, 'member')} {'would be ' * record['test']}defragmented" if changed else "no member needs it"
+    result += f", {len(unknown)} {UNKNOWN}" if unknown else ""
+    return f"The {noun(record)} succeeded after {record['seconds']} s: {result}.\n{answer}".rstrip()
 
 
 def asks(record: Record) -> bool:

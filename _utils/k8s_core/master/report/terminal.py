@@ -1,11 +1,21 @@
 """The operator's terminal."""
 
+import os
+import re
 import sys
+import textwrap
 import time
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any
+from typing import Any, TextIO
 
 from k8s_core.errors import suppress
+
+# Nodes report a problem in one line, with its next command or its override.
+INLINE_NEXT = re.compile(r" +Next: `(?P<command>[^`]+)`(?: \((?P<page>docs/\S+)\))?\.? ?")
+INLINE_OVERRIDE = re.compile(r" *(To override this for one run:) (pillar='.*?\}')\.? ?")
+COMMAND = re.compile(r" *([A-Z][a-z ]+: +)?((salt(-\w+)?|kubectl|ssh|scp|install|chown|tools/\S+) |pillar=|docs/\S+$)")
+UNBREAKABLE = re.compile(r"`[^`]*`|pillar='[^']*'")
+MIN_COLUMN = 40  # a last column that is narrower continues below the first one
 
 
 def printer(opts: Mapping[str, Any], aside: bool = False) -> Callable[[str], None]:
@@ -18,9 +28,42 @@ def printer(opts: Mapping[str, Any], aside: bool = False) -> Callable[[str], Non
     def show(text: str) -> None:
         with suppress(OSError, ValueError):  # the terminal may be gone
             if not quiet:
-                print(printable(text), file=sys.stderr if aside else sys.stdout, flush=True)
+                stream = sys.stderr if aside else sys.stdout
+                print(layout(text, _width(stream)), file=stream, flush=True)
 
     return show
+
+
+def layout(text: str, width: int = 0) -> str:
+    """Put each next command on a line of its own, and wrap the other lines if there is a ``width``."""
+    lines = [part for line in printable(text).split("\n") for part in _commands_apart(line)]
+    return "\n".join(_wrap(line, width) if 0 < width < len(line) and not COMMAND.match(line) else line for line in lines)
+
+
+def _width(stream: TextIO) -> int:
+    """In a pipe or a file, a message stays on one line, where grep finds it."""
+    return os.get_terminal_size(stream.fileno()).columns if stream.isatty() else 0
+
+
+def _commands_apart(line: str) -> list[str]:
+    newline = "\n" + " " * (_indent(line) + 2)
+    text = INLINE_OVERRIDE.sub(rf"{newline}\1{newline}  \2{newline}", line)
+    text = INLINE_NEXT.sub(rf"{newline}Next: \g<command>{newline}See:  \g<page>{newline}", text)
+    return [line] if text == line else [part for part in text.split("\n") if part.strip() not in ("", "See:")]
+
+
+def _wrap(line: str, width: int) -> str:
+    indent = _indent(line) + 2 * line.lstrip().startswith("- ")
+    if "  " in line.strip():
+        column = line.rstrip().rindex("  ") + 2
+        indent = column if column <= width - MIN_COLUMN else indent + 4
+    joined = UNBREAKABLE.sub(lambda match: match[0].replace(" ", "\0"), line)
+    wrapped = textwrap.fill(joined, width, subsequent_indent=" " * indent, break_long_words=False, break_on_hyphens=False)
+    return wrapped.replace("\0", " ")
+
+
+def _indent(line: str) -> int:
+    return len(line) - len(line.lstrip(" "))
 
 
 def printable(text: str) -> str:

@@ -22,7 +22,7 @@ SKIP = "backup"  # in ``rollout:ignore``
 
 @dataclass(frozen=True)
 class WriteBackup(Step):
-    title: str = "There is a new backup"
+    title: str = "Take a backup"
     part = "backup"
 
     def execute(self, run: Run) -> Result:
@@ -31,7 +31,7 @@ class WriteBackup(Step):
             return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
         made = making.make(run, resume=True)
         message = (
-            f"{made.path} has {backup.size(os.path.getsize(made.path))}, with a snapshot by {made.node}.{_caution(made.path)}"
+            f"Wrote {made.path} ({backup.size(os.path.getsize(made.path))}, snapshot from {made.node}).{_caution(made.path)}"
         )
         try:
             upload = making.upload(run, made.path) if run.config["backups"]["destination"] else None
@@ -39,12 +39,12 @@ class WriteBackup(Step):
             return Result(
                 " ".join([message, *made.pruned, f"It was NOT uploaded: {exc}"]), Outcome.FAILED, warnings=made.warnings
             )
-        message += f" A verified copy is at {upload.path}." if upload else ""
+        message += f"\nA verified copy is at {upload.path}." if upload else ""
         message = "\n".join([message, *made.pruned, *(upload.pruned if upload else ())])
         return Result(message, changes={made.path: "made"}, warnings=made.warnings, summary=message, fields={"backup": made.path})
 
     def explain(self, error: Exception, run: Run) -> str:
-        return f"There is no new backup: {error}"
+        return f"No backup was taken: {super().explain(error, run)}"
 
 
 @dataclass(frozen=True)
@@ -54,7 +54,7 @@ class BackUpFirst(Step):
     prune nothing, because the older backups may be the last good ones.
     """
 
-    title: str = "There is a backup from before the change"
+    title: str = "Take a backup before the change"
     required: bool = True
     part = "backup"
 
@@ -68,7 +68,7 @@ class BackUpFirst(Step):
         # The credentials of an external etcd need not allow a snapshot.
         if self.required and run.config["etcd"]["managed"]:
             return replace(result, message=f"No backup could be taken first: {result.message}\n{messages.override(SKIP)}")
-        return Result("It goes on without one.", warnings=[*result.warnings, f"No backup could be taken first: {result.message}"])
+        return Result("Continuing without one.", warnings=[*result.warnings, f"No backup could be taken first: {result.message}"])
 
     def execute(self, run: Run) -> Result:
         if run.test:
@@ -91,13 +91,13 @@ class BackUpFirst(Step):
 class RefreshBackupKeys(Step):
     """Give the controllers the master's part for their scheduled backups. A failure is a warning: the cluster works without."""
 
-    title: str = "Scheduled backups have the present keys and pillar"
+    title: str = "Update the keys and pillar of scheduled backups"
     keys_only: bool = False  # a pillar that is not rolled out yet is no reason to replace the part
     part = "backup"
 
     def attempt(self, run: Run) -> Result:
         result = _survive(super().attempt, run)
-        warning = f"Scheduled backups lack the present keys or pillar, so they cannot rebuild the cluster: {result.message}"
+        warning = f"Scheduled backups lack the current keys or pillar, so they cannot rebuild the cluster: {result.message}"
         return Result("See the warning.", warnings=[*result.warnings, warning]) if result.outcome is Outcome.FAILED else result
 
     def execute(self, run: Run) -> Result:
@@ -112,7 +112,7 @@ class RefreshBackupKeys(Step):
         held = {node: status.get("backup_keys", "") for node, status in statuses.items() if status["live"] or not self.keys_only}
         nodes = [node for node in held if held[node].split(":")[:compared] != digest.split(":")[:compared]]
         if not nodes:
-            return Result("They have.", warnings=own.warnings)
+            return Result("Up to date.", warnings=own.warnings)
         changes = dict.fromkeys(nodes, "the master's part of backups")
         if run.test:
             return Result(f"{', '.join(nodes)} would get the keys and the pillar for backups, encrypted.", run.changed, changes)
@@ -129,7 +129,7 @@ class RefreshBackupKeys(Step):
 
 
 def _caution(path: str) -> str:
-    return "" if backup.is_encrypted(path) else " It has all keys of the cluster, and is not encrypted."
+    return "" if backup.is_encrypted(path) else " It contains all keys of the cluster, and is not encrypted."
 
 
 def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
@@ -151,12 +151,15 @@ def _live_encryption(run: Run) -> list[configuration.Entry]:
 
 @dataclass(frozen=True)
 class ListBackups(Step):
-    title: str = "The backups are listed"
+    title: str = "List the backups"
     part = "backups"
 
     def execute(self, run: Run) -> Result:
         copies, errors = catalog.copies(run)
-        lines = [listing.table(copies, time.time(), catalog.cluster_id(run)), *(f"NOT LISTED: {error}" for error in errors)]
+        lines = [
+            listing.table(copies, time.time(), catalog.cluster_id(run)),
+            *(f"NOT LISTED: {error}" for error in errors),
+        ]
         if signer := signing.own_signer(run.config["pki"]["directory"]):
             lines.append(f"The signer's line for your identity file is `{signing.LINE.format(signer)}`.")
         fields = {"backups": copies, "signer": signer, "problems": errors}
@@ -165,7 +168,7 @@ class ListBackups(Step):
 
 @dataclass(frozen=True)
 class ProveBackup(Step):
-    title: str = "The backup passes a drill"
+    title: str = "Test the backup"
     source: str = ""  # a file or a name; "" for the newest
     part = "drill"
 
@@ -178,4 +181,4 @@ class ProveBackup(Step):
         return Result(message, summary=message)
 
     def explain(self, error: Exception, run: Run) -> str:
-        return f"The backup is NOT proven: {error}"
+        return f"The backup is NOT proven: {super().explain(error, run)}"

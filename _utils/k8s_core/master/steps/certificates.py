@@ -32,7 +32,7 @@ class PkiStep(Step):
         except ValueError as exc:  # what cryptography raises for names, dates and addresses
             directory = run.config["pki"]["directory"]
             return Result(
-                f"{directory}: cannot be made as kubernetes_controller:pki declares: {exc}. Correct that key.", Outcome.FAILED
+                f"{directory}: cannot issue what kubernetes_controller:pki declares: {exc}. Fix that key.", Outcome.FAILED
             )
 
 
@@ -40,7 +40,7 @@ class PkiStep(Step):
 class IssueCertificates(PkiStep):
     """``k8s_pki.managed`` documents the fields."""
 
-    title: str = "The certificates of the cluster are as declared"
+    title: str = "Issue the certificates"
     force: bool = False
     dropped: bool = False
     provisional: bool = False  # what only the pillar asked for is taken back unless ``KeepCertificates`` follows
@@ -58,7 +58,7 @@ class IssueCertificates(PkiStep):
         action = material.differences if run.test else material.make
         files = action(pki, force=self.force, exists=exists, dropped=self.dropped, mark=state)
         if self.provisional and (undo := {path: change.undo for path, change in files.items() if change.undo}):
-            run.undo.append(TakeBackCertificates("A refused pillar leaves no certificates", undo))
+            run.undo.append(TakeBackCertificates("Revert the new certificates", undo))
         if run.test and files:
             run.planned_paths.update(files)
             run.planned_files = forecast.coming(pki, self.force)
@@ -118,15 +118,15 @@ class TakeBackCertificates(PkiStep):
         archive.undo(run.config["pki"]["directory"], list(self.files.values()))
         pillar.forget(run.transport.opts, {path.split("/")[-3] for path in self.files})  # hosts/MINION/KEY/FILE
         changes = {path: {"old": "as declared", "new": "as before"} for path in self.files}
-        return Result(f"{len(changes)} files are as before this run.", changes=changes)
+        return Result(f"{len(changes)} files were reverted.", changes=changes)
 
     def explain(self, error: Exception, run: Run) -> str:
-        return f"{error} The next rollout makes them as declared."
+        return f"{super().explain(error, run)} The next rollout brings them in line with the pillar."
 
 
 @dataclass(frozen=True)
 class KeepCertificates(Step):
-    title: str = "The new certificates stay"
+    title: str = "Keep the new certificates"
     listed = False
 
     def execute(self, run: Run) -> Result:
@@ -138,7 +138,7 @@ class KeepCertificates(Step):
 class AwaitCertificates(PkiStep):
     """Only fingerprints travel. If the master's files are those that the survey found, nobody is asked."""
 
-    title: str = "Every controller has its files from the master"
+    title: str = "Deliver the certificates"
 
     def execute(self, run: Run) -> Result:
         pki, statuses = run.config["pki"], run.cluster.nodes
@@ -153,7 +153,7 @@ class AwaitCertificates(PkiStep):
                 break
             time.sleep(RETRY_S)
         if not missing:
-            return Result(f"{', '.join(shares)}: have their files from the master.")
+            return Result(f"Delivered to {', '.join(shares)}.")
         if not run.test:
             raise FormulaError(self._undelivered(run, shares, missing))
         # A test run cannot judge files that a real one would have made by now, nor controllers without the formula's code.
@@ -196,7 +196,7 @@ def _missing(shares: Mapping[str, str], statuses: Mapping[str, NodeStatus]) -> d
 
 @dataclass(frozen=True)
 class WriteKubeconfig(Step):
-    title: str = "The operator has a kubeconfig on the master"
+    title: str = "Write the admin kubeconfig"
     part = "kubeconfig"
 
     def execute(self, run: Run) -> Result:

@@ -26,12 +26,12 @@ def options(config: Config, **rollout: Any) -> Options:
 class Survey(Step):
     """Changes nothing but the formula's code on the controllers."""
 
-    title: str = "Every controller answers and has a valid pillar"
+    title: str = "Survey the controllers"
     compare: Options | None = None  # a controller whose components are up to date tests all else with these
     required: bool = True  # False: controllers may be missing
     pending: bool = False  # controllers name what a rollout would change
     members: bool = True  # False: etcd is not asked for them, which takes a chain of timeouts where it has no quorum
-    part = "controllers"
+    part, activity = "controllers", "respond, or to finish another state run"
 
     def execute(self, run: Run) -> Result:
         if errors := survey.master_errors(run):
@@ -73,14 +73,14 @@ def agreement(run: Run) -> Result:
     if not (run.test or run.request.overrule_test) and (nodes := [node for node in statuses if statuses[node]["test"]]):
         errors.append(
             f"{', '.join(nodes)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
-            "there. Remove it. A command that you type with salt-run also overrules it with test=False."
+            "there. Remove it, or add test=False to a salt-run command."
         )
     if errors:
         return Result("\n".join([*errors, "Nothing was changed on the master or on a node."]), Outcome.FAILED)
     if nodes := run.cluster.unsynced:
         message = (
-            f"Not known yet: {', '.join(nodes)}: no modules of this version of the formula. The first real run sends them, or "
-            f"now `salt -L {','.join(nodes)} saltutil.sync_all`; then test again."
+            f"Not known yet: {', '.join(nodes)}: no modules of this version of the formula. A real run sends them. For a "
+            f"dry run, sync them first.\n  Next: salt -L {','.join(nodes)} saltutil.sync_all"
         )
         return Result(message, Outcome.UNKNOWN)
     notes = survey.grouped({node: status["notes"] for node, status in statuses.items()})
@@ -95,7 +95,7 @@ class Apply(Step):
     sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
     options: Options = field(default_factory=Options)
     prefix: ClassVar[str] = f"{FORMULA}."
-    changes_nodes = True
+    changes_nodes, activity = True, "finish the state run"
 
     def execute(self, run: Run) -> Result:
         values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
@@ -115,6 +115,7 @@ class CheckHealth(Apply):
     """A state run that ends with the health check. The record takes the health from its responses, which saves a job."""
 
     sls: Sequence[str] = field(default_factory=lambda: ["health"])
+    activity = "become healthy"
 
     def execute(self, run: Run) -> Result:
         verdict = super().execute(run)
@@ -136,7 +137,7 @@ class StopAll(Apply):
 
 @dataclass(frozen=True)
 class StartAll(Step):
-    title: str = "All controllers start together"
+    title: str = "Start all controllers"
     part = "control plane"
     changes_nodes = True
 
@@ -165,13 +166,13 @@ class AwaitAll(Apply):
 class RecordCluster(Step):
     """With cluster.json, no controller ever bootstraps an empty cluster in the place of this one."""
 
-    title: str = "The master knows that the cluster exists"
+    title: str = "Record the cluster's identity"
     members_changed: bool = False  # they may have other ids now
     part = "cluster"
 
     def execute(self, run: Run) -> Result:
         pki, controllers = run.config["pki"], run.config["controllers"]
-        state, message = cluster.read(pki["directory"]), "The cluster exists, and the master knows it."
+        state, message = cluster.read(pki["directory"]), "cluster.json is up to date."
         if cluster.is_complete(run.config, state) and not self.members_changed:
             return Result(message)
         if run.test:
@@ -183,4 +184,4 @@ class RecordCluster(Step):
         return Result(message, changes=dict.fromkeys(written, "the cluster exists"))
 
     def explain(self, error: Exception, run: Run) -> str:
-        return f"cluster.json was not written: {error}."
+        return f"cluster.json was not written: {super().explain(error, run).rstrip('.')}."

@@ -6,10 +6,11 @@ from typing import Any, cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master import operations, survey
-from k8s_core.master.step import Run, Step, Stopped
+from k8s_core.master.step import Run, Step
 from k8s_core.master.steps.nodes import Apply, options
 from k8s_core.model import operation
 from k8s_core.model.operation import Kind, Operation
+from k8s_core.model.request import Request, command
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import BootStatus
 from k8s_core.system import clock
@@ -19,8 +20,7 @@ POLL_S, CONTACT_S = 1, 4
 
 @dataclass
 class Progress:
-    command: str = ""  # that resumes
-    selection: dict[str, Any] = field(default_factory=dict)  # the arguments that make two commands the same
+    selection: dict[str, Any] = field(default_factory=dict)
     nodes: list[str] = field(default_factory=list)  # in their order
     boot_ids: dict[str, str] = field(default_factory=dict)  # before the reboot, of the nodes that were told to reboot
     done: list[str] = field(default_factory=list)
@@ -33,7 +33,8 @@ class Progress:
 
     def save(self, run: Run) -> None:
         earlier = run.operation or operations.find(run, Kind.REBOOT) or Operation(Kind.REBOOT, "reboot", "", began=time.time())
-        run.operation = replace(earlier, command=self.command.removesuffix(" confirm=True"), data=asdict(self))
+        is_resumed = self.selection == selection(run.request)  # otherwise this run only brings back the earlier one's node
+        run.operation = replace(earlier, command=_command(run.request) if is_resumed else earlier.command, data=asdict(self))
         operations.save(run, run.operation)
 
     @property
@@ -51,9 +52,21 @@ class Progress:
         return f"{node} ({clock.timestamp(self.times[node])})" if node in self.times else node
 
 
+def selection(request: Request) -> dict[str, Any]:
+    """Return the arguments that make two commands the same."""
+    return {"nodes": sorted({*request.reboot.nodes}), "sls": [*request.reboot.sls], "if_required": request.reboot.if_required}
+
+
+def _command(request: Request) -> str:
+    wanted = request.reboot
+    timeout_s = None if wanted.timeout_s in (0, type(wanted).timeout_s) else wanted.timeout_s
+    lists = {"nodes": ",".join(wanted.nodes), "sls": ",".join(wanted.sls)}
+    return command(request, "reboot", **lists, if_required=wanted.if_required or None, timeout_s=timeout_s)
+
+
 @dataclass(frozen=True)
 class CheckRestartable(Step):
-    title: str = "The cluster would survive a reboot"
+    title: str = "Check that the cluster would survive a reboot"
     part = "health"
 
     def execute(self, run: Run) -> Result:
@@ -61,7 +74,7 @@ class CheckRestartable(Step):
         responses = dict.fromkeys(nodes, "no answer") | run.transport.call(nodes, "k8s_reboot.problems")
         problems = {node: response if isinstance(response, list) else [str(response)] for node, response in responses.items()}
         if errors := survey.grouped(problems):
-            raise FormulaError("\n".join([*errors, "Fix that before a reboot: `salt-run k8s_rollout.status` says how."]))
+            raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
         return Result("Passed.")
 
 
@@ -81,27 +94,22 @@ class NodeStep(Step):
     def await_boot(self, run: Run) -> bool:
         """Wait until the node answers and no reboot is under way. Returns whether it has booted; if not, it is started again."""
         transport, timeout_s = run.transport, run.request.reboot.timeout_s
-        deadline = time.monotonic() + timeout_s
-
-        def give_up() -> bool:
-            return run.stop_requested() or time.monotonic() > deadline
-
+        give_up = run.give_up_after(timeout_s)
         while True:
             # The transport would not ask a silent minion again, and would wait long for one that was alive.
             transport.silent.discard(self.node)
             transport.alive.discard(self.node)
-            responses = transport.call([self.node], "k8s_reboot.status", activity="booting", timeout_s=CONTACT_S, give_up=give_up)
+            responses = transport.call([self.node], "k8s_reboot.status", activity="boot", timeout_s=CONTACT_S, give_up=give_up)
             response = responses.get(self.node)
             if isinstance(response, dict) and not response["pending"]:
                 break
             if give_up():
                 transport.silent.add(self.node)
-                if run.stop_requested():
-                    raise Stopped
+                run.stop_if_requested()
                 state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not answer"
                 raise FormulaError(
-                    f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Look at its console. "
-                    f"No other controller is rebooted until it serves. Then continue with `{self.progress.command}`."
+                    f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
+                    "No other controller is rebooted until it is ready."
                 )
             time.sleep(POLL_S)
         if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.node]:
@@ -125,14 +133,13 @@ class Reboot(NodeStep):
         self.progress.times[node] = time.time()
         self.progress.save(run)
         # A response may be lost in the shutdown, so only the boot id tells what has happened.
-        responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="draining")
+        responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="drain")
         if (response := responses.get(node, True)) is not True:
             raise FormulaError(f"{node} was not rebooted: {str(response).removeprefix('ERROR: ')}")
         began = time.monotonic()
         if not self.await_boot(run):
             raise FormulaError(
-                f"{node} did not reboot, and its components were started again. See `journalctl -u kubernetes-reboot` there, "
-                f"then continue with `{self.progress.command}`."
+                f"{node} did not reboot, and its components were started again. See `journalctl -u kubernetes-reboot` there."
             )
         return Result(f"It is back with a new boot id after {time.monotonic() - began:.0f} s.", changes={node: "reboot"})
 
@@ -159,9 +166,9 @@ class Restart(Step):
     def execute(self, run: Run) -> Result:
         status = run.transport.call([self.node], "k8s_reboot.status").get(self.node)
         if not isinstance(status, dict):
-            return Result("Not known.", warnings=[f"{self.node} does not answer, so it stays as it is. Look at its console."])
+            return Result("Not known.", warnings=[f"{self.node} does not answer, so it stays as it is. Check its console."])
         if status["pending"]:
-            raise FormulaError(f"{self.node} is still being drained, or shuts down. Run this again when it is back.")
+            raise FormulaError(f"{self.node} is still being drained, or is shutting down. Run this again when it is back.")
         run.call(self.node, "k8s_reboot.start", bool)
         return Result(f"The components of {self.node} are started.")
 

@@ -40,10 +40,7 @@ class RestoreStep(Step):
         return transfer.ask_any(run.transport, nodes, step, {"name": self.name, **order}) if nodes else ({}, [])
 
     def require(self, run: Run, nodes: Sequence[str], step: str, **order: Any) -> dict[str, dict[str, Any]]:
-        responses, errors = self.ask(run, nodes, step, **order)
-        if errors:
-            raise FormulaError("\n".join(errors))
-        return responses
+        return transfer.ask(run.transport, nodes, step, {"name": self.name, **order}) if nodes else {}
 
 
 @dataclass(frozen=True)
@@ -60,13 +57,15 @@ class CheckConfirmation(RestoreStep):
         if plan["state"] == restoring.DONE and not self.repeatable and not operation.is_fresh(plan["ended"], time.time()):
             raise FormulaError(
                 f"The restore {self.name} ended at {clock.timestamp(plan['ended'])}, and its confirmation has expired. To "
-                f"restore again, first run: {plan.get('preview') or restoring.command(run.request, self.source)}"
+                f"restore again, preview it first.\n  Next: {plan.get('preview') or restoring.command(run.request, self.source)}"
             )
         if plan["state"] == restoring.ASKED and plan.get("adopts") and material.begun(pki):
-            raise FormulaError(f"{pki['directory']} has got keys since the preview. Run it again: {plan['preview']}")
+            raise FormulaError(
+                f"{pki['directory']} has got keys since the preview. Run the preview again.\n  Next: {plan['preview']}"
+            )
         if not plan.get("adopts"):
             keys.require_either(None, pki)
-        return Result("It is.")
+        return Result("The confirmation is valid.")
 
 
 @dataclass(frozen=True)
@@ -85,7 +84,7 @@ class AdoptKeys(RestoreStep):
     def execute(self, run: Run) -> Result:
         staged = restoring.keys_path(run.config["backups"]["sets"], self.name)
         if not os.path.isdir(staged):
-            return Result("It has.")
+            return Result("The master has its keys.")
         result = keys.adopt(archives.read_directory(staged), run.config["pki"], self.plan(run)["source"]["file"])
         os.rename(staged, f"{staged}.adopted")  # a directory that is half removed would be adopted again
         shutil.rmtree(f"{staged}.adopted")
@@ -161,7 +160,7 @@ class Recovery(NodeStep):
 
 @dataclass(frozen=True)
 class StartAsBefore(Recovery):
-    """After a failed stop, with no data exchanged."""
+    """After a failed stop, with no data replaced."""
 
     def execute(self, run: Run) -> Result:
         return self.start(run, self.responding(run), "the previous data", back=True)
@@ -225,7 +224,7 @@ class AbandonRestore(RestoreStep):
         data = "the restored data" if self.forward else "the data from before it"
         message = f"The restore {self.name} has ended. The cluster has {data}."
         if self.forward:
-            message += f" To go back: {restoring.command(run.request, {'former': self.name})}"
+            message += f"\n  To go back: {restoring.command(run.request, {'former': self.name})}"
         return Result(message, changes=dict.fromkeys(nodes, data), warnings=errors, summary=message)
 
 

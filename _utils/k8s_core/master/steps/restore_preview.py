@@ -25,7 +25,7 @@ class PreviewStep(Step):
     part = "restore"
 
     def explain(self, error: Exception, run: Run) -> str:
-        return f"{error}\n{UNTOUCHED}"
+        return f"{super().explain(error, run)}\n{UNTOUCHED}"
 
 
 @dataclass(frozen=True)
@@ -158,7 +158,7 @@ def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None
     if lacking := keys.undeclared(contents, config["encryption"]):
         raise FormulaError(
             f"kubernetes_controller:encryption lacks {', '.join(lacking)}, with which the data in {file} are encrypted, so "
-            "the API servers could not read them. Name that there, too, and run this again."
+            "the API servers could not read them. Declare that too, and run this again."
         )
 
 
@@ -179,4 +179,7 @@ def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> dic
     newest = max(offers, key=lambda node: offers[node]["revision"])
     transfer.fetch(run, newest, offers[newest], path)
     transfer.ask(run.transport, [node for node in offers if node != newest], "clear", {"name": name})
-    return {"taken": f"what {newest} {'had before' if 'former' in source else 'has'}", "size": offers[newest].get("totalSize", 0)}
+    return {
+        "taken": f"the {'previous' if 'former' in source else 'current'} data of {newest}",
+        "size": offers[newest].get("totalSize", 0),
+    }

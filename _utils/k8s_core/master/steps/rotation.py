@@ -30,11 +30,11 @@ class AdvanceRotation(PkiStep):
             status = rotation.status(pki["directory"])
             message = " ".join(status.get(name, "") for name in self.names).strip() or "No rotation is under way."
             return Result(message, summary=message)
-        message = " ".join(rotation.said(name, self.stage) for name in changes)
+        message = " ".join(rotation.describe(name, self.stage) for name in changes)
         if run.test:
             rollout = " A rollout to every controller would follow." if self.stage != "end" else ""
             summary = f"{', '.join(self.names)} would be rotated."
-            return Result(f"Would be next: {message}{rollout}", Outcome.PLANNED, changes, summary=summary)
+            return Result(f"This stage would follow: {message}{rollout}", Outcome.PLANNED, changes, summary=summary)
         return Result(message, changes=changes, summary=message)
 
 
@@ -77,7 +77,7 @@ class ReplaceKeys(PkiStep):
         pki, names = run.config["pki"], list(self.names)
         changes = rotation.unexchanged(pki, names) if run.test else rotation.exchange(pki, names, self.stolen)
         if not changes:
-            return Result("They are replaced.")
+            return Result("Already replaced.")
         return Result(f"{', '.join(changes)} {'would be' if run.test else 'were'} replaced.", run.changed, changes)
 
 
@@ -98,9 +98,9 @@ class CheckPods(Step):
                 return Result("Not known.", warnings=[str(exc)])
             raise FormulaError(f"{exc} So the former CA or key stays valid. {IGNORE_PODS}") from exc
         if not advice:
-            return Result("No running pod does.")
+            return Result("No running pod depends on it.")
         if warn_only:
-            return Result("Some do.", warnings=[f"Before the rotation goes beyond sign:\n{advice}"])
+            return Result("See the warning.", warnings=[f"Before the rotation goes beyond sign:\n{advice}"])
         message = "Running pods still depend on the former CA or key. Both are valid for as long as the rotation stays at sign."
         return Result(f"{message}\n{advice}\nThen run the same command again. {IGNORE_PODS}", Outcome.PAUSED)
 
@@ -117,7 +117,7 @@ class CheckPods(Step):
                 if not run.test:
                     rotation.note(pki, [name for name in names if not signed[name]], {"signed": response["now"]})
                 return pod_advice(response["dependents"])
-        raise FormulaError(f"No controller lists the pods ({response or 'no response'}).")
+        raise FormulaError(f"No controller could list the pods ({response or 'no response'}).")
 
 
 def pod_advice(pods: DependentPods) -> list[str]:
@@ -155,14 +155,14 @@ class RejectMinion(Step):
         return Result(message, run.changed, {minion: {"old": "accepted", "new": "rejected"}})
 
     def explain(self, error: Exception, run: Run) -> str:
-        return f"{error} No key of the cluster was replaced: {self.minion} would get the new one."
+        return f"{super().explain(error, run)} No key of the cluster was replaced: {self.minion} would get the new one."
 
 
 @dataclass(frozen=True)
 class ListAccess(Step):
     """What an intruder may have left in the cluster, for the operator to review."""
 
-    title: str = "What gives power over the cluster is listed"
+    title: str = "List privileged objects"
 
     def execute(self, run: Run) -> Result:
         node, since = next(iter(run.config["controllers"])), run.request.since

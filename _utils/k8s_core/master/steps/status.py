@@ -22,26 +22,21 @@ from k8s_core.model.record import Record
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import Diagnosis
 from k8s_core.model.tasks import Task
-from k8s_core.system import pillar
+from k8s_core.system import files, pillar
 from k8s_core.system.run import last_line
 
 NO_RENEWAL = (
     "No renewal is scheduled, so certificates expire unless you renew them. "
-    "Schedule it: `tools/configure-master --renewal 03:00` (docs/schedule.md)."
+    "Next: `tools/configure-master --renewal 03:00` (docs/schedule.md)"
 )
 RETURN_S = 2.5  # for a job to reach a minion, and its response the master
 
 
 def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
     """Ask all controllers in one job."""
-    nodes, deadline = list(run.config["controllers"]), time.monotonic() + (timeout_s or math.inf)
+    nodes, give_up = list(run.config["controllers"]), run.give_up_after(timeout_s or math.inf)
     pillar.forget(run.transport.opts, nodes)
-    responses = run.transport.call(
-        nodes,
-        "k8s_controller.diagnose",
-        timeout_s and max(timeout_s - RETURN_S, 1),
-        give_up=lambda: run.stop_requested() or time.monotonic() > deadline,
-    )
+    responses = run.transport.call(nodes, "k8s_controller.diagnose", timeout_s and max(timeout_s - RETURN_S, 1), give_up=give_up)
     reports = {node: cast(Diagnosis, report) for node, report in responses.items() if isinstance(report, dict)}
     findings = [(node, finding) for node in nodes for finding in _findings(run, node, responses)]
     members = {node: report["etcd"] for node, report in reports.items() if "etcd" in report}
@@ -70,7 +65,7 @@ def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding
 
 @dataclass(frozen=True)
 class ShowStatus(Step):
-    title: str = "The status is known"
+    title: str = "Get the status"
     part = "status"
 
     def execute(self, run: Run) -> Result:
@@ -95,13 +90,13 @@ class ShowStatus(Step):
         try:
             reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
         except (OSError, ValueError) as exc:
-            findings.append(causes.unknown("the certificates", str(exc) if isinstance(exc, OSError) else origin(exc)))
+            findings.append(causes.unknown("the certificates", files.explain(exc) if isinstance(exc, OSError) else origin(exc)))
         notes = {node: report["restore"] for node, report in reports.items() if "restore" in report}
         record, unfinished = store.last_rollout(run.declaration.record_dir(run.request.cluster)), list[Operation]()
         try:
             unfinished = operations.unfinished(run, notes)
         except OSError as exc:
-            findings.append(causes.unknown("unfinished operations", str(exc)))
+            findings.append(causes.unknown("unfinished operations", files.explain(exc)))
         problems += causes.problems([("master", finding) for finding in findings], run.request.cluster)
         if "error" in record or not summary.is_running(record):  # or its operation is in good hands
             problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
@@ -152,12 +147,12 @@ def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterat
         elif entry.kind not in (Kind.ROTATION, Kind.KEY_REPLACEMENT):
             yield operations.describe(entry)
     if record.get("result") in ("running", "stopped", "paused") and not record["test"]:
-        yield summary.verdict(record)
+        yield f"{record['started']}: {summary.verdict(record)}"
 
 
 @dataclass(frozen=True)
 class Diagnose(Step):
-    title: str = "The controllers are diagnosed"
+    title: str = "Diagnose the controllers"
     part = "status"
 
     def execute(self, run: Run) -> Result:
@@ -177,7 +172,7 @@ class Repair(Step):
     def execute(self, run: Run) -> Result:
         if run.test:
             return Result(f"Would be done on {self.node}.", Outcome.PLANNED)
-        return self.describe(run, run.call(self.node, f"k8s_repair.{self.function}", list, activity="repair"))
+        return self.describe(run, run.call(self.node, f"k8s_repair.{self.function}", list, activity="finish the repair"))
 
     def describe(self, run: Run, response: list[str]) -> Result:
         return Result(f"{self.node}: {' '.join(response)}", changes={self.node: response})
@@ -209,5 +204,5 @@ class MoveDataAside(Repair):
             if self.may_have_own_writes
             else "Delete them when all is well."
         )
-        notes = [f"{self.node}: the former data of etcd are in {place}. {advice}" for place in response]
-        return Result(f"{self.node} has no data of etcd now.", changes={self.node: response}, warnings=notes)
+        notes = [f"{self.node}: the previous etcd data are in {place}. {advice}" for place in response]
+        return Result("The data were moved aside.", changes={self.node: response}, warnings=notes)

@@ -70,7 +70,7 @@ class WithdrawWorker(WorkerStep):
         paths = workers.withdraw(run.config["pki"], self.name, dry_run=run.test)
         if not paths:
             return Result(f"The master has no files for a worker {self.name}.")
-        message = f"The files of worker {self.name} {'would be' if run.test else 'were'} kept and removed."
+        message = f"The files of worker {self.name} {'would be' if run.test else 'were'} archived and removed."
         return Result(message, run.changed, {path: {"old": "handed out", "new": "removed"} for path in paths})
 
 
@@ -110,7 +110,7 @@ class ReportCutOffWorkers(WorkerStep):
 class RenewWorkers(WorkerStep):
     """No kubelet restarts, and no worker makes a rollout fail."""
 
-    title: str = "Workers serve their present certificates"
+    title: str = "Renew the certificates of workers"
 
     def execute(self, run: Run) -> Result:
         pki = run.config["pki"]
@@ -122,8 +122,8 @@ class RenewWorkers(WorkerStep):
         warnings, left = [], [name for name in outdated if name not in renewed]
         if left:
             warnings.append(
-                f"Workers with a former certificate: {messages.some(left, 10)}. When it ends, `kubectl logs` fails there.\n"
-                f"As root on this master:\n{workers.renewal_by_hand(pki, left)}"
+                f"These workers still use an old certificate: {messages.some(left, 10)}. Once it expires, `kubectl logs` fails "
+                f"for their pods. To update them, run as root on this master:\n{workers.renewal_by_hand(pki, left)}"
             )
         if silent:
             warnings.append(

@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 
 from k8s_core.master import operations
-from k8s_core.master.step import Plan, Report, Run, Step, question, refusal
+from k8s_core.master.step import Plan, Run, Step, answer, question, refusal
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.master.steps.reboot import Progress, Restart
 from k8s_core.master.steps.rotation import CancelRotation
@@ -14,32 +14,31 @@ from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Result
 
-TITLE = "The operation can be abandoned"
+TITLE = "Check the unfinished operation"
 # What is left when an operation is given up.
 CONSEQUENCES = {
     Kind.EVICTION: "The keys that the machine had stay TRUSTED. If its Salt key was rejected, it stays so.",
     Kind.REPAIR: "A member whose data were moved aside stays broken.",
     Kind.MEMBERS: "The members of etcd stay as they are now, until a deploy brings them to the declared controllers.",
     Kind.REBOOT: "A controller that was drained and not rebooted is started. The others are not rebooted.",
-    Kind.ROTATION: "The present CA or key stays. The next one is archived, and a rollout ends the trust in it.",
+    Kind.ROTATION: "The current CA or key stays. The new one is archived, and a rollout stops trusting it.",
     Kind.ENCRYPTION: "The API servers keep every key that they have now, and read all stored objects.",
     Kind.ISSUER: "The API servers keep the issuers that they have now.",
 }
 
 
 def abandon(config: Config, request: Request) -> Iterator[Step]:
-    yield Survey("The controllers are asked how far they are", required=False)
-    yield Plan("The operation is abandoned", _choose)
+    yield Survey(required=False)
+    yield Plan("Abandon the operation", _choose)
 
 
 def _choose(run: Run) -> Iterator[Step]:
     unfinished, kind = operations.unfinished(run), run.request.operation
     matching = [operation for operation in unfinished if kind in ("", operation.kind)]
     if not matching:
-        message = " ".join([f"No {kind or 'operation'} is unfinished.", *map(operations.describe, unfinished)])
-        yield Report(TITLE, Result(message, summary=message))
+        yield answer(TITLE, " ".join([f"No {kind or 'operation'} is unfinished.", *map(operations.describe, unfinished)]))
     elif not kind and len({operation.kind for operation in matching}) > 1:
-        lines = [f"{operations.describe(other)} {operations.abandon_command(run.request, other.kind)}" for other in matching]
+        lines = [f"{operations.describe(other)}\n  {operations.abandon_command(run.request, other.kind)}" for other in matching]
         yield refusal(TITLE, "\n".join(["Name the one to abandon:", *lines]))
     else:
         yield from _steps(run, matching[0], unfinished)
@@ -58,19 +57,16 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
         if operation.kind is Kind.ROTATION:
             yield from (Survey(pending=True), pending.check(config, is_rotation=True))
         if request.is_preview:
-            yield question(TITLE, "\n".join(filter(None, [*_story(operation), CONSEQUENCES[operation.kind]])))
+            story = [operations.describe(operation), operations.history(operation)]
+            yield question(TITLE, "\n".join(filter(None, [*story, CONSEQUENCES[operation.kind]])))
             return
         if operation.kind is Kind.REBOOT:
-            yield from (Restart(f"{node} is not drained", node) for node in Progress.of(operation).interrupted)
+            yield from (Restart(f"Start the components on {node}", node) for node in Progress.of(operation).interrupted)
         if operation.kind is Kind.ROTATION:
-            yield CancelRotation("The next keys are archived", operation.data["names"])
-        yield Forget(f"The {operation.title} is abandoned", operation)
+            yield CancelRotation("Archive the new keys", operation.data["names"])
+        yield Forget(f"Abandon the {operation.title}", operation)
         if operation.kind is Kind.ROTATION:
             yield from deploy.rollout(config)
-
-
-def _story(operation: Operation) -> list[str]:
-    return [operations.describe(operation), operations.history(operation)]
 
 
 @dataclass(frozen=True)
@@ -79,5 +75,6 @@ class Forget(Step):
 
     def execute(self, run: Run) -> Result:
         operations.end(run, self.operation)
-        message = f"{self.title}. {CONSEQUENCES[self.operation.kind]} Check the result: {command(run.request, 'status')}"
+        message = f"The {self.operation.title} is abandoned. {CONSEQUENCES[self.operation.kind]}"
+        message += f"\n  Check the result: {command(run.request, 'status')}"
         return Result(message, changes={self.operation.kind.value: "abandoned"}, summary=message)

@@ -19,7 +19,7 @@ from k8s_core.model.result import Result
 from k8s_core.system import clock, files
 from k8s_core.system.pki import kubeconfig as kubeconfigs
 
-TITLE = "The user has a kubeconfig"
+TITLE = "Write the kubeconfig"
 # A user's name is also that of the file. Commas and outer spaces would split or vanish in the headers of a front proxy.
 USER = re.compile(r"\w[\w@.:+-]*", re.ASCII)
 GROUP = re.compile(r"\w[\w@.:+/ -]*(?<! )", re.ASCII)
@@ -59,7 +59,7 @@ class WriteKubeconfig(Step):
             "user": user.name, "groups": [*user.groups], "expires": expires, "serial": f"{certificate.serial_number:X}",
             "authority": authority, "path": path, "issued_by": _operator(),
         }  # fmt: skip
-        message = f"{path} is the kubeconfig of {holder}, valid until {expires}."
+        message = f"Wrote {path} for {holder}, valid until {expires}."
         advice = (
             "It cannot be revoked, and has only the rights that RBAC grants, for example:\n"
             f"  kubectl create clusterrolebinding {user.name}-view --clusterrole=view --user={user.name}"

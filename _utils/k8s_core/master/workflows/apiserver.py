@@ -5,7 +5,7 @@ from typing import Any
 
 from k8s_core.master import operations, survey
 from k8s_core.master.pki import material, shared
-from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, answer, refusal, warning
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.steps.nodes import Apply, Survey, options
@@ -17,7 +17,8 @@ from k8s_core.model.operation import Kind
 from k8s_core.model.request import Options, Request, command
 from k8s_core.model.result import Outcome, Result
 
-ISSUER = "service-account-issuer"
+ISSUER, FINISH = "service-account-issuer", "Finish the rotation"
+STAGES = {"add": "Add the new key", "promote": "Encrypt with the new key", "drop": "Drop the old key"}
 
 
 def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
@@ -25,21 +26,23 @@ def rotate_issuer(config: Config, request: Request) -> Iterator[Step]:
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, own=[f"flag {ISSUER}"])
     yield from (IssueCertificates(), AwaitCertificates())
-    yield Plan("The new issuer signs", lambda run: _issuer_steps(config, request, accepted_first(run)))
+    yield Plan("Rotate the issuer", lambda run: _issuer_steps(config, request, accepted_first(run)))
 
 
 def _issuer_steps(config: Config, request: Request, issuers: list[str]) -> Iterator[Step]:
     if issuers:
         yield BackUpFirst()
         yield operations.begin(Kind.ISSUER, "rotation of the issuer", command(request, "rotate_issuer"))
-        yield from _api_servers("trust", config, options(config, mode="automatic"), apiserver={"settings": {ISSUER: issuers}})
+        yield from _api_servers(
+            "Accept the new issuer", config, options(config, mode="automatic"), apiserver={"settings": {ISSUER: issuers}}
+        )
     if issuers and request.test:
         message = "Not known yet: the rollout by which the new issuer signs. It begins when all API servers accept that one."
-        yield Report("sign, rolled out to every controller", Result(message, Outcome.UNKNOWN))
+        yield Report("Sign with the new issuer", Result(message, Outcome.UNKNOWN))
         return
     yield from deploy.rollout(config)
     if not request.test:
-        yield _done("The declared issuer signs service-account tokens.")
+        yield answer(FINISH, "The declared issuer signs service-account tokens.")
 
 
 def accepted_first(run: Run) -> list[str]:
@@ -64,7 +67,7 @@ def rotate_encryption(config: Config, request: Request) -> Iterator[Step]:
     """The new keys are added everywhere, then they write, stored objects are written again, and then the former keys go."""
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, own=["file encryption.yaml"])
-    yield Plan("The stored objects are re-encrypted", lambda run: _encryption_steps(config, request, _live_encryption(run)))
+    yield Plan("Rotate the encryption keys", lambda run: _encryption_steps(config, request, _live_encryption(run)))
 
 
 def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any]) -> Iterator[Step]:
@@ -75,31 +78,33 @@ def _encryption_steps(config: Config, request: Request, live: Mapping[str, Any])
     }
     if errors:
         lines = [*survey.grouped(errors), "Keys are replaced only while all controllers serve; nothing was touched."]
-        yield refusal("Every controller serves before keys are replaced", "\n".join(lines))
+        yield refusal("Check that all API servers are ready", "\n".join(lines))
         return
     plan = encryption_plan(config, dict(live))
     if plan["fault"]:
-        yield refusal("The formula can check the rotation", f"{plan['fault']} Nothing was touched.")
+        yield refusal("Check the encryption keys", f"{plan['fault']} Nothing was touched.")
         return
     if plan["steps"]:
         yield BackUpFirst()
         yield operations.begin(Kind.ENCRYPTION, "rotation of encryption keys", command(request, "rotate_encryption"))
     yield from (IssueCertificates(), AwaitCertificates(), *deploy.refresh_backup_keys(config))
     if plan["notes"]:
-        yield Report("A former key is used again", Result("See the warning.", warnings=plan["notes"]))
+        yield warning("Check for reused keys", *plan["notes"])
     for stage in plan["steps"]:
         if stage["step"] == "rewrite":
-            yield Apply("rewrite, stored objects are under the new key", list(config["controllers"])[:1], ["encryption"])
+            yield Apply("Re-encrypt the stored objects", list(config["controllers"])[:1], ["encryption"])
         else:
             rollout = options(config, mode="automatic", **({"drop_encryption_keys": True} if stage["step"] == "drop" else {}))
-            yield from _api_servers(stage["step"], config, rollout, encryption=stage["encryption"] or config["encryption"])
-    yield IssueCertificates("The former keys are no longer handed out", dropped=True, existence=("", None))
+            yield from _api_servers(
+                STAGES[stage["step"]], config, rollout, encryption=stage["encryption"] or config["encryption"]
+            )
+    yield IssueCertificates("Stop distributing the old keys", dropped=True, existence=("", None))
     yield from deploy.refresh_backup_keys(config)
     if not plan["steps"]:
-        yield _done("The encryption is as declared on every controller.")
+        yield answer(FINISH, "The encryption is as declared on every controller.")
     else:
         yield Plan(
-            "The rotation is complete", lambda run: [] if run.test else [_done("Stored objects are under the declared keys.")]
+            FINISH, lambda run: [] if run.test else [answer(FINISH, "Stored objects are encrypted with the declared keys.")]
         )
 
 
@@ -121,10 +126,6 @@ def _live_encryption(run: Run) -> dict[str, Any]:
 def _api_servers(stage: str, config: Config, rollout: Options, **sections: Any) -> Iterator[Step]:
     """Bring values that the pillar does not have to one API server after another."""
     nodes, interim = list(config["controllers"]), Options({**rollout.overrides, **sections})
-    yield Apply(f"{stage}, every controller passed its rehearsal", nodes, ["rehearsal"], interim)
+    yield Apply(f"{stage} in a rehearsal", nodes, ["rehearsal"], interim)
     for node in nodes:
-        yield Apply(f"{stage}, the API server of {node}", [node], ["apiserver"], interim)
-
-
-def _done(message: str) -> Step:
-    return Report("The rotation is complete", Result(message, summary=message))
+        yield Apply(f"{stage} on {node}", [node], ["apiserver"], interim)

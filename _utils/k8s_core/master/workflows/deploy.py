@@ -8,7 +8,7 @@ from k8s_core.master import eviction, operations
 from k8s_core.master import plan as planning
 from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
-from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, answer, refusal
 from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
@@ -21,9 +21,13 @@ from k8s_core.model.request import RESTART_LOCK, Options, Request, command
 from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus
 
-PREFLIGHT = "Every controller passes preflight"
-REHEARSAL = f"{PREFLIGHT} and rehearsal"
-HEALTH = "Every component of every controller serves"
+HEALTH = "Check the health of the cluster"
+NAMES = {
+    "etcd": "etcd",
+    "apiserver": "the API server",
+    "controller_manager": "the controller manager",
+    "scheduler": "the scheduler",
+}
 
 
 def deploy(config: Config, request: Request) -> Iterator[Step]:
@@ -59,10 +63,10 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
             yield upgrade.reminder(run.request)
 
     yield survey
-    yield Plan("The rollout is possible", lambda run: refusals(config, run.cluster, scheduled))
+    yield Plan("Check the change", lambda run: refusals(config, run.cluster, scheduled))
     yield IssueCertificates(force=force, provisional=True)
     yield AwaitCertificates()
-    yield Plan("The controllers are rolled out", roll_out)
+    yield Plan("Update the controllers", roll_out)
 
 
 def controllers(config: Config, request: Request) -> Iterator[Step]:
@@ -75,9 +79,9 @@ def pki(config: Config, request: Request) -> Iterator[Step]:
 
 def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterator[Step]:
     if message := planning.rollout(config, cluster, scheduled).membership.refusal:
-        yield refusal("Nobody relies on a controller or member that leaves", message)
+        yield refusal("Check the workers' endpoint", message)
     if message := admin.unresolvable_endpoint_error(config):
-        yield refusal("The operator finds the API servers", message)
+        yield refusal("Resolve the endpoint", message)
     if upgrade.changes_minor(config, cluster, scheduled):
         yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
 
@@ -97,7 +101,7 @@ def node_steps(
     """
     plan = planning.rollout(config, cluster, scheduled)
     for note in plan.membership.notes:
-        yield Report("Controllers", Result(note), prominent=True)
+        yield Report("Change the controllers", Result(note), prominent=True)
     if len(plan.converged) == len(config["controllers"]):
         yield KeepCertificates()
         yield _up_to_date(cluster)
@@ -122,7 +126,7 @@ def _changes(
     common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
     for_etcd = common.ignoring(RESTART_LOCK) if plan.etcd_full else common
     if plan.installed:
-        yield Apply(PREFLIGHT if test else REHEARSAL, nodes, ["rehearsal"], common)
+        yield Apply("Run preflight" if test else "Run preflight and rehearsal", nodes, ["rehearsal"], common)
     changes_members = plan.mode == "automatic" and membership.changes
     if plan.serving and (changes_members and back_up or plan.mode == "automatic" and planning.changes_release(config, cluster)):
         lost = membership.remove_first or {*membership.replace} & {*(cluster.state.get("members") or nodes)}
@@ -133,18 +137,20 @@ def _changes(
     if plan.installed:  # before any controller uses a new key
         yield from refresh_backup_keys(config, keys_only=True)
     for node in membership.leaving if config["endpoint"]["managed"] else ():
-        yield Apply(f"{node} leaves the address of the cluster to the others", [node], ["handover"], common)
+        yield Apply(f"Move the shared address off {node}", [node], ["handover"], common)
     if not plan.serving:
-        yield CheckHealth("All controllers are set up at once, as nothing serves yet", nodes, [], for_etcd)
+        yield CheckHealth("Start the control plane", nodes, [], for_etcd)
     if plan.serving and membership.remove_first:
-        yield Apply("Lost members leave etcd", [membership.keeper], ["members"], common)
+        yield Apply("Remove the lost etcd members", [membership.keeper], ["members"], common)
     for phase in plan.phases if plan.serving else ():
         for node in phase.nodes:
             if node not in plan.converged and planning.needs(cluster.nodes.get(node), phase.sls):
-                yield Apply(f"{', '.join(phase.sls)} of {node}", [node], phase.sls, for_etcd if phase.sls == ["etcd"] else common)
+                due = [NAMES[sls] for sls in phase.sls if sls in NAMES and planning.needs(cluster.nodes.get(node), [sls])]
+                title = f"Update {' and '.join(due) or 'objects and host settings'} on {node}"
+                yield Apply(title, [node], phase.sls, for_etcd if phase.sls == ["etcd"] else common)
     if plan.newcomers:
         introduced = replace(common, introduced=True)
-        yield Apply("New controllers share the address of the cluster", plan.newcomers, ["endpoint"], introduced)
+        yield Apply("Add the new controllers to the shared address", plan.newcomers, ["endpoint"], introduced)
     yield from _departures(plan, common)
     if plan.serving:
         yield CheckHealth(HEALTH, nodes, options=replace(common, repaired=True))
@@ -155,11 +161,9 @@ def _departures(plan: RolloutPlan, common: Options) -> list[Step]:
     steps: list[Step] = []
     if plan.serving and plan.membership.remove_last:
         removing = replace(common, remove_members=True)
-        steps = [Apply("Members that are no longer declared leave etcd", [plan.membership.keeper], ["members"], removing)]
+        steps = [Apply("Remove the undeclared etcd members", [plan.membership.keeper], ["members"], removing)]
     for node in reversed(plan.membership.leaving):
-        steps.insert(
-            0, Apply(f"{node} is no longer a controller and is cleaned", [node], ["clean"], common, on_failure=(*steps,))
-        )
+        steps.insert(0, Apply(f"Remove the control plane from {node}", [node], ["clean"], common, on_failure=(*steps,)))
     return steps
 
 
@@ -167,5 +171,4 @@ def _up_to_date(cluster: ClusterStatus) -> Step:
     live = next(iter(cluster.nodes.values()))["live"]
     releases = ", ".join(f"{label} {live[name]}" for name, label in ((API, "Kubernetes"), ("etcd", "etcd")) if live.get(name))
     subject = "The controller is" if len(cluster.nodes) == 1 else f"{len(cluster.nodes)} controllers are"
-    message = f"{subject} up to date and healthy ({releases})."
-    return Report(HEALTH, Result(message, summary=message))
+    return answer(HEALTH, f"{subject} up to date and healthy ({releases}).")

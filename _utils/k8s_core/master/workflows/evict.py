@@ -43,22 +43,22 @@ class Replacement:
 
 def evict(config: Config, request: Request) -> Iterator[Step]:
     """The machine, a controller or a worker, loses its Salt key, its etcd member, and every key that was on it."""
-    yield Plan("The machine is evicted", lambda run: eviction_steps(config, request, inspect_eviction(run, request.evict)))
+    yield Plan("Evict the machine", lambda run: eviction_steps(config, request, inspect_eviction(run, request.evict)))
 
 
 def eviction_steps(config: Config, request: Request, keys: Replacement) -> Iterator[Step]:
     minion = request.evict
-    if obstacle := _obstacles(config, f"The eviction of {minion} is confirmed", request, keys):
+    if obstacle := _obstacles(config, f"Confirm the eviction of {minion}", request, keys):
         yield from obstacle
         return
     resume = command(request, "evict", minion, since=request.since)
     yield operations.begin(Kind.EVICTION, f"eviction of {minion}", resume, minion)
-    yield RejectMinion(f"The Salt key of {minion} is rejected", minion)  # whatever else is wrong
+    yield RejectMinion(f"Reject the Salt key of {minion}", minion)  # whatever else is wrong
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, leaving=keys.leaving)
     yield BackUpFirst(required=False)
-    yield workers.WithdrawWorker(f"The master has no files for a worker {minion}", minion)
-    yield Plan(f"{minion} is not a member of etcd", lambda run: _remove_member(config, run.cluster, minion))
+    yield workers.WithdrawWorker(f"Archive any worker files of {minion}", minion)
+    yield Plan(f"Remove {minion} from etcd", lambda run: _remove_member(config, run.cluster, minion))
     yield from replacement_steps(config, keys) if keys.names else deploy.rollout(config)
     yield ListAccess()
 
@@ -66,7 +66,7 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
 def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
     def expand(run: Run) -> list[Step]:
         keys = inspect_rotation(run, request.authority, request.until)
-        return _obstacles(config, "The rotation without overlap is confirmed", request, keys) or [
+        return _obstacles(config, "Confirm the rotation without overlap", request, keys) or [
             Survey(pending=True),
             pending.check(config, is_rotation=True),
             BackUpFirst(required=False),
@@ -74,7 +74,7 @@ def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
             *replacement_steps(config, keys),
         ]
 
-    yield Plan("The keys are replaced", expand)
+    yield Plan("Replace the keys", expand)
 
 
 def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
@@ -82,26 +82,26 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     # An evicted machine may go on holding the shared address. That must not stop the replacement, so it is checked last.
     unblocked = [*dict.fromkeys([*ignored, "holders"])]
     together = replace(options(config, mode="automatic", ignore=[*dict.fromkeys([*unblocked, *CONFIRMED])]), together=True)
-    yield ReplaceKeys("The keys are replaced on the master", keys.names, keys.stolen)
+    yield ReplaceKeys("Replace the keys on the master", keys.names, keys.stolen)
     yield IssueCertificates()
     yield AwaitCertificates()
-    yield Apply("Every controller passed its rehearsal with the new keys", nodes, ["rehearsal"], together)
-    yield StopAll("Every controller is stopped and has the new keys", nodes, ["switch"], together)
+    yield Apply("Rehearse with the new keys", nodes, ["rehearsal"], together)
+    yield StopAll("Stop all controllers and switch keys", nodes, ["switch"], together)
     yield StartAll()
-    yield AwaitAll("Every controller serves with the new keys", nodes, [], together)
+    yield AwaitAll("Wait until all controllers are ready", nodes, [], together)
     yield from deploy.rollout(cast(Config, with_overrides(config, {"rollout": {"ignore": unblocked}})))
-    yield AdvanceRotation("The keys are replaced everywhere", keys.names, "end")
+    yield AdvanceRotation("Finish the replacement", keys.names, "end")
     yield from deploy.refresh_backup_keys(config)
     if keys.minion_workers:
         yield update_workers(keys.minion_workers)
     if keys.other_workers:
-        yield workers.ReportCutOffWorkers("Workers that are no minions need their new files", keys.other_workers)
+        yield workers.ReportCutOffWorkers("List the workers to update manually", keys.other_workers)
     if config["endpoint"]["managed"] and "holders" not in ignored:
-        yield CheckHealth("The shared address has one holder", nodes, options=options(config))
+        yield CheckHealth("Check the shared address", nodes, options=options(config))
 
 
 def update_workers(names: Sequence[str]) -> Step:
-    return Apply("Workers that are minions have certificates from the new CAs", names, ["worker"])
+    return Apply("Update the workers' certificates", names, ["worker"])
 
 
 def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | None) -> Replacement:
@@ -140,7 +140,7 @@ def _obstacles(config: Config, title: str, request: Request, keys: Replacement) 
         return [refusal(title, keys.refusal)]
     if not request.is_preview:
         return []
-    survey = Survey("The controllers are asked for pending changes", required=False, pending=True)
+    survey = Survey(required=False, pending=True)
     return [survey, pending.check(config, is_rotation=True, leaving=keys.leaving), question(title, keys.question)]
 
 
@@ -149,4 +149,4 @@ def _remove_member(config: Config, status: ClusterStatus, minion: str) -> Iterat
         # Whoever has a certificate of etcd can hold the restart lock for ever.
         unlocked = options(config).ignoring(RESTART_LOCK)
         first = list(config["controllers"])[:1]
-        yield Apply(f"{minion} is not a member of etcd", first, ["members"], replace(unlocked, remove_members=True))
+        yield Apply(f"Remove {minion} from etcd", first, ["members"], replace(unlocked, remove_members=True))

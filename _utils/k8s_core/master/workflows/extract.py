@@ -21,8 +21,8 @@ ANNOTATION_BYTES = 256 << 10  # a client-side apply keeps a copy of each object 
 
 
 def extract(config: Config, request: Request) -> Iterator[Step]:
-    yield Survey("A controller answers", required=False)
-    yield ExtractObjects("The objects are extracted", request.source["file"], request.selection)
+    yield Survey(required=False)
+    yield ExtractObjects("Extract the objects", request.source["file"], request.selection)
 
 
 @dataclass(frozen=True)
@@ -53,7 +53,7 @@ class ExtractObjects(Step):
             f"{path} has {count} object{'s' * (count != 1)} from {origin}.",
             f"Extracted: {extraction.counted(written.kinds)}.",
             *remarks,
-            *["The file has Secrets in clear, so delete it afterwards."] * ("Secret" in written.kinds),
+            *["The file has unencrypted Secrets, so delete it afterwards."] * ("Secret" in written.kinds),
             "Applying it also resets those of its objects that still exist.",
             f"  Next: kubectl apply{option} -f {shlex.quote(path)}",
         ]

@@ -34,7 +34,7 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
         record = commands.run(replace(request, cluster=name), declaration.reload())
         lines = [summary.verdict(record), *summary.outage(record)]
         if record["result"] != "ok":
-            lines.append(f"Look at `salt-run k8s_rollout.{'plan' if request.test else 'last'} {name}`.")
+            lines.append(f"Next: `salt-run k8s_rollout.{'plan' if request.test else 'last'} {name}`")
         return record["result"] == "ok", " ".join(lines)
 
     chosen = clusters.names(declaration.stored) if names in ("all", ["all"]) else list(names)
@@ -45,7 +45,7 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
     show = terminal.printer(declaration.opts)
     ended = roll(dict.fromkeys(chosen), at_once, deploy_cluster, show)
     if left := [name for name in chosen if name not in ended]:
-        show(f"Not begun: {', '.join(left)}")
+        show(f"Not started: {', '.join(left)}")
     verdicts = {name: ended[name][1] if name in ended else "was not begun" for name in chosen}
     return {"retcode": int(bool(left) or not all(passed for passed, _ in ended.values())), "clusters": verdicts}
 

@@ -16,7 +16,7 @@ from k8s_core.model.status import ClusterStatus
 
 def backup(config: Config, request: Request) -> Iterator[Step]:
     """One file from which the cluster can be rebuilt. One controller that answers is enough."""
-    yield Survey("A controller answers", required=False)
+    yield Survey(required=False)
     yield WriteBackup()
 
 
@@ -25,7 +25,7 @@ def backups(config: Config, request: Request) -> Iterator[Step]:
 
 
 def drill(config: Config, request: Request) -> Iterator[Step]:
-    yield Survey("A controller answers", required=False)
+    yield Survey(required=False)
     yield ProveBackup(source=request.source.get("file", ""))
 
 
@@ -35,23 +35,23 @@ def defragment(config: Config, request: Request) -> Iterator[Step]:
         message = (
             "kubernetes_controller:etcd:managed is false, so defragment this etcd yourself, where it runs. Nothing was done."
         )
-        yield refusal("An external etcd is not defragmented", message)
+        yield refusal("Defragment etcd", message)
         return
     yield Survey()
-    yield Plan("The members are defragmented", lambda run: _defragment(config, run.cluster))
+    yield Plan("Defragment etcd", lambda run: _defragment(config, run.cluster))
 
 
 def _defragment(config: Config, cluster: ClusterStatus) -> Iterator[Step]:
     plan = planning.rollout(config, cluster)
     for_etcd = options(config).ignoring(RESTART_LOCK) if plan.etcd_full else options(config)
     for node in plan.phases[0].nodes:
-        yield Apply(f"The member of {node} is defragmented", [node], ["defragment"], for_etcd)
+        yield Apply(f"Defragment etcd on {node}", [node], ["defragment"], for_etcd)
     repaired = replace(options(config), repaired=True)
-    yield CheckHealth("Every component serves, and etcd accepts writes", list(config["controllers"]), options=repaired)
+    yield CheckHealth(deploy.HEALTH, list(config["controllers"]), options=repaired)
 
 
 def worker(config: Config, request: Request) -> Iterator[Step]:
-    title = "The master has what the worker needs to join"
+    title = "Generate the worker's files"
     yield PrepareWorker(title, request.worker) if request.worker else refusal(title, "Run `salt-run k8s_rollout.worker NAME IP`.")
     if refresh := [*deploy.refresh_backup_keys(config)]:
-        yield from (Survey("The controllers are asked for their backup keys", required=False), *refresh)
+        yield from (Survey(required=False), *refresh)

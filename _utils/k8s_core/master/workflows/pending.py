@@ -4,15 +4,14 @@ from collections.abc import Collection, Iterator
 
 from k8s_core.master import eviction, operations, survey
 from k8s_core.master import plan as planning
-from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.step import Plan, Run, Step, refusal, warning
 from k8s_core.master.workflows import upgrade
 from k8s_core.model import operation
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import command
-from k8s_core.model.result import Result
 from k8s_core.model.status import ClusterStatus
 
-TITLE = "Pending changes of the pillar are known"
+TITLE = "Check for pending pillar changes"
 MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
 
 
@@ -41,17 +40,17 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
 
 
 def _refusal(run: Run, changes: list[str]) -> str:
-    message = f"The pillar has a change that is not rolled out: {'; '.join(changes)}. Keys do not change together with it."
+    message = f"The pillar has a change that is not rolled out: {'; '.join(changes)}. Keys cannot be replaced in the same run."
     if any(operation.blocks_rollouts(unfinished.kind) for unfinished in operations.unfinished(run)):
-        return f"{message} Take it back until the keys are replaced."
-    return f"{message} Take it back, or roll it out first.\n  Next: {command(run.request, 'deploy')}"
+        return f"{message} Revert it until the keys are replaced."
+    return f"{message} Revert it, or roll it out first.\n  Next: {command(run.request, 'deploy')}"
 
 
 def _notice(config: Config, cluster: ClusterStatus, changes: list[str], own: Collection[str]) -> Iterator[Step]:
     changes += survey.grouped({node: _settings(status.get("pending", {}), own) for node, status in cluster.nodes.items()})
     if changes:
         lines = ["This command also rolls out these pending changes of the pillar:", *(f"- {change}" for change in changes)]
-        yield Report(TITLE, Result("See the warning.", warnings=["\n".join(lines)]))
+        yield warning(TITLE, "\n".join(lines))
     if upgrade.changes_minor(config, cluster, scheduled=False):
         yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
 

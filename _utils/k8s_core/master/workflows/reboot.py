@@ -4,14 +4,13 @@ import functools
 import time
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import Any
 
 from k8s_core.master import operations
-from k8s_core.master.step import Plan, Report, Run, Step, question, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, question, refusal, warning
+from k8s_core.master.steps import reboot as steps
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
 from k8s_core.model import messages
-from k8s_core.model import request as requests
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Request
@@ -23,9 +22,9 @@ def reboot(config: Config, request: Request) -> Iterator[Step]:
     controllers = config["controllers"]
     if unknown := [node for node in request.reboot.nodes if node not in controllers]:
         errors = [f"nodes: {node} is not a controller{messages.nearest(node, controllers)}." for node in unknown]
-        yield refusal("The nodes are controllers", "\n".join(errors))
+        yield refusal("Check the arguments", "\n".join(errors))
     else:
-        yield Plan("An unfinished reboot is looked for", _begin)
+        yield Plan("Look for an unfinished reboot", _begin)
 
 
 def _begin(run: Run) -> Iterator[Step]:
@@ -33,23 +32,23 @@ def _begin(run: Run) -> Iterator[Step]:
     earlier.nodes = [node for node in earlier.nodes if node in controllers]
     interrupted = earlier.interrupted
     for node in interrupted if run.request.confirm else ():
-        yield Recover(f"{node} is back from the unfinished reboot", node, earlier)
+        yield Recover(f"Wait for {node} to return", node, earlier)
     if interrupted and (run.test or not run.request.confirm):  # it may be down, and this run does not bring it back
-        yield Survey("A controller answers", required=False)
+        yield Survey(required=False)
     else:
         yield Survey()
         yield from _check(run, controllers)
-        yield from (Settle(f"{node} takes requests", node, earlier) for node in interrupted)
-    yield Plan("The order is planned", functools.partial(_roll, earlier))
+        yield from (Settle(f"Wait until {node} takes requests", node, earlier) for node in interrupted)
+    yield Plan("Plan the order", functools.partial(_roll, earlier))
 
 
 def _check(run: Run, nodes: list[str]) -> Iterator[Step]:
-    yield CheckHealth("Every component serves", nodes, options=options(run.config))
+    yield CheckHealth(f"Check the health of {nodes[0] if len(nodes) == 1 else 'the cluster'}", nodes, options=options(run.config))
     yield CheckRestartable()
 
 
 def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
-    request, selection = run.request, _selection(run.request)
+    request, selection = run.request, steps.selection(run.request)
     is_stale = earlier.is_stale(time.time())
     if (
         earlier.selection == selection
@@ -58,39 +57,39 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     ):
         # Only the system knows whether a reboot is required, and it may have changed its mind.
         again = [*earlier.done, *earlier.boot_ids] if request.reboot.if_required else []
-        progress = replace(earlier, command=_command(request), done=[node for node in earlier.done if node not in again])
+        progress = replace(earlier, done=[node for node in earlier.done if node not in again])
     else:
         leaders = [node for node, status in run.cluster.nodes.items() if status.get("member", {}).get("leads")]
         nodes = sorted(dict.fromkeys(request.reboot.nodes or run.config["controllers"]), key=lambda node: node in leaders)
-        progress, again = Progress(_command(request), selection, nodes), []
+        progress, again = Progress(selection, nodes), []
         if earlier.nodes:
             reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
             done, left = ", ".join(map(earlier.when, earlier.done)) or "no controller", ", ".join(earlier.remaining) or "none"
-            warning = f"The unfinished `{earlier.command}` was done with {done}, with {left} left. {reason}, so it starts over."
-            yield Report("An earlier reboot does not count", Result(warning, warnings=[warning]))
+            text = f"An unfinished reboot was done with {done}, with {left} left. {reason}, so it starts over."
+            yield warning("Discard the unfinished reboot", text)
     if not request.confirm:
-        yield question("The reboot is confirmed", _question(run, progress, again))
+        yield question("Confirm the reboot", _question(run, progress, again))
         return
     rebooted = dict(progress.boot_ids)
     for node in progress.remaining:
         if node in again or node not in progress.boot_ids:  # otherwise the earlier run has rebooted it
             if request.reboot.sls:
-                yield ApplyOwn(f"{node} has {', '.join(request.reboot.sls)}", [node], request.reboot.sls)
+                yield ApplyOwn(f"Apply {', '.join(request.reboot.sls)} on {node}", [node], request.reboot.sls)
                 yield from () if run.test else _check(run, [node])
-            yield Plan(f"{node} is rebooted", functools.partial(_reboot, node, progress))
-        yield MarkDone(f"{node} is done", node, progress)
-    yield Finish("The reboot has ended", progress, rebooted)
+            yield Plan(f"Reboot {node}", functools.partial(_reboot, node, progress))
+        yield MarkDone(f"Record that {node} is done", node, progress)
+    yield Finish("Finish the reboot", progress, rebooted)
 
 
 def _reboot(node: str, progress: Progress, run: Run) -> Iterator[Step]:
     if run.request.reboot.if_required and not run.call(node, "k8s_reboot.required", bool):
         caveat = " The SLS may change that." if run.test and run.request.reboot.sls else ""
-        yield Report(f"{node} is skipped", Result(f"Its system requires no reboot.{caveat}"), prominent=True)
+        yield Report(f"Skip {node}", Result(f"Its system requires no reboot.{caveat}"), prominent=True)
         return
-    yield Reboot(f"{node} is rebooted", node, progress)
+    yield Reboot(f"Reboot {node}", node, progress)
     if not run.test:
-        yield CheckHealth(f"Every component of {node} serves", [node], options=options(run.config))
-        yield Settle(f"{node} takes requests", node, progress)
+        yield CheckHealth(f"Check the health of {node}", [node], options=options(run.config))
+        yield Settle(f"Wait until {node} takes requests", node, progress)
 
 
 def _question(run: Run, progress: Progress, again: list[str]) -> str:
@@ -100,30 +99,15 @@ def _question(run: Run, progress: Progress, again: list[str]) -> str:
         progress.done
     )
     lines += [
-        f"{node} is waited for first, and rebooted only if it has not been yet."
+        f"It first waits for {node}, and reboots it only if it has not rebooted yet."
         for node in progress.remaining
         if node not in nodes
     ]
     lines += [f"These controllers are drained and rebooted, one at a time: {', '.join(nodes)}."] * bool(nodes)
     lines += [f"Each first gets the SLS {', '.join(wanted.sls)}."] * bool(wanted.sls)
-    lines += ["One whose system requires no reboot is skipped."] * wanted.if_required
+    lines += ["A controller that requires no reboot is skipped."] * wanted.if_required
     if count == 1:
         lines.append("This is the only controller, so its reboot is an outage of the Kubernetes API.")
     elif count == 2 and run.config["etcd"]["managed"]:
         lines.append("etcd has no quorum without one of two members, so each reboot is an outage of the Kubernetes API.")
     return "\n".join(lines)
-
-
-def _selection(request: Request) -> dict[str, Any]:
-    return {"nodes": sorted({*request.reboot.nodes}), "sls": [*request.reboot.sls], "if_required": request.reboot.if_required}
-
-
-def _command(request: Request) -> str:
-    wanted = request.reboot
-    arguments = {
-        "nodes": ",".join(wanted.nodes),
-        "sls": ",".join(wanted.sls),
-        "if_required": wanted.if_required or None,
-        "timeout_s": wanted.timeout_s if wanted.timeout_s not in (0, requests.Reboot.timeout_s) else None,
-    }
-    return f"{requests.command(request, 'reboot', **arguments)} confirm=True"

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Sequence
 
 from k8s_core.master import operations
-from k8s_core.master.step import Plan, Report, Step, question, refusal
+from k8s_core.master.step import Plan, Step, answer, question, refusal
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.master.steps.status import Diagnose, MoveDataAside, Repair, ShowStatus
@@ -13,9 +13,8 @@ from k8s_core.model.causes import Cause, Problem
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
-from k8s_core.model.result import Result
 
-SAFE = "The repair is safe"
+SAFE = "Check that the repair is safe"
 
 
 def status(config: Config, request: Request) -> Iterator[Step]:
@@ -25,7 +24,7 @@ def status(config: Config, request: Request) -> Iterator[Step]:
 def repair(config: Config, request: Request) -> Iterator[Step]:
     yield from (Survey(pending=True), Diagnose())
     yield Plan(
-        "The cluster is repaired", lambda run: repairs(config, request, run.cluster.problems, operations.find(run, Kind.REPAIR))
+        "Repair the cluster", lambda run: repairs(config, request, run.cluster.problems, operations.find(run, Kind.REPAIR))
     )
 
 
@@ -39,9 +38,7 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem], earli
     servers = sorted(nodes_with(Cause.RBAC_DEFAULTS), key=lambda node: node in unfit)[:1]
     listing = "\n".join(map(causes.describe, problems))
     diverged = nodes_with(*causes.MAY_HAVE_OWN_WRITES)
-    moves = [
-        MoveDataAside(f"The broken member of {node} has no data", node, may_have_own_writes=node in diverged) for node in members
-    ]
+    moves = [MoveDataAside(f"Move aside the etcd data of {node}", node, may_have_own_writes=node in diverged) for node in members]
     if nodes_with(Cause.NO_QUORUM) or servers and nodes_with(*causes.CANNOT_READ):
         yield refusal(SAFE, f"{listing}\nNo repair is safe before the first problem is solved. Nothing was changed.")
     elif (members or servers) and nodes_with(*causes.UNKNOWN, Cause.NO_RESPONSE, Cause.MEMBER_CUT_OFF):
@@ -50,7 +47,7 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem], earli
     elif servers and servers[0] in unfit:
         yield refusal(SAFE, f"{listing}\nNo API server is sure to start again: fix one controller first. Nothing was changed.")
     elif not problems and not earlier:
-        yield Report(SAFE, Result("Nothing to repair.", summary="Nothing to repair."))
+        yield answer(SAFE, "Nothing to repair.")
     elif not members and not servers and not earlier:
         yield refusal(SAFE, f"{listing}\nThis command repairs none of these. Nothing was changed.")
     elif not request.confirm and not request.test:
@@ -65,6 +62,6 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem], earli
             yield BackUpFirst(required=False)
         yield operations.begin(Kind.REPAIR, "repair", command(request, "repair"))
         yield from moves
-        yield from (Repair("The RBAC defaults are restored", node, "restart_apiserver") for node in servers)
+        yield from (Repair(f"Restore the RBAC defaults through {node}", node, "restart_apiserver") for node in servers)
         if not request.test:
             yield from deploy.rollout(config)

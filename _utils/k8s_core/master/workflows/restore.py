@@ -5,7 +5,7 @@ from collections.abc import Iterable, Iterator, Mapping
 
 from k8s_core.master import operations
 from k8s_core.master.backup import restoring, transfer
-from k8s_core.master.step import Plan, Report, Run, Step, question, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, answer, question, refusal
 from k8s_core.master.steps import restore as steps
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.steps.nodes import Apply, Survey, options
@@ -19,13 +19,13 @@ from k8s_core.model.request import Options, Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import clock
 
-CONFIRMED, RESTORED = "The restore is confirmed", "All members of etcd have the data of the snapshot"
+CONFIRMED, RESTORED = "Check the confirmation", "Restore etcd"
 
 
 def restore(config: Config, request: Request) -> Iterator[Step]:
     """Without a token, one controller tries the snapshot and the operator is asked. With it, all members get its data."""
     if len(request.source) != 1:
-        yield refusal("The restore has a source", "Name one source: FILE, from=CONTROLLER or former=RESTORE.")
+        yield refusal("Check the arguments", "Name one source: FILE, from=CONTROLLER or former=RESTORE.")
     elif request.token:
         token = request.token
         yield steps.CheckConfirmation(CONFIRMED, token, request.source)
@@ -34,29 +34,28 @@ def restore(config: Config, request: Request) -> Iterator[Step]:
         yield Plan(RESTORED, lambda run: exchange(run, token, _preparation(config, request, token)))
         yield from deploy.rollout(config)
     else:
-        yield OpenBackup("The master or the backup has the certificates of the cluster", request.source.get("file", ""))
+        yield OpenBackup("Read the backup", request.source.get("file", ""))
         yield Survey(pending=True, members=False)
         yield pending.check(config)
         yield _binaries(config, list(config["controllers"]))
-        yield TrySnapshot("The snapshot passed its rehearsal", request.source)
+        yield TrySnapshot("Test the snapshot", request.source)
 
 
 def _preparation(config: Config, request: Request, token: str) -> Iterator[Step]:
     yield operations.begin(Kind.RESTORE, f"restore {token}", restoring.command(request, request.source, token), token)
-    yield steps.AdoptKeys("The master has the certificates of the cluster", token)
+    yield steps.AdoptKeys("Import the backup's keys if the master has none", token)
     yield from (IssueCertificates(), AwaitCertificates())
 
 
 def _binaries(config: Config, nodes: list[str]) -> Step:
-    return Apply("Every controller has the binaries", nodes, ["binaries"], Options(options(config).overrides, keep_releases=True))
+    return Apply("Install the binaries", nodes, ["binaries"], Options(options(config).overrides, keep_releases=True))
 
 
 def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[Step]:
     """Yield what is left to do by the notes of the controllers. ``preparation`` comes before any of them is touched."""
     plan, nodes = restoring.plan(run.config["backups"]["sets"]), list(run.config["controllers"])
     if plan["state"] == restoring.DONE:
-        message = restoring.ended(plan, run.request, earlier=True)
-        yield Report(RESTORED, Result(message, summary=message))
+        yield answer(RESTORED, restoring.ended(plan, run.request, earlier=True))
         return
     if run.test:
         yield Report(RESTORED, Result("All members would get the data of the snapshot.", Outcome.PLANNED))
@@ -65,22 +64,22 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     if plan["state"] == restoring.BEGUN and (error := _expired(run, plan, states)):
         yield refusal(CONFIRMED, error)
         return
-    yield steps.BeginRestore("The restore has begun", name, max(state["revision"] for state in states.values()))
+    yield steps.BeginRestore("Begin the restore", name, max(state["revision"] for state in states.values()))
     yield from preparation
     if unprepared := [node for node, state in states.items() if not state.get("step")]:
-        yield steps.PrepareData("The data of the snapshot lie beside the present data", name, unprepared)
+        yield steps.PrepareData("Prepare the restored data", name, unprepared)
     # Without a quorum of whole controllers, none serves before the rollout has set up the others. That also starts those whose
     # live API server may lack a key of the data.
     whole = [node for node, state in states.items() if state["whole"]]
     able = [node for node in whole if not states[node]["joins"]]
-    forward: Step = steps.StartRestored("The other controllers serve", name, whole)
-    back = steps.StartAsBefore("The other controllers serve", name, whole)
+    forward: Step = steps.StartRestored("Start the remaining controllers", name, whole)
+    back = steps.StartAsBefore("Start the remaining controllers", name, whole)
     is_exchanging = any(state.get("touched") or notes.has_exchanged(state) for state in states.values())
-    yield steps.StopControlPlane("The control plane is stopped", name, nodes, forward if is_exchanging else back)
-    yield steps.ExchangeData("Every member has the data of the snapshot in place", name, nodes, forward)
+    yield steps.StopControlPlane("Stop the control plane", name, nodes, forward if is_exchanging else back)
+    yield steps.ExchangeData("Replace the etcd data", name, nodes, forward)
     if len(able) > len(nodes) // 2:
-        yield steps.StartControlPlane("The control plane serves the restored data", name, able)
-    yield steps.FinishRestore(RESTORED, name)
+        yield steps.StartControlPlane("Start the control plane on the restored data", name, able)
+    yield steps.FinishRestore("Finish the restore", name)
 
 
 def _expired(run: Run, plan: restoring.Plan, states: steps.States) -> str:
@@ -89,8 +88,8 @@ def _expired(run: Run, plan: restoring.Plan, states: steps.States) -> str:
         return ""
     restoring.write(run.config["backups"]["sets"], {**plan, "committed": False})
     return (
-        f"confirm={plan['name']} is of {clock.timestamp(plan['at'])}, and has expired: the cluster may have changed since. "
-        "Abandon this restore, and preview it again if you still want it."
+        f"confirm={plan['name']} was issued at {clock.timestamp(plan['at'])}, and has expired: the cluster may have changed "
+        "since. Abandon this restore, and preview it again if you still want it."
     )
 
 
@@ -99,13 +98,13 @@ def abandon(run: Run, name: str) -> Iterator[Step]:
     states, errors = transfer.ask_any(run.transport, controllers, "known", {"name": name})
     forward = notes.is_committed(states.values(), len(controllers))
     if len(states) <= len(controllers) // 2:
-        advice = "Most controllers have to respond, or it is not known which data count. Nothing was changed."
-        yield refusal("The restore can be abandoned", "\n".join([*errors, advice]))
+        advice = "Most controllers have to respond, to tell which data to keep. Nothing was changed."
+        yield refusal("Check the unfinished restore", "\n".join([*errors, advice]))
     elif run.request.is_preview:
-        yield question("The restore can be abandoned", _question(name, states, forward, errors))
+        yield question("Check the unfinished restore", _question(name, states, forward, errors))
     else:
-        yield steps.AdoptKeys("The master has the certificates of the cluster", name)  # all of them, or none
-        yield steps.AbandonRestore(f"The restore {name} has ended", name, states, forward)
+        yield steps.AdoptKeys("Import the backup's keys if the master has none", name)  # all of them, or none
+        yield steps.AbandonRestore(f"Abandon the restore {name}", name, states, forward)
 
 
 def _question(name: str, states: Mapping[str, Mapping[str, object]], forward: bool, errors: list[str]) -> str:

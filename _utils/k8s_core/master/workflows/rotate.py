@@ -6,7 +6,7 @@ from typing import cast
 
 from k8s_core.master import operations
 from k8s_core.master.pki import rotation
-from k8s_core.master.step import Plan, Report, Run, Step, refusal
+from k8s_core.master.step import Plan, Run, Step, answer, refusal
 from k8s_core.master.steps import workers
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
@@ -17,9 +17,15 @@ from k8s_core.model.operation import Kind
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.pairs import SERVICE_ACCOUNT
 from k8s_core.model.request import Request
-from k8s_core.model.result import Result
 from k8s_core.model.status import ROTATED_KINDS, TrustReport, trust_fingerprint
 from k8s_core.system import files
+
+STAGES = {
+    "trust": "Trust the new keys",
+    "sign": "Sign with the new keys",
+    "drop": "Drop the old keys",
+    "end": "Finish the rotation",
+}
 
 
 @dataclass(frozen=True)
@@ -41,11 +47,11 @@ def rotate_ca(config: Config, request: Request) -> Iterator[Step]:
     if not request.overlap:
         yield from evict.rotate_without_overlap(config, request)
     elif message := rotation.plan(config["pki"], request.authority, request.until)["fault"]:
-        yield refusal("The rotation is possible", message)
+        yield refusal("Check the arguments", message)
     else:
         yield Survey(pending=True)
         yield pending.check(config, is_rotation=True)
-        yield Plan("The rotation is rolled out", lambda run: steps(config, request, inspect(run, request)))
+        yield Plan("Rotate the keys", lambda run: steps(config, request, inspect(run, request)))
 
 
 def rotate_service_account(config: Config, request: Request) -> Iterator[Step]:
@@ -56,9 +62,7 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     """Pure. A test run has no rollouts: they depend on files that it does not make."""
     yield from todo.rewinds
     if todo.begins:
-        yield CheckHealth(
-            "Every controller serves before a rotation begins", list(config["controllers"]), options=options(config)
-        )
+        yield CheckHealth(deploy.HEALTH, list(config["controllers"]), options=options(config))
         yield BackUpFirst()
     waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
     stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]
@@ -67,18 +71,17 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     for stage in stages:
         if stage == "drop" and todo.minion_workers and not request.test:
             yield evict.update_workers(todo.minion_workers)
-        yield AdvanceRotation(f"{stage}, the files on the master", todo.names, stage)
+        yield AdvanceRotation(STAGES[stage], todo.names, stage)
         if stage != "end" and not request.test:
             yield from deploy.rollout(config)
         if stage == "sign" and todo.other_workers and (waits or todo.stages[-1] == "sign"):
-            yield workers.WaitForWorkers("Workers that are no minions get their files by hand", todo.names, todo.other_workers)
+            yield workers.WaitForWorkers("Pause for the workers that need a manual update", todo.names, todo.other_workers)
         if stage == "sign" and not request.ignore_pods and {*todo.names} & {*USED_BY_PODS}:
-            yield CheckPods("No pod depends on the former CA or key", todo.names, pause=not request.until)
+            yield CheckPods("Check for pods that depend on the old CA or key", todo.names, pause=not request.until)
     if "end" in stages:
         yield from deploy.refresh_backup_keys(config)
     if not stages:
-        message = " ".join(todo.status.values())
-        yield Report("The rotation is beyond that step already", Result(message, summary=message))
+        yield answer("Show the rotation's stage", " ".join(todo.status.values()))
 
 
 def inspect(run: Run, request: Request) -> Rotation:
@@ -96,7 +99,7 @@ def inspect(run: Run, request: Request) -> Rotation:
 
 def rewind(pki: Pki, name: str, stage: str, reports: Collection[TrustReport]) -> RewindRotation | None:
     """Return the way back if the controllers have not completed a stage before that of the master's files."""
-    title = f"The rotation of {name} is where the controllers are"
+    title = f"Rewind the rotation of {name}"
     new_path, *former_paths = rotation.halves(pki, name)
     new = _fingerprints(files.text(new_path))
     for path in former_paths:

@@ -13,7 +13,7 @@ import yaml
 
 from k8s_core.errors import FormulaError, origin
 from k8s_core.master.report import store
-from k8s_core.master.step import Run, Step, Stopped
+from k8s_core.master.step import Run, Step
 from k8s_core.master.steps.status import ShowStatus
 from k8s_core.model import masking
 from k8s_core.model.config import certificates, clusters, schema, sections
@@ -29,7 +29,7 @@ Members = dict[str, Any]  # by name: a text, or a document in the format of the 
 
 
 def support(config: Config, request: Request) -> Iterator[Step]:
-    yield WriteArchive("The support archive is written")
+    yield WriteArchive("Write the support archive")
 
 
 @dataclass(frozen=True)
@@ -76,16 +76,13 @@ def _status(run: Run, missing: list[str]) -> Members:
 
 
 def _controllers(run: Run, missing: list[str]) -> Members:
-    nodes, deadline = list(run.config["controllers"]), time.monotonic() + COLLECT_S
+    nodes = list(run.config["controllers"])
     homes = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
     try:
-        responses = run.transport.call(
-            nodes, "k8s_support.collect", homes=homes, give_up=lambda: run.stop_requested() or time.monotonic() > deadline
-        )
+        responses = run.transport.call(nodes, "k8s_support.collect", homes=homes, give_up=run.give_up_after(COLLECT_S))
     except FormulaError as exc:
         responses = dict.fromkeys(nodes, str(exc))
-    if run.stop_requested():
-        raise Stopped
+    run.stop_if_requested()
     machines = {"master": versions.of_machine()}
     members: Members = {"versions.yaml": machines}
     for node in nodes:
@@ -119,7 +116,7 @@ def _records(directory: str, missing: list[str]) -> Members:
 
 def _write(path: str, root: str, members: Mapping[str, Any]) -> None:
     os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
-    with open(path, "xb", opener=files.private) as file:
+    with files.naming(path), open(path, "xb", opener=files.private) as file:
         try:
             with tarfile.open(fileobj=file, mode="w:gz") as archive:
                 for name, content in members.items():

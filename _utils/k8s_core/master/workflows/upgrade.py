@@ -7,7 +7,7 @@ from typing import cast
 from k8s_core.errors import FormulaError
 from k8s_core.master import plan as planning
 from k8s_core.master import survey
-from k8s_core.master.step import Plan, Report, Run, Step, Stopped, error_of, refusal
+from k8s_core.master.step import Plan, Run, Step, answer, error_of, refusal
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.model import upgrade
@@ -23,17 +23,19 @@ from k8s_core.model.status import ClusterStatus
 def migrate(config: Config, request: Request) -> Iterator[Step]:
     """Store every object in the version that the running release writes."""
     yield Survey()
-    yield Plan("The stored objects are migrated", lambda run: _migrate(run.cluster))
+    yield Plan("Plan the migration", lambda run: _migrate(run.cluster, request))
 
 
-def _migrate(cluster: ClusterStatus) -> Iterator[Step]:
+def _migrate(cluster: ClusterStatus, request: Request) -> Iterator[Step]:
     """API servers of different releases may disagree on storage versions, and one that is down may come back with another."""
-    title, releases = "All API servers serve the same release", _releases(cluster)
+    title, releases = "Check the API servers", _releases(cluster)
     if down := [node for node, status in cluster.nodes.items() if not status["health"]["serving"]]:
-        yield refusal(title, f"{', '.join(down)}: the API server is not ready. `salt-run k8s_rollout.status` shows why.")
+        yield refusal(title, f"{', '.join(down)}: the API server is not ready.\n  Next: {command(request, 'status')}")
     elif len({*releases.values()}) > 1:
         listed = ", ".join(f"{node} has {release}" for node, release in releases.items())
-        yield refusal(title, f"The API servers differ in release: {listed}. First finish `salt-run k8s_rollout.deploy`.")
+        yield refusal(
+            title, f"The API servers differ in release: {listed}. Finish the upgrade first.\n  Next: {command(request, 'deploy')}"
+        )
     elif not cluster.unsynced:
         yield BackUpFirst()
         yield MigrateObjects(node=next(iter(cluster.nodes)))
@@ -47,23 +49,22 @@ def changes_minor(config: Config, cluster: ClusterStatus, scheduled: bool) -> bo
 
 
 def reminder(request: Request) -> Step:
-    message = f"Once you are sure to stay on this release, migrate the stored objects: `{command(request, 'migrate')}`."
-    return Report("The minor release has changed", Result(message, summary=message))
+    message = f"Once you are sure to stay on this release, migrate the stored objects:\n  {command(request, 'migrate')}"
+    return answer("Finish the upgrade", message)
 
 
 @dataclass(frozen=True)
 class CheckUpgrade(Step):
     """Asks all API servers, as each counts only its own requests. One that is down blocks nothing: this may be its repair."""
 
-    title: str = "Clients and kubelets allow the new release"
+    title: str = "Check clients and kubelets against the new release"
     ignore: Sequence[Override] = ()
     part = "release"
 
     def execute(self, run: Run) -> Result:
         nodes, target = [*_releases(run.cluster)], str(planning.target_releases(run.config, run.cluster)[API])
         responses = run.transport.call(nodes, "k8s_upgrade.usage", give_up=run.stop_requested)
-        if run.stop_requested():
-            raise Stopped
+        run.stop_if_requested()
         usages = {node: cast(upgrade.Usage, response) for node, response in responses.items() if isinstance(response, dict)}
         unknown = "its requests for removed APIs" if usages else "removed APIs and the kubelets' releases"
         failures = {
@@ -75,20 +76,20 @@ class CheckUpgrade(Step):
         warnings += survey.grouped(failures)
         if errors:
             return Result("\n".join([*errors, "Nothing was touched."]), Outcome.FAILED, warnings=warnings)
-        return Result("See the warnings." if warnings else "They do.", warnings=warnings)
+        return Result("See the warnings." if warnings else "Passed.", warnings=warnings)
 
 
 @dataclass(frozen=True)
 class MigrateObjects(Step):
-    title: str = "Every object is stored in its storage version"
+    title: str = "Migrate the stored objects"
     node: str = ""
     part = "migration"
 
     def execute(self, run: Run) -> Result:
         if not run.test:
-            run.say(f"Migrating through {self.node}. This can take minutes.")
+            run.say(f"Migrating through {self.node}. This can take minutes: see `kubectl get storageversionmigrations`.")
         try:
-            response = run.call(self.node, "k8s_upgrade.migrate", dict, activity="migrating", test=run.test)
+            response = run.call(self.node, "k8s_upgrade.migrate", dict, activity="migrate every resource", test=run.test)
         except FormulaError as exc:
             raise FormulaError(f"{exc}\nRun this command again: it is safe to repeat.") from exc
         migration = cast(upgrade.Migration, response)

@@ -87,7 +87,7 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | Non
 def risks(cfg: NodeConfig) -> list[Finding]:
     """Return what the running components tolerate, on this machine and in the cluster, and no rollout repairs."""
     findings = checks.attempt("the machine", lambda: _host(cfg)) + _of_cluster(cfg, storage.SCAN_S, on_request=False)
-    return [finding for finding in findings if finding.cause not in (Cause.DAMAGED_FILES, *causes.OF_EXTENSIONS, *causes.UNKNOWN)]
+    return [finding for finding in findings if finding.cause not in (Cause.DAMAGED_FILES, *causes.OF_EXTENSIONS)]
 
 
 def _without_explained(table: dict[str, Answer]) -> dict[str, Answer]:

@@ -10,7 +10,7 @@ from cryptography import x509
 
 from k8s_core.errors import log_ignored
 from k8s_core.model import result
-from k8s_core.model.causes import OF_THE_CLUSTER
+from k8s_core.model.causes import OF_THE_CLUSTER, UNKNOWN
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Components, NodeConfig
 from k8s_core.model.etcd import transition
@@ -56,7 +56,7 @@ def survey(
         housekeeping.run(config["components"])
     status.update(_components(config))
     if compare is not None and status["live"]:
-        status["notes"] = [*status["notes"], *_risks(config)]
+        status["notes"] = [*status["notes"], *_risks(config, bool(status["health"]["serving"]))]
     status["member"] = members.standing(known, lost) if known is not None else {}
     if compare is not None and not status["due"] and not status["errors"]:
         status["converged"] = result.converged(_dry_run(BESIDE_COMPONENTS, compare))
@@ -83,10 +83,11 @@ def _pending(config: NodeConfig, due: Collection[str], is_serving: bool) -> dict
     return {name: reason for name, reason in changes.items() if reason}
 
 
-def _risks(config: NodeConfig) -> list[str]:
+def _risks(config: NodeConfig, is_serving: bool) -> list[str]:
     """All controllers word a fault of the cluster alike, so that the master prints it once."""
     first = min(config["controllers"])
-    return [risk.explain(first if risk.cause in OF_THE_CLUSTER else __opts__["id"]) for risk in risks(config)]
+    findings = [risk for risk in risks(config) if is_serving or risk.cause not in UNKNOWN]  # an outage explains those
+    return [risk.explain(first if risk.cause in OF_THE_CLUSTER else __opts__["id"]) for risk in findings]
 
 
 def wait_for_state_runs() -> None:
