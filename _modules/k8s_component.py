@@ -7,10 +7,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.node.clients import progress
 from k8s_core.node.compat import functions
-from k8s_core.node.etcd import exchange
-from k8s_core.node.generation import service as component_process
-from k8s_core.node.rollout import together
+from k8s_core.node.etcd import hold
+from k8s_core.node.rollout import promotion, together
 from k8s_core.system import pillar, processes
 
 
@@ -27,7 +27,7 @@ def retry(name: str) -> list[str]:
 
         salt 'controller-1' k8s_component.retry kube-apiserver
     """
-    return component_process.retry(name)
+    return promotion.retry(name)
 
 
 def start() -> list[str]:
@@ -88,7 +88,7 @@ def restart(name: str) -> bool:
         salt 'controller-1' k8s_component.restart kube-scheduler
     """
     if name in (components := pillar.components()):
-        exchange.refuse_if_held(components)
+        hold.refuse_if_held(components)
     processes.restart(name)
     return True
 
@@ -103,7 +103,7 @@ def tell(name: str, step: str, said: str, **facts: Any) -> bool:
 
         salt 'controller-1' k8s_component.tell kube-scheduler done 'by hand'
     """
-    return component_process.tell(name, step, said, **functions.own_keywords(facts))
+    return progress.tell(name, step, said, **functions.own_keywords(facts))
 
 
 def complaint(name: str, since: float | None = None) -> str:

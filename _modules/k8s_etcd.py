@@ -7,8 +7,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.etcd import members as etcd_members
 from k8s_core.node.operations import quarantine as objects
+from k8s_core.node.report import health
 from k8s_core.system import pillar
 from k8s_core.system.loader import __context__
 
@@ -28,7 +28,7 @@ def members(name: str = "etcd") -> dict[str, Any]:
 
         salt 'controller-1' k8s_etcd.members
     """
-    status = etcd_members.status(name)
+    status = health.of_members(name)
     if status["faults"]:
         __context__["retcode"] = 1
     return status

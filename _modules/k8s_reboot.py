@@ -11,6 +11,7 @@ from k8s_core.model.config.schema import API
 from k8s_core.model.status import BootStatus
 from k8s_core.node.cluster import admission
 from k8s_core.node.operations import reboot
+from k8s_core.node.report import health
 from k8s_core.system import pillar
 
 
@@ -26,7 +27,7 @@ def required() -> bool:
 
 def problems() -> list[str]:
     """What the health check finds, apart from backups."""
-    return reboot.problems(pillar.valid(fresh=True))
+    return health.before_reboot(pillar.valid(fresh=True))
 
 
 def begin(boot_id: str, overrides: dict[str, Any]) -> bool:

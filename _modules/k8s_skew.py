@@ -8,8 +8,7 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import messages
-from k8s_core.node.preflight import versions
+from k8s_core.model import messages, skew
 
 
 def version_refusals(
@@ -25,7 +24,7 @@ def version_refusals(
 
         salt 'controller-1' k8s_skew.version_refusals '{"kube-apiserver": "1.37.2"}' '{"kube-apiserver": "1.35.4"}' '{}'
     """
-    return versions.version_refusals(declared, live, others, ignore)
+    return skew.version_refusals(declared, live, others, ignore)
 
 
 def override(name: str | dict[str, Any]) -> str:

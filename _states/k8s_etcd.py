@@ -13,8 +13,8 @@ k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component
 from k8s_core.model.formats import rclone
 from k8s_core.node.backup import program
+from k8s_core.node.clients import progress
 from k8s_core.node.etcd import quota
-from k8s_core.node.generation import service
 from k8s_core.node.operations import defragmentation, departure
 from k8s_core.system import pillar, processes
 from k8s_core.system.loader import __opts__
@@ -78,7 +78,7 @@ def writable(name: str, component: Component) -> dict[str, Any]:
     if __opts__["test"]:
         return ret | {"result": None, "comment": message}
     if way == "wait":
-        service.tell(component["name"], "room", message)
+        progress.tell(component["name"], "room", message)
     try:
         return ret | {"comment": defragmentation.relieve(component) or message}
     except CommandExecutionError as exc:

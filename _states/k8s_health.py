@@ -11,8 +11,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.sections import Endpoint
 from k8s_core.model.config.types import Components
-from k8s_core.node.probe import gate, vip
-from k8s_core.node.report import health
+from k8s_core.node.probe import consensus, gate, vip
 from k8s_core.system.loader import __opts__
 from k8s_core.system.pki import expiry
 
@@ -58,14 +57,14 @@ def ready(
     unwell = None if __opts__["test"] and mended_before else False
     try:
         waited = {key: gate.wait(row, timeout_s=wait_s, consecutive=1) for key, row in components.items()}
-        answers = {key: health.with_room(components[key], answer) for key, answer in waited.items()}
+        answers = {key: consensus.with_room(components[key], answer) for key, answer in waited.items()}
         if endpoint and endpoint["managed"]:
             answers["endpoint"] = vip.check(endpoint, components["kube-apiserver"], wait_s)
-        faults = health.member_faults(components, wait_s)
+        findings = consensus.known(consensus.findings(components, wait_s))
     except CommandExecutionError as exc:
         return ret | {"result": unwell, "comment": str(exc)}
     lines = [f"{'ok    ' if answer.ok else 'NOT OK'} {key}  {answer.message}" for key, answer in answers.items()]
-    lines += [f"NOT OK {fault}" for fault in faults.persistent + faults.transient]
-    good = not (faults.persistent or faults.transient) and all(answer.ok for answer in answers.values())
+    lines += [f"NOT OK {finding.detail}" for finding in findings]
+    good = not findings and all(answer.ok for answer in answers.values())
     report = {"certificates": expiry.expiry(components), "comment": "\n".join(lines)}
-    return ret | report | {"result": good or (False if faults.persistent else unwell)}
+    return ret | report | {"result": good or (False if any(map(consensus.is_persistent, findings)) else unwell)}

@@ -11,6 +11,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.errors import suppress
 from k8s_core.model.config.types import Instance
+from k8s_core.node.clients import apiserver
 from k8s_core.node.cluster import cluster_info as discovery
 from k8s_core.node.cluster import objects
 from k8s_core.node.generation import difference
@@ -89,7 +90,7 @@ def cluster_info(name: str, api: Instance) -> dict[str, Any]:
 
 def _not_knowable(exc: Exception) -> str:
     """Return why an error of a test run proves nothing, as an earlier step of a real run may prevent it; "" if it does."""
-    if isinstance(exc, OSError):
+    if isinstance(exc, OSError) or isinstance(exc, apiserver.ApiError) and exc.status == apiserver.NO_ANSWER:
         return "no API server answers here"
     row = pillar.components().get("kube-apiserver")
     with suppress(CommandExecutionError, OSError):

@@ -5,14 +5,13 @@ Check a node's declaration as a whole before anything is prepared or touched.
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from salt.exceptions import CommandExecutionError
-
 import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model import restore
+from k8s_core.model.causes import Cause
 from k8s_core.model.config.types import Components
-from k8s_core.node.etcd import exchange
+from k8s_core.node.etcd import hold
 from k8s_core.node.generation import build
 from k8s_core.node.preflight import address, suite
 from k8s_core.system.loader import __opts__
@@ -45,24 +44,23 @@ def passed(
             - components: {{ cfg.components | json }}
     """
     ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    if error := restore.refusal(exchange.last_note(components)):
+    if error := restore.refusal(hold.last_note(components)):
         return ret | {"result": False, "comment": error}
     if not __opts__["test"]:
         build.sweep_drafts()
     changing, errors, unknowable = suite.compare(components, __opts__["test"])
-    answer: suite.Findings = {"errors": [], "warnings": [], "notes": []}
-    if changing or errors or unknowable:
-        try:
-            answer = suite.check(changing, components, __opts__["test"])
-        except (CommandExecutionError, OSError) as exc:
-            errors.append(str(exc))
-    errors += answer["errors"] + (address.refusals(**shared) if shared else [])
-    if answer["warnings"]:
-        ret["warnings"] = answer["warnings"]
+    findings = suite.check(changing, components, __opts__["test"]) if changing or errors or unknowable else []
+    warnings = [finding.detail for finding in findings if finding.cause is Cause.RISKY]
+    errors += [finding.detail for finding in findings if finding.cause is not Cause.RISKY and not finding.uncertain]
+    errors += address.refusals(**shared) if shared else []
+    if warnings:
+        ret["warnings"] = warnings
     unknown = ["Not known yet: " + "; ".join(unknowable)] if unknowable else []
     if errors:
         return ret | {"result": False, "comment": "\n".join([*dict.fromkeys(errors), *unknown, "Nothing was touched."])}
     if unknown:
         return ret | {"result": None, "unknown": True, "comment": unknown[0]}
     message = f"{', '.join(components)}: certificates, files and flags fit together."
-    return ret | {"comment": "\n".join([message, *notes, *answer["warnings"], *answer["notes"]])}
+    return ret | {
+        "comment": "\n".join([message, *notes, *warnings, *(finding.detail for finding in findings if finding.uncertain)])
+    }

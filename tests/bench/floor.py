@@ -38,7 +38,9 @@ from kclab.shell import LabError  # noqa: E402
 from k8s_core.model import bootstrap  # noqa: E402
 from k8s_core.model.config import components, resolve  # noqa: E402
 from k8s_core.model.pki import pem  # noqa: E402
-from k8s_core.node.clients import readiness  # noqa: E402
+from k8s_core.node.clients import (
+    apiserver,  # noqa: E402
+)
 from k8s_core.node.generation import build, forecast, owners, script  # noqa: E402
 from k8s_core.system import checksums  # noqa: E402
 from k8s_core.system.pki import kubeconfig  # noqa: E402
@@ -268,7 +270,7 @@ def _ask(row, *words, pair=None):
 
 
 def _ask_as_formula(formula, row, *words):
-    headers = [word for key, value in readiness.FORMULA_USER.items() for word in ("-H", f"{key}: {value}")]
+    headers = [word for key, value in apiserver.FORMULA_USER.items() for word in ("-H", f"{key}: {value}")]
     return _ask(row, *headers, *words, pair="front-proxy-client")
 
 

@@ -33,11 +33,11 @@ class Systemd:
             minion.fake(f"system.processes.{name}", getattr(self, name))
         for name in ("unit_differs", "unit_exposed", "replaced", "install_unit"):
             minion.fake(f"node.generation.service.{name}", getattr(self, name))
-        minion.fake("node.generation.adoption.foreign", self.foreign)
+        minion.fake("node.probe.foreign.process", self.foreign)
         self.wait = minion.fake("node.probe.gate.wait", self.gate)
         minion.fake("node.probe.gate.probe", self.gate)
         minion.fake("node.clients.readiness.serves", return_value=False)
-        self.tell = minion.fake("node.generation.service.tell", lambda name, step, said, **facts: self.steps.append(step))
+        self.tell = minion.fake("node.clients.progress.tell", lambda name, step, said, **facts: self.steps.append(step))
         self.rehearsal = minion.fake("node.rehearsal.steps.alone", return_value={})
         self.published = minion.fake("node.preflight.published.publish", return_value=True)
         self.snapshot = minion.fake("node.etcd.snapshot.keep", return_value="/a/snapshot.db")
@@ -111,7 +111,7 @@ class Component:
 
     def gets_turn(self, confirmations=None):
         """Let it have the lock, as all neighbours are ready. The lock is lost after so many ``confirmations``."""
-        self.minion.fake("node.etcd.restart_lock.neighbours_ready")
+        self.minion.fake("node.probe.redundancy.wait")
         names = self.minion.core.names("node.etcd.restart_lock")
         holder = mock.create_autospec(names["Holder"], instance=True)
         if confirmations is not None:
@@ -276,7 +276,7 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
 def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
-    scheduler.minion.fake("node.clients.readiness.api", return_value={"status": 200, "body": "ok"})
+    scheduler.minion.fake("node.clients.apiserver.request", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
@@ -287,7 +287,7 @@ def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
     scheduler.run()
     stall_s = 2 * https.TIMEOUT_S
     scheduler.minion.fake("node.probe.gate.wait", lambda row, timeout_s, **_: Answer(timeout_s > stall_s, "stalled"))
-    scheduler.minion.fake("node.clients.readiness.api", return_value={"status": 200, "body": "ok"})
+    scheduler.minion.fake("node.clients.apiserver.request", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (True, {})
 
@@ -295,7 +295,7 @@ def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
 def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, testmode):
     scheduler.run()
     scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
-    scheduler.minion.fake("node.clients.readiness.api", side_effect=ConnectionRefusedError("refused"))
+    scheduler.minion.fake("node.clients.apiserver.request", side_effect=ConnectionRefusedError("refused"))
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
     assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
@@ -315,7 +315,7 @@ def test_a_member_may_found_a_cluster_for_as_long_as_its_change_takes(node, rows
             ("node.cluster.identity.remember", {}),
         ),
         *(("node.rehearsal.stamps.needed", False), ("node.generation.owners.fix_ownership", {})),
-        ("model.etcd.faults.first_start", FirstStart(state="new", initial_cluster="ALL")),
+        ("model.etcd.first_start.decide", FirstStart(state="new", initial_cluster="ALL")),
     ):
         node.fake(name, return_value=answer)
     module = node.core.names("node.etcd.members")
@@ -563,16 +563,16 @@ def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
         "node.generation.store.promote",
         "node.generation.service.install_unit",
         "node.generation.owners.fix_ownership",
-        "node.clients.etcdctl.hand_over",
+        "node.etcd.leader.hand_over",
     ):
         node.fake(name, lambda *args, _name=name, **kw: done.append(_name))
     node.fake("system.processes.restart", lambda name: done.append("restart"))
     put_back = node.core["node.rollout.promotion._restore_good"]
     put_back(rows()["etcd"], "0123", time.monotonic())
-    assert done[-2:] == ["node.clients.etcdctl.hand_over", "restart"]
+    assert done[-2:] == ["node.etcd.leader.hand_over", "restart"]
     done.clear()
     put_back(rows()["kube-apiserver"], "0123", time.monotonic())
-    assert "node.clients.etcdctl.hand_over" not in done
+    assert "node.etcd.leader.hand_over" not in done
 
 
 def test_a_turn_that_was_lost_is_not_used(scheduler):
@@ -844,7 +844,7 @@ def test_what_serves_is_adopted_under_the_turn_and_what_does_not_without(schedul
     asked = scheduler.minion.fake("node.clients.readiness.foreign_serves", return_value=serves)
     take = scheduler.gets_turn()
     neighbours = scheduler.minion.fake(
-        "node.etcd.restart_lock.neighbours_ready", side_effect=CommandExecutionError("controller-2 is not ready")
+        "node.probe.redundancy.wait", side_effect=CommandExecutionError("controller-2 is not ready")
     )
     ret = scheduler.run(adopted)
     asked.assert_called_once_with(adopted, staged)
@@ -1121,5 +1121,5 @@ def test_a_component_tells_in_which_job_it_is(minion, jobs, told, process):
     for name, pid in {"20261124205419274371": os.getpid() + os.getppid(), **dict.fromkeys(jobs, process())}.items():
         (noted / name).write_bytes(salt.payload.dumps({"jid": name, "pid": pid}))
     (noted / "20261124205419274374").touch()
-    one.core["node.generation.service.tell"]("etcd", "gate", "waits")
+    one.core["node.clients.progress.tell"]("etcd", "gate", "waits")
     assert sent.call_args.args[1]["job"] == told

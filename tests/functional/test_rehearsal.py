@@ -25,7 +25,7 @@ class Stage:
             minion.fake(f"node.rehearsal.exercises.{name}", return_value=None)
         minion.fake("system.processes.of_unit", return_value=Process(pid=1))
         minion.fake("system.processes.complaint", return_value="its last words")
-        minion.fake("node.generation.service.tell", return_value=None)
+        minion.fake("node.clients.progress.tell", return_value=None)
 
     def build(self, addresses, timeout_s, directory):
         self.up, self.addresses = True, addresses

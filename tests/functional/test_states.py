@@ -18,7 +18,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.node.clients.neighbours import Neighbour
 from k8s_core.node.clients.readiness import Answer
-from k8s_core.node.etcd.members import Faults
+from k8s_core.node.probe.consensus import Faults
 from k8s_core.system.processes import Process
 
 PKI = "kubernetes_controller_pki"
@@ -367,11 +367,11 @@ def test_a_place_that_cannot_be_written_is_a_sentence(node, kubeconfig):
 @pytest.fixture(autouse=True)
 def nothing_foreign(node):
     """This machine need not run systemd, has not the addresses of controller-1, no neighbours and no etcd."""
-    node.fake("node.generation.adoption.foreign", return_value=None)
-    node.fake("node.probe.host.ports", return_value=[])
+    node.fake("node.probe.foreign.process", return_value=None)
+    node.fake("node.probe.ports.conflicts", return_value=[])
     node.fake("node.clients.neighbours.neighbours", return_value={})
-    node.fake("node.preflight.suite.etcd", return_value=[])
-    node.fake("node.etcd.members.refusals", return_value=[])
+    node.fake("node.preflight.etcd.access", return_value=[])
+    node.fake("node.preflight.etcd.refusals", return_value=[])
 
 
 def test_a_node_whose_declaration_fits_passes(node, apply, testmode, rows):
@@ -441,14 +441,14 @@ def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_
 
 def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, rows):
     row = rows()["kube-apiserver"]
-    for part in ("node.preflight.suite.etcd", "node.cluster.identity.refusals", "node.preflight.published.not_accepted"):
+    for part in ("node.preflight.etcd.access", "node.preflight.data.refusals", "node.preflight.published.not_accepted"):
         node.fake(part, side_effect=CommandExecutionError(f"{part} cannot go on"))
-    node.fake("node.probe.host.free_space", side_effect=OSError(5, "Input/output error", "/var/lib"))
+    node.fake("node.preflight.capacity.free_space", side_effect=OSError(5, "Input/output error", "/var/lib"))
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is False
     said = (
-        "node.preflight.suite.etcd cannot",
-        "node.cluster.identity.refusals cannot",
+        "node.preflight.etcd.access cannot",
+        "node.preflight.data.refusals cannot",
         "node.preflight.published.not_accepted cannot",
         "'/var/lib'",
     )
@@ -473,7 +473,7 @@ def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, rows, 
 
 def test_a_foreign_process_is_found_before_anything_is_prepared(node, apply, testmode, rows):
     found = "port 10259 is held by process 7 (/usr/bin/kube-scheduler)"
-    node.fake("node.generation.adoption.foreign", return_value=found)
+    node.fake("node.probe.foreign.process", return_value=found)
     components = {"kube-scheduler": rows()["kube-scheduler"]}
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", again=False, components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -518,8 +518,8 @@ def test_the_faults_of_all_components_and_of_the_node_are_told_at_once(node, app
     components = {name: {**row, "release": "1.37.2"} for name, row in components.items()}
     far = Neighbour("1.35.4", clock=time.time() - 3600, here=time.time(), serves=True)
     node.fake("node.clients.neighbours.neighbours", return_value={"controller-2": far})
-    node.fake("node.probe.host.ports", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
-    node.fake("node.probe.host.free_space", return_value=["no room"])
+    node.fake("node.probe.ports.conflicts", lambda row: [f"port of {row['name']}"] if row["name"] == "etcd" else [])
+    node.fake("node.preflight.capacity.free_space", return_value=["no room"])
     node.fake("node.preflight.published.not_accepted", return_value=["a key"])
     ret = apply(testmode, node, "k8s_preflight.passed", "fits", components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -592,7 +592,7 @@ def test_what_was_never_installed_is_not_ready(node, rows):
 @pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
 def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
     node.fake("node.probe.gate.wait", return_value=Answer(True, "fine", 0.1))
-    node.fake("node.report.health.member_faults", return_value=Faults([], [])._replace(**{kind: ["a member is a learner"]}))
+    node.fake("node.probe.consensus.findings", return_value=Faults([], [])._replace(**{kind: ["a member is a learner"]}))
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=True)
     assert ret.result is (result if testmode else False)
@@ -649,7 +649,7 @@ def api(node):
 
     api = Api()
     api.objects, api.asked = {}, []
-    node.fake("node.clients.readiness.api", api)
+    node.fake("node.clients.apiserver.request", api)
     return api
 
 

@@ -323,7 +323,7 @@ def test_a_restore_goes_on_after_a_reboot_in_the_middle_of_an_exchange(node, mem
     kept = Path(core["node.etcd.exchange.kept"](member, NAME))
     kept.mkdir()
     (data / "member").rename(kept / "member")
-    core["node.etcd.exchange.note"](member, NAME, step=step)
+    core["node.etcd.hold.note"](member, NAME, step=step)
     (data / "member/snap").mkdir(parents=True)
     (data / "member/snap/db").write_text("of an etcd that found no data, and ended")
     core["node.etcd.exchange.exchange"](member, NAME)
@@ -339,7 +339,7 @@ def test_rollback_puts_the_previous_data_back(node, member, step):
         core["node.etcd.exchange.exchange"](member, NAME)
     else:
         core["node.etcd.exchange.move_aside"](member, NAME)
-        core["node.etcd.exchange.note"](member, NAME, step=step)
+        core["node.etcd.hold.note"](member, NAME, step=step)
     assert core["node.etcd.exchange.is_touched"](member, NAME)
     for _ in range(2):
         core["node.etcd.exchange.roll_back"](member, NAME)
@@ -348,7 +348,7 @@ def test_rollback_puts_the_previous_data_back(node, member, step):
 
 def test_states_refuse_a_node_that_a_restore_holds(node, rows, testmode):
     components = rows()
-    node.core["node.etcd.exchange.note"](components["etcd"], NAME, step="ready", held=True)
+    node.core["node.etcd.hold.note"](components["etcd"], NAME, step="ready", held=True)
     results = [
         node.state("k8s_preflight.passed", "preflight", components=components, test=testmode),
         node.state("k8s_component.running", "etcd", component=components["etcd"], test=testmode),
@@ -361,8 +361,8 @@ def test_an_api_server_that_waits_for_an_etcd_without_a_quorum_is_killed(node, r
     """It took 75 s to stop on each controller, for writes that nobody could have made."""
     node.fake("node.clients.readiness.serves", return_value=serves)
     told, components, order = node.fake("system.processes.systemctl"), rows(), {"name": NAME}
-    node.core["node.etcd.exchange.note"](components["etcd"], NAME, step="ready")
-    node.core["node.operations.orders.stop"](components, order)
+    node.core["node.etcd.hold.note"](components["etcd"], NAME, step="ready")
+    node.core["node.operations.restoration.stop"](components, order)
     killed = [call.args[-1] for call in told.call_args_list if call.args[0] == "kill"]
     assert killed == ([] if serves else ["kube-apiserver.service"])
 
@@ -387,12 +387,12 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
     for quiet in (
         "system.processes.systemctl",
         "node.cluster.identity.remember",
-        "node.generation.service.tell",
+        "node.clients.progress.tell",
         "node.preflight.published.publish",
     ):
         node.fake(quiet)
-    node.core["node.etcd.exchange.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
-    assert node.core["node.operations.orders.start"](components, {"name": NAME})["ready"]
+    node.core["node.etcd.hold.note"](components["etcd"], NAME, step="in", backup={"last": "yesterday"})
+    assert node.core["node.operations.restoration.start"](components, {"name": NAME})["ready"]
     assert steps == ["etcd/health?exclude=NOSPACE&exclude=CORRUPT", "alarm disarm", "kube-apiserver/readyz"]
 
 
@@ -407,21 +407,21 @@ def test_data_without_a_key_are_no_snapshot(node, rows, tmp_path):
     facts = node.fake("node.etcd.snapshot.facts", return_value={"revision": 0, "totalKey": 0})
     components = rows({"rollout": {"snapshots": {"directory": str(tmp_path)}}})
     with pytest.raises(CommandExecutionError, match="nothing in these data"):
-        node.core["node.operations.orders.check"](components, {"name": NAME})
+        node.core["node.operations.restoration.check"](components, {"name": NAME})
     facts.return_value = {"revision": 9, "totalKey": 1}
-    assert node.core["node.operations.orders.check"](components, {"name": NAME})["revision"] == 9
+    assert node.core["node.operations.restoration.check"](components, {"name": NAME})["revision"] == 9
 
 
 def test_what_is_live_at_a_former_address_is_not_tried_on_restored_data(node, rows, monkeypatch):
     """All controllers had moved: the rehearsal could not bind the former address, and so nothing was ever restored."""
-    monkeypatch.setitem(node.core.names("node.operations.orders"), "_revision", lambda row: 7)
+    monkeypatch.setitem(node.core.names("node.operations.restoration"), "_revision", lambda row: 7)
     components = rows()
     for row in components.values():
         node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    assert node.core["node.operations.orders.known"](components, {"name": NAME})["whole"] is True
+    assert node.core["node.operations.restoration.known"](components, {"name": NAME})["whole"] is True
     etcd = components["etcd"]
     moved = {**etcd["settings"], "listen-peer-urls": "https://10.9.0.1:2380"}
-    found = node.core["node.operations.orders.known"]({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
+    found = node.core["node.operations.restoration.known"]({**components, "etcd": {**etcd, "settings": moved}}, {"name": NAME})
     assert (found["whole"], "etcd" in found["live"]) == (False, True)
 
 
@@ -456,7 +456,7 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
         "node.operations.preview.listed": lambda row, access: {"/registry/secrets/a/b": 1},
         "system.run.program": lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
         "node.backup.transfer.received": lambda path: path,
-        "node.operations.orders._revision": lambda row: 7,
+        "node.operations.restoration._revision": lambda row: 7,
     }.items():
         node.fake(name, side_effect=told)
     material = node.opts["pillar"]["kubernetes_controller_pki"]
@@ -465,15 +465,15 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
     live = {name: node.core["node.generation.store.prepare"](row) for name, row in before.items()}
     for name, row in before.items():
         node.core["node.generation.store.promote"](row["home"], live[name])
-    said = node.core["node.operations.orders.known"](components, {"name": NAME})
+    said = node.core["node.operations.restoration.known"](components, {"name": NAME})
     assert (said["whole"], said["joins"]) == (True, joins)
     if lacking:
         with pytest.raises(
             CommandExecutionError, match=f"^the data are encrypted with {lacking}, which the API servers would not"
         ):
-            node.core["node.operations.orders.rehearse"](components, {"name": NAME})
+            node.core["node.operations.restoration.rehearse"](components, {"name": NAME})
     else:
-        assert node.core["node.operations.orders.rehearse"](components, {"name": NAME})["seconds"] == 1
+        assert node.core["node.operations.restoration.rehearse"](components, {"name": NAME})["seconds"] == 1
     assert [name for name in live if tried[0][name] != live[name]] == ["kube-apiserver"] * joins
 
 

@@ -35,7 +35,7 @@ class Clients:
 
     def __init__(self, minion, rows):
         self.minion, self.rows, self.stored = minion, rows, {}
-        minion.fake("node.clients.readiness.api", self.get)
+        minion.fake("node.clients.apiserver.request", self.get)
 
     def get(self, row, path, **_):
         found = self.stored.get("nodes" if "nodes" in path else path.rpartition("/")[0].rpartition("/")[2])
@@ -479,11 +479,11 @@ def records(clients, node):
     etcd = {}
     node.fake("node.clients.etcdctl.get", side_effect=lambda row, prefix, directory=None: etcd)
     node.fake("node.clients.neighbours.neighbours", return_value=OTHERS)
-    of_others = ("node.preflight.suite.etcd", "node.preflight.published.not_accepted", "node.etcd.members.refusals")
-    for name in ("node.probe.host.ports", "node.probe.host.free_space", *of_others):
+    of_others = ("node.preflight.etcd.access", "node.preflight.published.not_accepted", "node.preflight.etcd.refusals")
+    for name in ("node.probe.ports.conflicts", "node.preflight.capacity.free_space", *of_others):
         node.fake(name, return_value=[])
     node.fake("node.preflight.versions.clock_refusals", return_value=[])
-    node.fake("node.preflight.versions.version_refusals", return_value=[])
+    node.fake("model.skew.version_refusals", return_value=[])
 
     def publish(*layers, minions=OTHERS):
         components = clients.rows(*layers)
@@ -549,7 +549,7 @@ def test_a_record_of_an_older_formula_refuses_nothing(clients, records, node):
 
 def test_the_preflight_tells_what_would_be_cut_off_also_in_test_mode(clients, node, records, testmode):
     clients.good()
-    node.fake("node.generation.adoption.foreign", return_value=None)
+    node.fake("node.probe.foreign.process", return_value=None)
     components = clients.rows({"cluster": {"domain": "k8s.local", "service_cidr": "10.96.0.0/16", "pod_cidr": "10.201.0.0/16"}})
     ret = node.state("k8s_preflight.passed", "fits together", test=testmode, components=components)
     assert (ret.result, ret.changes) == (False, {})
@@ -565,7 +565,7 @@ def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(cli
     certified("kubernetes", "controller-1", "10.8.0.101", "10.32.0.1", days=(-9, -1))
     clients.good()
     certified("what a refused rollout left")
-    node.fake("node.generation.adoption.foreign", return_value=None)
+    node.fake("node.probe.foreign.process", return_value=None)
     same = [] if lost else ["DNS:controller-1", "IP:10.8.0.101", "IP:10.32.0.1"]
     told = dict.fromkeys(["apiserver.crt", "apiserver.key"], {"sans": [*sans, *same], "key": ""})
     node.opts["pillar"]["kubernetes_controller_coming"] = {"controller-1": told}
@@ -576,7 +576,7 @@ def test_a_test_run_judges_the_names_that_the_master_would_write_and_no_date(cli
 
 def test_a_test_run_judges_no_certificate_that_a_refused_first_rollout_left(clients, node, records, certified):
     certified("what a refused rollout left")
-    node.fake("node.generation.adoption.foreign", return_value=None)
+    node.fake("node.probe.foreign.process", return_value=None)
     node.fake("node.clients.neighbours.neighbours", return_value={})
     sans = [f"{'IP' if name[0] == '1' else 'DNS'}:{name}" for name in NAMES]
     for told, said in (({}, "not valid for {address}, 10.32.0.1"), (dict.fromkeys(["apiserver.crt", "apiserver.key"], sans), "")):

@@ -109,7 +109,7 @@ def test_a_load_balancer_on_the_port_of_another_address_is_nobody_in_the_place_o
     node, rows, monkeypatch, listening, component
 ):
     row = {**rows()[component], "adopt": False, "port": listening("127.0.0.2"), "address": "127.0.0.1"}
-    foreign = node.core["node.generation.adoption.foreign"]
+    foreign = node.core["node.probe.foreign.process"]
     node.fake("system.processes.of_unit", return_value=Process("inactive"))
     for address, found in (("127.0.0.1", False), ("127.0.0.2", True)):
         row |= {"address": address, "settings": {"bind-address": address}}

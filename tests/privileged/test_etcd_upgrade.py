@@ -2,7 +2,7 @@
 
 import pytest
 
-from k8s_core.node.preflight.versions import etcd_upgrade_refusals
+from k8s_core.model.skew import etcd_upgrade_refusals
 
 
 @pytest.mark.parametrize(
@@ -32,6 +32,6 @@ def test_preflight_counts_all_members(node, rows, live, other, refused):
     row = rows({"etcd": {"release": live}})["etcd"]
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     node.fake("node.clients.etcdctl.closed", return_value=None)
-    node.fake("node.etcd.survey.statuses", side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
-    errors = node.core["node.preflight.suite.release_refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
+    node.fake("node.clients.etcdctl.statuses", side_effect=lambda row, access, urls: {url: {"version": other} for url in urls})
+    errors = node.core["node.preflight.versions.refusals"](rows({"etcd": {"release": "3.7.3"}}), {})
     assert ["3.6.11" in error for error in errors] == [True] * refused

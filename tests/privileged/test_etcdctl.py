@@ -20,7 +20,7 @@ def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
     said = json.dumps([{"Status": {"header": {"member_id": 7}, "leader": leader}}]) if leader else "no answer"
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{said}'\n")
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["node.clients.etcdctl.leads"](row) is leads
+    assert node.core["node.etcd.leader.leads"](row) is leads
 
 
 def test_an_etcdctl_that_is_not_there_is_named_without_what_it_was_to_do(core):
@@ -99,7 +99,7 @@ def test_a_leader_hands_over_to_the_member_that_lags_least(node, rows, tmp_path,
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=leader, b_refuses=b_refuses))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["node.clients.etcdctl.hand_over"](row) == (asked[-1] if asked else None)
+    assert node.core["node.etcd.leader.hand_over"](row) == (asked[-1] if asked else None)
     said = (tmp_path / "log").read_text().splitlines()
     own = node.core["node.clients.etcdctl.environment"](row)["ETCDCTL_ENDPOINTS"]
     moved = [line.split() for line in said if "move-leader" in line]
@@ -112,7 +112,7 @@ def test_a_leader_that_listens_at_several_urls_hands_over_to_another_member_all_
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=1))
     (tmp_path / "etcdctl").chmod(0o755)
-    assert node.core["node.clients.etcdctl.hand_over"](row) == "c"
+    assert node.core["node.etcd.leader.hand_over"](row) == "c"
     said = (tmp_path / "log").read_text()
     assert "move-leader a" not in said, said
 
@@ -128,9 +128,9 @@ def test_a_member_is_asked_where_it_listens_already(node, rows, tmp_path, does):
     (tmp_path / "etcdctl").write_text(asked.replace('*" endpoint status "*) ;;', unheard))
     (tmp_path / "etcdctl").chmod(0o755)
     if does == "leads":
-        assert node.core["node.clients.etcdctl.leads"](row) is True
+        assert node.core["node.etcd.leader.leads"](row) is True
     else:
-        assert node.core["node.clients.etcdctl.hand_over"](row) == "b"
+        assert node.core["node.etcd.leader.hand_over"](row) == "b"
         said = (tmp_path / "log").read_text().splitlines()
         assert [line.split()[0] for line in said if "move-leader" in line] == [urls[1]]
 
@@ -138,7 +138,7 @@ def test_a_member_is_asked_where_it_listens_already(node, rows, tmp_path, does):
 def test_a_member_that_does_not_answer_hands_nothing_over(node, rows, tmp_path):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "none")}
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    assert node.core["node.clients.etcdctl.hand_over"](row) is None
+    assert node.core["node.etcd.leader.hand_over"](row) is None
 
 
 # -- who listens at a URL ---------------------------------------------------------------------------------------------

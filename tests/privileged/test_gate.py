@@ -116,7 +116,7 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
     """All ports are above 1023: whoever listens there while a component restarts keeps it out."""
     world.answers = lambda second: False
     assert world.wait().blameless is False
-    node.fake("node.clients.readiness.live_flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake("node.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
     node.fake("system.processes.listener", return_value=Listener(4711, "/usr/bin/nc"))
     found = world.wait()
     assert (found.ok, found.blameless) == (False, True)
@@ -213,7 +213,7 @@ def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_fro
     withheld = "[+]ping ok\n[-]kms-providers failed: reason withheld\n[-]poststarthook/crd failed: reason withheld\nreadyz failed"
     node.fake("node.clients.readiness.probe", return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
-    reason = node.fake("node.clients.readiness.api", return_value={"status": 500, "body": f"internal server error: {why}\n"})
+    reason = node.fake("node.clients.apiserver.request", return_value={"status": 500, "body": f"internal server error: {why}\n"})
     expect_ok, row = node.core.names("node.probe.gate")["_expect_ok"], rows()["kube-apiserver"]
     with pytest.raises(ValueError, match=r"^/readyz said 500 ") as told:
         expect_ok(row, {})
@@ -262,7 +262,7 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     row = rows()["kube-scheduler"]
     renewed = datetime.datetime.now(datetime.timezone.utc) - datetime.timedelta(seconds=age_s)
     spec = {"renewTime": f"{renewed:%Y-%m-%dT%H:%M:%S.%fZ}", "leaseDurationSeconds": 15, "holderIdentity": holder}
-    node.fake("node.clients.readiness.api", return_value={"status": 200, "body": json.dumps({"spec": spec})})
+    node.fake("node.clients.apiserver.request", return_value={"status": 200, "body": json.dumps({"spec": spec})})
     leader = node.core.names("node.probe.gate")["_leader"]
     if not said:
         assert leader(row) == "leader controller-3"

@@ -13,7 +13,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.node.clients.neighbours import Neighbour
 from k8s_core.node.clients.readiness import Answer
-from k8s_core.node.etcd.members import Faults
+from k8s_core.node.probe.consensus import Faults
 from k8s_core.system.processes import Process
 
 ALONE = {"controllers": {"controller-2": None, "controller-3": None}}  # several need a leader
@@ -29,20 +29,20 @@ def test_a_generation_that_is_taken_back_to_is_asked_for_the_lease_that_it_takes
     name = section.replace("_", "-")
     live(node, rows({section: {"settings": {"leader-elect-resource-name": "mine"}}})[f"kube-{name}"])
     declared = rows({section: {"settings": {"leader-elect": False}}, **ALONE})[f"kube-{name}"]
-    assert node.core["node.clients.readiness.lease"](declared) == "kube-system/mine"
+    assert node.core["node.generation.live.lease"](declared) == "kube-system/mine"
     live(node, declared)
-    assert node.core["node.clients.readiness.lease"](declared) == ""
+    assert node.core["node.generation.live.lease"](declared) == ""
 
 
 def test_the_lease_is_read_from_the_configuration_that_is_live_or_on_the_stage(node, rows):
     row = live(node, rows({"scheduler": {"config": {"leaderElection": {"leaderElect": False}}}, **ALONE})["kube-scheduler"])
     declared = rows()["kube-scheduler"]
-    assert node.core["node.clients.readiness.lease"](declared) == ""
+    assert node.core["node.generation.live.lease"](declared) == ""
     generation = node.core["node.generation.store.prepare"](declared)
-    assert node.core["node.clients.readiness.lease"](row, f"generations/{generation}") == "kube-system/kube-scheduler"
+    assert node.core["node.generation.live.lease"](row, f"generations/{generation}") == "kube-system/kube-scheduler"
     staged = {**declared, "home": row["home"], "stands_for": "/var/lib/kube-scheduler"}
-    assert node.core["node.clients.readiness.lease"](staged) == ""
-    assert node.core["node.clients.readiness.lease"]({**declared, "probe": {"lease": "a/mine"}}) == "a/mine"
+    assert node.core["node.generation.live.lease"](staged) == ""
+    assert node.core["node.generation.live.lease"]({**declared, "probe": {"lease": "a/mine"}}) == "a/mine"
 
 
 @pytest.mark.parametrize(
@@ -68,12 +68,10 @@ def test_a_member_that_listens_at_all_addresses_is_asked_at_the_nodes_own(node, 
 def test_an_api_server_that_cannot_be_told_from_others_is_sent_nothing(node, rows):
     """Secrets that are written anew are sent in clear: whoever held the port would get them."""
     row = live(node, rows()["kube-apiserver"])
-    flags = {
-        flag: value for flag, value in node.core["node.clients.readiness.live_flags"](row).items() if flag != "tls-cert-file"
-    }
-    node.fake("node.clients.readiness.live_flags", return_value=flags)
+    flags = {flag: value for flag, value in node.core["node.generation.live.flags"](row).items() if flag != "tls-cert-file"}
+    node.fake("node.generation.live.flags", return_value=flags)
     with pytest.raises(CommandExecutionError, match="no certificate by which it can be told from others"):
-        node.core["node.clients.readiness.api"](row, "/version")
+        node.core["node.clients.apiserver.request"](row, "/version")
 
 
 @pytest.mark.parametrize(("days", "serves"), [((-9, 9), True), ((-9, -1), False)])
@@ -111,7 +109,7 @@ def status(node, rows, resolve, monkeypatch):
         node.fake("system.pillar.load", return_value=cfg)
         node.fake("system.pki.expiry.expiry", return_value=ending or {})
         node.fake("node.probe.gate.probe", side_effect=lambda row: probe(row, sick))
-        node.fake("node.report.health.member_faults", lambda *_, **__: context.update(retcode=0) or Faults([*members], []))
+        node.fake("node.probe.consensus.findings", lambda *_, **__: context.update(retcode=0) or Faults([*members], []))
         said = node.modules["k8s_health.status"]()
         return context["retcode"], said
 
@@ -193,7 +191,7 @@ def test_servers_of_an_external_etcd_that_are_several_clusters_are_a_fault(node,
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{json.dumps(said)}'\nexit 1\n")
     (tmp_path / "etcdctl").chmod(0o755)
     row["etcdctl"] = str(tmp_path / "etcdctl")
-    members = node.core["node.report.health.member_faults"]
+    members = node.core["node.probe.consensus.findings"]
     assert members({"kube-apiserver": row}) == Faults([], []), "no API server is live"
     found = members({"kube-apiserver": live(node, row)}).persistent
     for one in servers:

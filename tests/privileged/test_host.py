@@ -121,12 +121,12 @@ def test_a_directory_that_an_account_cannot_pass_is_named(unfit, scheduler, plac
 def test_a_disk_full_of_files_is_not_called_one_without_room(node, scheduler, monkeypatch):
     full = SimpleNamespace(f_bavail=1 << 30, f_frsize=4096, f_files=10**6, f_favail=3)
     monkeypatch.setattr(os, "statvfs", lambda _: full)
-    (line,) = node.core["node.probe.host.free_space"](scheduler())
+    (line,) = node.core["node.preflight.capacity.free_space"](scheduler())
     assert "3 more files can be created there (inodes, `df -i " in line
     monkeypatch.setattr(
         os, "statvfs", lambda _: SimpleNamespace(**{**vars(full), "f_files": 0, "f_favail": 0})
     )  # btrfs counts none
-    assert node.core["node.probe.host.free_space"](scheduler()) == []
+    assert node.core["node.preflight.capacity.free_space"](scheduler()) == []
 
 
 # -- units --------------------------------------------------------------------------------------------------------------

@@ -234,13 +234,13 @@ OWN = {"encryption": None, "pillar": "kubernetes_controller_pki:own"}
 def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(node, rows, material, text):
     """The whole state as an operator sees it: its comment goes to the events and the job cache."""
     live(node, rows()["kube-apiserver"])
-    node.fake("node.generation.adoption.foreign", return_value=None)
+    node.fake("node.probe.foreign.process", return_value=None)
     node.fake("system.processes.of_unit", return_value=Process())
     node.fake("node.clients.neighbours.neighbours", return_value={})
-    for name in ("node.probe.host.ports", "node.probe.host.unfit", "node.preflight.units.refusals"):
+    for name in ("node.probe.ports.conflicts", "node.probe.host.unfit", "node.preflight.units.refusals"):
         node.fake(name, return_value=[])
-    node.fake("node.probe.host.free_space", return_value=["the disk is full"])
-    node.fake("node.preflight.suite.etcd", return_value=[])
+    node.fake("node.preflight.capacity.free_space", return_value=["the disk is full"])
+    node.fake("node.preflight.etcd.access", return_value=[])
     set_pillar(node, "own", text.format(ENCRYPTED, material["encryption-key1"]))
     components = rows({"apiserver": {"files": {"encryption.yaml": OWN}}})
     ret = node.state("k8s_preflight.passed", "fits together", components=components)
@@ -304,7 +304,7 @@ def test_a_live_url_that_is_none_is_passed_over(node, rows):
     declared = rows({"etcd": {"settings": {"listen-metrics-urls": "http://127.0.0.1:2381"}}})["etcd"]
     strange = "http://127.0.0.1:99999,https://[::1:2379,https://10.8.0.101:2379"
     node.fake("node.generation.disk.flags", return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
-    assert node.core["node.probe.host.ports"]({**declared, "settings": {}}) == []
+    assert node.core["node.probe.ports.conflicts"]({**declared, "settings": {}}) == []
     said = problems(node, declared)
     assert [line for line in said if "where it would not listen any more" in line] == []
 
@@ -715,9 +715,9 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
 
 
 def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
-    assert node.core["node.probe.host.free_space"](rows()) == []
+    assert node.core["node.preflight.capacity.free_space"](rows()) == []
     wanting = rows({"rollout": {"preflight": {"min_free_mib": 10**9}}})
-    (found,) = node.core["node.probe.host.free_space"](wanting)
+    (found,) = node.core["node.preflight.capacity.free_space"](wanting)
     for row in wanting.values():
         assert row["home"] in found
         assert os.path.dirname(row["binary"]) in found
@@ -741,7 +741,9 @@ def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
 )
 def test_memory_is_asked_for_where_something_is_to_be_rehearsed(node, rows, least, data, due, wanted):
     node.fake("node.rehearsal.steps.data_mib", return_value=data)
-    found = node.core["node.probe.host.memory"](rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due)
+    found = node.core["node.preflight.capacity.memory"](
+        rows({"rollout": {"preflight": {"min_available_memory_mib": least}}}), due
+    )
     if wanted is None:
         assert found == []
         return
@@ -767,7 +769,7 @@ def test_one_answer_of_etcd_says_how_large_the_data_are(node, rows, tmp_path):
 @pytest.mark.parametrize("directory", ["", "x", "not/there", "/not/there", "//not/there"])
 def test_the_room_of_any_path_is_found(node, rows, directory):
     row = rows()["kube-scheduler"] | {"directories": {directory: "0750"}}
-    assert node.core["node.probe.host.free_space"]({"kube-scheduler": row}) == []
+    assert node.core["node.preflight.capacity.free_space"]({"kube-scheduler": row}) == []
 
 
 @pytest.fixture
@@ -781,7 +783,7 @@ def bound(node, rows):
             holders.append(os.getpid() if own else 0)
             settings = {"bind-address": declared, "secure-port": port or server.getsockname()[1]}
             row = rows({"scheduler": {"settings": settings}}, binaries=False)["kube-scheduler"]
-            return server.getsockname()[1], node.core["node.probe.host.ports"](row)
+            return server.getsockname()[1], node.core["node.probe.ports.conflicts"](row)
 
     return asked
 
@@ -819,7 +821,7 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         urls = {f"listen-{kind}-urls": f"{scheme}://127.0.0.1:{port}" for kind in ("client", "peer", "metrics")}
-        found = node.core["node.probe.host.ports"](rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
+        found = node.core["node.probe.ports.conflicts"](rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
     assert [line.split(": ")[0].rpartition(":")[2] for line in found] == [*urls]
 
 

@@ -15,7 +15,7 @@ def members(core):
 
     def made(*sizes, full=True):
         statuses = [{"dbSize": size * MIB, "dbSizeInUse": used * MIB, "dbSizeQuota": quota * MIB} for size, used, quota in sizes]
-        return [core["node.etcd.quota.of"]({**one, "errors": [ALARM] if full else None}) for one in statuses]
+        return [core["model.etcd.space.of"]({**one, "errors": [ALARM] if full else None}) for one in statuses]
 
     return made
 
@@ -36,8 +36,8 @@ def members(core):
     ],
 )
 def test_what_leads_out_of_an_alarm(core, members, sizes, declared, way):
-    assert core["node.etcd.quota.way"](members(*sizes), declared and declared * MIB) == way
-    assert core["node.etcd.quota.way"](members(*sizes, full=False), declared and declared * MIB) == "none"
+    assert core["model.etcd.space.remedy"](members(*sizes), declared and declared * MIB) == way
+    assert core["model.etcd.space.remedy"](members(*sizes, full=False), declared and declared * MIB) == "none"
 
 
 @pytest.mark.parametrize(
@@ -53,7 +53,7 @@ def test_a_quota_without_room_for_the_data_is_refused_while_etcd_takes_writes(no
 
 
 def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
-    assert [core["node.etcd.quota.limit"](value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
+    assert [core["model.etcd.space.limit"](value) for value in (None, 0, "0", "8G", "-1", "16000000")] == [2048 * MIB] * 4 + [
         0,
         16000000,
     ]
@@ -69,7 +69,7 @@ def test_a_quota_of_the_pillar_means_what_it_means_to_etcd(core):
 )
 def test_health_tells_of_the_room_before_there_is_none(core, members, sizes, full, ok, said):
     (room,) = members(sizes, full=full)
-    answer = core["node.etcd.quota.assess"](room)
+    answer = core["model.etcd.space.assess"](room)
     assert answer[0] is ok
     assert said in answer[1]
 

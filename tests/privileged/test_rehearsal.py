@@ -317,7 +317,7 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
     ],
 )
 def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows, review, said):
-    live = node.fake("node.clients.readiness.api", return_value={"status": 201, "body": '{"status": {"token": "of before"}}'})
+    live = node.fake("node.clients.apiserver.request", return_value={"status": 201, "body": '{"status": {"token": "of before"}}'})
     judged = []
 
     def inside(function, api, path, body, **words):

@@ -55,7 +55,7 @@ def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, se
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
     with pytest.raises(CommandExecutionError) as raised:
-        node.core["node.etcd.restart_lock.neighbours_ready"](row)
+        node.core["node.probe.redundancy.wait"](row)
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
         "controller-2 is not ready (/readyz said 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
@@ -69,11 +69,11 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
     here, there = server(), server(status=500)
     live, _ = prepared(A, here)
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
-    assert node.core["node.etcd.restart_lock.refusals"](prepared(A, 1)[0]) == []
-    assert node.core["node.etcd.restart_lock.refusals"](prepared(A, here)[0]) == []
+    assert node.core["node.probe.redundancy.refusals"](prepared(A, 1)[0]) == []
+    assert node.core["node.probe.redundancy.refusals"](prepared(A, here)[0]) == []
     live, _ = prepared(A, there)
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
-    (said,) = node.core["node.etcd.restart_lock.refusals"](prepared(A, 1)[0])
+    (said,) = node.core["node.probe.redundancy.refusals"](prepared(A, 1)[0])
     assert said.startswith("controller-2 is not ready (")
     assert said.endswith("; /readyz said 500)")
 
@@ -112,7 +112,7 @@ def test_a_neighbour_that_drips_is_one_that_does_not_answer(node, prepared, serv
     row, _ = prepared(A, server(drips_s=4))
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     began = time.monotonic()
-    (said,) = node.core["node.etcd.restart_lock.refusals"](row)
+    (said,) = node.core["node.probe.redundancy.refusals"](row)
     assert time.monotonic() - began < 2
     assert said.startswith("controller-2 is not ready (")
 
@@ -176,7 +176,7 @@ def test_neighbours_that_tell_strangers_nothing_are_asked_as_the_api_server(node
     api, row = (prepared(name, port, section="apiserver")[0] for name in (A, component))
     for one in (api, row):
         node.core["node.generation.store.promote"](one["home"], node.core["node.generation.store.prepare"](one))
-    assert node.core["node.etcd.restart_lock.refusals"](row) == []
+    assert node.core["node.probe.redundancy.refusals"](row) == []
 
 
 @pytest.mark.parametrize(
@@ -224,7 +224,7 @@ def test_neighbours_that_answer_no_strangers_are_asked_as_the_api_server_where_s
         row, staged = prepared(S, port, section="apiserver")
     else:
         row = api
-    assert node.core["node.etcd.restart_lock.refusals"](row, staged) == []
+    assert node.core["node.probe.redundancy.refusals"](row, staged) == []
 
 
 def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(node, prepared):
@@ -238,4 +238,4 @@ def test_the_turn_is_asked_for_with_the_identity_that_is_only_prepared(node, pre
 def test_without_an_api_server_of_the_formula_there_is_no_neighbour_to_ask(node, rows):
     row = rows({"apiserver": {"enabled": False}})[S]
     assert row["neighbours"] and row["api"] is None
-    assert node.core["node.etcd.restart_lock.refusals"](row) == []
+    assert node.core["node.probe.redundancy.refusals"](row) == []

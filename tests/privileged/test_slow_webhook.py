@@ -6,8 +6,9 @@ import time
 
 import pytest
 
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import apiserver
 from k8s_core.node.cluster import objects, stored
+from k8s_core.node.generation import live
 from k8s_core.system import https
 
 DOCUMENT = {"apiVersion": "v1", "kind": "Secret", "metadata": {"name": "a", "namespace": "default"}}
@@ -37,7 +38,7 @@ def api(node, rows, https_server, authorities, monkeypatch):
     port = https_server(
         Handler, authorities["kubernetes"].issue("api", ["serverAuth"], ["127.0.0.1"]), authorities["front-proxy"]
     )
-    monkeypatch.setattr(readiness, "place", lambda *_: ("127.0.0.1", port))
+    monkeypatch.setattr(live, "address", lambda *_: ("127.0.0.1", port))
     row = rows()["kube-apiserver"]
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     return row | {"writes": writes}
@@ -57,4 +58,4 @@ def test_secret_is_rewritten_once(api, monkeypatch):
 
 def test_probe_gives_up(api):
     with pytest.raises(https.NoAnswer):
-        readiness.api(api, "/api/v1/namespaces/default", probe=True)
+        apiserver.request(api, "/api/v1/namespaces/default", probe=True)

@@ -12,10 +12,10 @@ from k8s_core.master import commands, engine, task_log
 from k8s_core.master.backup import offsite
 from k8s_core.master.task_log import TaskLog
 from k8s_core.master.workflows import scheduled
-from k8s_core.model import tasks
+from k8s_core.model import clock, tasks
 from k8s_core.model.causes import Cause
 from k8s_core.model.request import Request, Workflow
-from k8s_core.system import calendar, clock
+from k8s_core.system import calendar
 
 HOUR = 3600
 FRIDAY = clock.epoch("2027-01-01T02:00:30Z")

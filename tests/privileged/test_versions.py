@@ -57,27 +57,27 @@ A, C, S = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
     ],
 )
 def test_releases_move_as_the_version_skew_policy_says(core, declared, live, others, says):
-    found = core["node.preflight.versions.version_refusals"](declared, live, others)
+    found = core["model.skew.version_refusals"](declared, live, others)
     assert len(found) == len(says), found
     for part in says:
         assert any(part in line for line in found), found
     assert all(line.startswith("kubernetes_controller:") and '{"rollout": {"ignore": [' in line for line in found)
-    assert core["node.preflight.versions.version_refusals"](declared, live, others, ["skew", "downgrade"]) == []
+    assert core["model.skew.version_refusals"](declared, live, others, ["skew", "downgrade"]) == []
 
 
 def test_an_etcd_that_goes_back_is_told_so_before_the_override(core):
-    (said,) = core["node.preflight.versions.version_refusals"]({"etcd": "3.6.16"}, {"etcd": "3.7.3"}, {})
+    (said,) = core["model.skew.version_refusals"]({"etcd": "3.6.16"}, {"etcd": "3.7.3"}, {})
     before, _, after = said.partition("run `etcdctl downgrade enable 3.6` on one controller, and wait until ")
     assert "3.7.3 is live" in before
     assert '"ignore"' not in before
     assert "shows storageVersion 3.6.0 for each member. Only then override this check. To override this for one run: " in after
-    (said,) = core["node.preflight.versions.version_refusals"]({A: "1.36.3"}, {A: "1.37.2"}, {})
+    (said,) = core["model.skew.version_refusals"]({A: "1.36.3"}, {A: "1.37.2"}, {})
     assert "etcdctl" not in said
 
 
 def test_each_refusal_is_overruled_by_its_own_word(core):
     both = ({A: "1.35.3"}, {A: "1.37.2"}, {})
-    refusals = core["node.preflight.versions.version_refusals"]
+    refusals = core["model.skew.version_refusals"]
     assert ["downgrade" in line for line in refusals(*both, ignore=["skew"])] == [True]
     assert ['"skew"' in line for line in refusals(*both, ignore=["downgrade"])] == [True]
 

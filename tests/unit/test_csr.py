@@ -111,7 +111,7 @@ def api(node):
         found = next((one for one in items if path.endswith(f"/{one['metadata']['name']}")), {"items": items})
         return {"status": 200, "body": json.dumps(found)}
 
-    node.fake("node.clients.readiness.api", side_effect=answer)
+    node.fake("node.clients.apiserver.request", side_effect=answer)
     return told
 
 

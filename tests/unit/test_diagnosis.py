@@ -6,7 +6,7 @@ import pytest
 
 from k8s_core.model.causes import Cause
 from k8s_core.model.etcd.types import State
-from k8s_core.node.probe import checks, damage, rbac
+from k8s_core.node.probe import checks, damage, extensions, rbac
 
 ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
 WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "said": ""}, {"said": "connection refused"}
@@ -83,7 +83,7 @@ def test_webhooks_of_one_name_are_told_apart_by_their_url():
         (path, {"name": "a.b.c", "clientConfig": {"service": {**service, "path": path}}}) for path in ("/check", "/check2")
     ]
     for path in ("/check", "/check2"):
-        assert rbac._owner(webhooks, "a.b.c", f'Post "https://policy.system.svc:443{path}?timeout=4s": refused') == path
+        assert extensions._owner(webhooks, "a.b.c", f'Post "https://policy.system.svc:443{path}?timeout=4s": refused') == path
 
 
 @pytest.mark.parametrize(
@@ -111,10 +111,10 @@ def test_aggregated_apis_of_one_service_are_one_finding(monkeypatch):
         api_service(*row) for row in (("v2.x", "x", "False"), ("v1.x", "x", "False"), ("v1.y", "y", "True"), ("v1.", None, ""))
     ]
     monkeypatch.setattr(rbac.endpoint, "read", lambda *_: {"items": items})
-    assert [(finding.cause, finding.subject) for finding in rbac.unavailable_apis({})] == [(Cause.AGGREGATED_API, "v1.x")]
+    assert [(finding.cause, finding.subject) for finding in extensions.unavailable_apis({})] == [(Cause.AGGREGATED_API, "v1.x")]
 
 
-@pytest.mark.parametrize("check", [rbac.missing_rbac, rbac.blocking_webhook, rbac.unavailable_apis])
+@pytest.mark.parametrize("check", [rbac.missing_rbac, extensions.blocking_webhook, extensions.unavailable_apis])
 @pytest.mark.parametrize("status", [401, 403, 429, 500, 504])
 def test_error_of_the_api_server_is_no_pass(monkeypatch, check, status):
     monkeypatch.setattr(rbac.endpoint, "live_flags", lambda _: {"authorization-mode": "RBAC"})
@@ -137,7 +137,7 @@ def test_dry_run_that_times_out(monkeypatch, policy, log, expected):
     monkeypatch.setattr(rbac.endpoint, "read", lambda *_: {"items": [{"metadata": {"name": "a"}, "webhooks": [webhook]}]})
     monkeypatch.setattr(rbac.endpoint, "api", lambda *_: {"status": 504, "body": "timeout"})
     monkeypatch.setattr(rbac.processes, "journal", lambda *_: log)
-    assert [finding.cause for finding in checks.attempt("it", lambda: rbac.blocking_webhook({}))] == expected
+    assert [finding.cause for finding in checks.attempt("it", lambda: extensions.blocking_webhook({}))] == expected
 
 
 @pytest.mark.parametrize("kind", ["clusterroles", "clusterrolebindings"])

@@ -315,7 +315,7 @@ class Etcd:
         self.config.write_text(yaml.safe_dump({"resources": [{"resources": resources, "providers": providers}]}))
         node.fake("node.generation.disk.flags", return_value={"encryption-provider-config": str(self.config)})
         node.fake("node.clients.etcdctl.environment", return_value={})
-        node.fake("node.clients.readiness.api", self.api)
+        node.fake("node.clients.apiserver.request", self.api)
         self.row = {"home": str(home), "etcdctl": "etcdctl"}
 
     def run(self, command, *_, **__):

@@ -241,12 +241,12 @@ def test_what_could_not_be_compared_is_told_and_may_pass(core, faults):
     ],
 )  # fmt: skip
 def test_a_member_is_interrupted_only_if_a_quorum_of_all_voters_is_left(core, found, refused):
-    assert bool(core["model.etcd.faults.quorum_faults"](found, ["1111"])) is refused
+    assert bool(core["model.etcd.transition.interruption_risks"](found, ["1111"])) is refused
 
 
 def test_the_refusal_names_who_is_missing_and_counts(core):
     found = heard([member(1), member(2), member(3)], answer(1), answer(2), silent(3))
-    (said,) = core["model.etcd.faults.quorum_faults"](found, ["1111"])
+    (said,) = core["model.etcd.transition.interruption_risks"](found, ["1111"])
     assert (
         "etcd has 3 voting members" in said and "controller-3 (timed out)" in said and "1 would be left, and 2 are needed" in said
     )
@@ -271,7 +271,7 @@ def start(core):
             "data_dir": "/var/lib/etcd",
             **more,
         }
-        return core["model.etcd.faults.first_start"](me, mark, found, now, has_master=has_master, told=told)
+        return core["model.etcd.first_start.decide"](me, mark, found, now, has_master=has_master, told=told)
 
     return decide
 

@@ -89,8 +89,8 @@ def findings(node, resolve, etcd, monkeypatch):
         "node.clients.readiness.serves": True,
         "node.probe.space.full": "",
         "node.probe.rbac.missing_rbac": None,
-        "node.probe.rbac.blocking_webhook": None,
-        "node.probe.rbac.unavailable_apis": (),
+        "node.probe.extensions.blocking_webhook": None,
+        "node.probe.extensions.unavailable_apis": (),
         "node.probe.damage.slow_disk": None,
         "node.probe.inherited.environment": {},
         "system.processes.of_unit": Process("active", 1),
@@ -163,9 +163,9 @@ def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, comp
         "node.cluster.stored._stored",
         "node.probe.storage._stuck_caches",
         "node.probe.rbac.missing_rbac",
-        "node.probe.rbac.blocking_webhook",
-        "node.probe.rbac.unavailable_apis",
-        "node.etcd.members.problems",
+        "node.probe.extensions.blocking_webhook",
+        "node.probe.extensions.unavailable_apis",
+        "node.probe.consensus.problems",
         "node.etcd.quota.state",
     ],
 )
@@ -175,7 +175,7 @@ def test_a_check_that_raises_is_unknown_and_prevents_a_reboot(findings, node, re
     (finding,) = findings(may_fail=True, scan_s=9)
     assert finding.cause == (Cause.TIMEOUT if isinstance(error, TimeoutError) else Cause.CHECK_FAILED)
     assert "hunter2" not in finding.detail
-    assert len(node.core["node.operations.reboot.problems"](resolve())) == 1
+    assert len(node.core["node.report.health.before_reboot"](resolve())) == 1
 
 
 def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):

@@ -6,7 +6,8 @@ import pytest
 import yaml
 
 from k8s_core.master.steps.rotation import pod_advice
-from k8s_core.node.cluster import cluster_info, pods
+from k8s_core.model import pods as model_pods
+from k8s_core.node.cluster import cluster_info
 
 BEFORE, SIGNED, AFTER = "2026-12-17T09:00:00Z", "2026-12-17T10:00:00Z", "2026-12-17T10:00:01Z"
 ROOT_CA = {"configMap": {"name": "kube-root-ca.crt"}}
@@ -39,7 +40,7 @@ def groups(dependents):
     ],
 )
 def test_pod_with_the_former_ca_must_restart(running, expected):
-    assert groups(pods.dependents([running], [], {"kubernetes": SIGNED}, "2027-01-01T00:00:00Z")) == expected
+    assert groups(model_pods.dependents([running], [], {"kubernetes": SIGNED}, "2027-01-01T00:00:00Z")) == expected
 
 
 @pytest.mark.parametrize(
@@ -52,10 +53,10 @@ def test_pod_with_the_former_ca_must_restart(running, expected):
     ],
 )
 def test_token_is_waited_for_until_it_is_replaced(volumes, until):
-    waiting = pods.dependents([pod(*volumes)], [], {"service-account": SIGNED}, AFTER)
+    waiting = model_pods.dependents([pod(*volumes)], [], {"service-account": SIGNED}, AFTER)
     assert (groups(waiting), waiting["until"]) == (["wait"], until)
-    assert groups(pods.dependents([pod(*volumes)], [], {"service-account": SIGNED}, until)) == []
-    assert groups(pods.dependents([pod(*volumes, created=AFTER)], [], {"service-account": SIGNED}, AFTER)) == []
+    assert groups(model_pods.dependents([pod(*volumes)], [], {"service-account": SIGNED}, until)) == []
+    assert groups(model_pods.dependents([pod(*volumes, created=AFTER)], [], {"service-account": SIGNED}, AFTER)) == []
 
 
 @pytest.mark.parametrize(
@@ -69,14 +70,14 @@ def test_token_is_waited_for_until_it_is_replaced(volumes, until):
 )
 def test_token_secret_blocks_until_it_and_its_pod_are_new(use):
     def blocked(pod_created, secret):
-        return groups(pods.dependents([use(pod_created)], [secret], {"service-account": SIGNED}, "2027-01-01T00:00:00Z"))
+        return groups(model_pods.dependents([use(pod_created)], [secret], {"service-account": SIGNED}, "2027-01-01T00:00:00Z"))
 
     assert blocked(AFTER, item("token", BEFORE)) == blocked(BEFORE, item("token", AFTER)) == ["recreate"]
     assert blocked(AFTER, item("token", AFTER)) == blocked(BEFORE, item("another", BEFORE)) == []
 
 
 def test_advice_names_some_pods_and_counts_the_rest():
-    (advice,) = pod_advice(pods.dependents([pod(access())] * 50, [], {"kubernetes": SIGNED}, AFTER))
+    (advice,) = pod_advice(model_pods.dependents([pod(access())] * 50, [], {"kubernetes": SIGNED}, AFTER))
     assert (advice.count("apps/web"), advice.endswith("and 30 more.")) == (20, True)
 
 

@@ -20,6 +20,7 @@ from k8s_core.model.request import Reboot
 from k8s_core.model.result import Outcome
 from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.operations import reboot
+from k8s_core.node.report import health
 
 NODES = ["c1", "c2", "c3"]
 PATCH = Reboot(sls=("site.patches",), timeout_s=0)
@@ -266,4 +267,4 @@ def test_kernel_that_was_updated_in_place_requires_a_reboot(boot):
 def test_overdue_backup_is_no_problem(monkeypatch):
     answers = {name: Answer(name == "etcd", "message") for name in ("etcd", "disk", "last backup", "last proven backup")}
     monkeypatch.setattr(reboot.health, "answers", lambda config, scan_s: answers)
-    assert reboot.problems({}) == ["disk: message"]
+    assert health.before_reboot({}) == ["disk: message"]

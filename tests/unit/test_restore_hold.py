@@ -7,7 +7,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
-from k8s_core.node.etcd import exchange
+from k8s_core.node.etcd import hold
 from k8s_core.node.operations import departure, reboot, repair
 from k8s_core.node.rollout import together
 from k8s_core.system import processes
@@ -46,7 +46,7 @@ def config(monkeypatch, tmp_path):
 @pytest.mark.parametrize("note", HELD)
 @pytest.mark.parametrize("action", ACTIONS)
 def test_held_controller_is_not_touched(action, note, config, commands, tmp_path):
-    (tmp_path / exchange.NOTE).write_text(json.dumps({"name": "monday", **note}))
+    (tmp_path / hold.NOTE).write_text(json.dumps({"name": "monday", **note}))
     with pytest.raises(FormulaError, match="restore monday is unfinished"):
         ACTIONS[action](config)
     assert commands == []
@@ -55,14 +55,14 @@ def test_held_controller_is_not_touched(action, note, config, commands, tmp_path
 @pytest.mark.parametrize("note", [{}, {"step": "ready", "held": False}, {"step": "in", "held": False}, {"step": "in"}])
 @pytest.mark.parametrize("action", STARTS)
 def test_controller_starts_outside_a_hold(action, note, config, commands, tmp_path):
-    (tmp_path / exchange.NOTE).write_text(json.dumps(note))
+    (tmp_path / hold.NOTE).write_text(json.dumps(note))
     ACTIONS[action](config)
     assert commands == ["reset-failed", "start"]
 
 
 @pytest.mark.parametrize(("has_pillar", "is_held"), [(True, True), (True, False), (False, False)])
 def test_restart_is_refused_only_in_a_hold(node, config, tmp_path, has_pillar, is_held):
-    (tmp_path / exchange.NOTE).write_text(json.dumps({"name": "monday", "step": "in", "held": is_held}))
+    (tmp_path / hold.NOTE).write_text(json.dumps({"name": "monday", "step": "in", "held": is_held}))
     node.fake("system.pillar.load", return_value=config if has_pillar else {"errors": ["invalid"]})
     restart = node.fake("system.processes.restart")
     with pytest.raises(CommandExecutionError, match="monday is unfinished") if is_held else contextlib.nullcontext():

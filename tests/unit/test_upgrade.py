@@ -15,7 +15,7 @@ from k8s_core.master.steps.nodes import Apply
 from k8s_core.master.workflows.upgrade import CheckUpgrade, MigrateObjects
 from k8s_core.model import upgrade
 from k8s_core.model.result import Outcome
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import apiserver, readiness
 from k8s_core.node.cluster import migration, usage
 from k8s_core.node.generation import disk
 
@@ -190,7 +190,7 @@ class ApiServer:
 @pytest.fixture
 def server(monkeypatch):
     server = ApiServer()
-    monkeypatch.setattr(readiness, "api", server)
+    monkeypatch.setattr(apiserver, "request", server)
     monkeypatch.setattr(migration, "time", SimpleNamespace(monotonic=lambda: server.now, sleep=server.sleep))
     return server
 
@@ -241,7 +241,7 @@ def test_errors_are_limited(server):
 )  # fmt: skip
 def test_preflight(monkeypatch, change, serves, refused):
     bodies = {"/metrics": METRICS, "/api/v1/nodes?limit=500": '{"items": [], "metadata": {}}'}
-    monkeypatch.setattr(readiness, "api", lambda row, path, **_: {"status": 200, "body": bodies[path]})
+    monkeypatch.setattr(apiserver, "request", lambda row, path, **_: {"status": 200, "body": bodies[path]})
     monkeypatch.setattr(readiness, "serves", lambda row: serves)
     monkeypatch.setattr(disk, "release", lambda home: "1.36.3")
     row = {"home": "", "minion": "c1", "release": "1.37.2", "mode": "automatic", "ignore": []} | change

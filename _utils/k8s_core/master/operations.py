@@ -17,13 +17,13 @@ from k8s_core.master import cluster, minion_keys
 from k8s_core.master.backup import restoring
 from k8s_core.master.pki import rotation
 from k8s_core.master.step import Run, Step
+from k8s_core.model import clock, restore
 from k8s_core.model import operation as table
-from k8s_core.model import restore
 from k8s_core.model.config.schema import listed
 from k8s_core.model.operation import Kind, Operation, Relation
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Result
-from k8s_core.system import clock, files
+from k8s_core.system import files
 
 FILE = "operation.json"
 FORMER_REBOOT = "reboot.json"  # of release 1.0.0

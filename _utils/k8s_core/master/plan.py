@@ -8,6 +8,7 @@ from k8s_core.model import bootstrap, messages
 from k8s_core.model.config import releases, schema
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
+from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.status import ClusterStatus, MemberStatus, NodeStatus
 
 CLEAN = "`salt {0} state.apply kubernetes_controller.clean`"
@@ -152,7 +153,7 @@ def _without_member(config: Config, cluster: ClusterStatus) -> tuple[list[str], 
 def _has_quorum(config: Config, state: bootstrap.Mark, without: Collection[str]) -> bool:
     names = {address: node for node, address in state.get("nodes", {}).items()}  # a machine may have another minion id now
     voters = set(state.get("members") or config["controllers"])
-    return len(voters - {names.get(config["controllers"][node], node) for node in without}) > len(voters) // 2
+    return len(voters - {names.get(config["controllers"][node], node) for node in without}) >= quorum(len(voters))
 
 
 def _is_downgrade(status: NodeStatus, config: Config) -> bool:

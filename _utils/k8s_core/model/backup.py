@@ -11,6 +11,7 @@ from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.errors import suppress
 from k8s_core.model import encoding
+from k8s_core.model.etcd.quorum import quorum
 
 SNAPSHOT, PILLAR, FACTS, PKI = "etcd.db.gz", "pillar.sls", "facts.json", "pki"  # in a backup
 KEYS, SIGNATURE = "master.tar.age", "master.json"  # in an encrypted one, in the place of PILLAR and PKI
@@ -102,7 +103,7 @@ def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> 
     --force-new-cluster keeps both, but lists fewer members than the others.
     """
     etcd_cluster, count = collections.Counter(member.etcd_cluster for member in members).most_common(1)[0]
-    etcd_cluster = etcd_cluster if 2 * count > declared else known.get("etcd_cluster", etcd_cluster)
+    etcd_cluster = etcd_cluster if count >= quorum(declared) else known.get("etcd_cluster", etcd_cluster)
     uid = known.get("kube_system")
 
     def belongs(member: Member) -> bool:
@@ -111,7 +112,7 @@ def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> 
     largest = max((member.peers for member in members if belongs(member)), default=0)
     judged = [
         member._replace(
-            quorum=member.quorum and belongs(member) and not 0 < 2 * member.peers <= largest,
+            quorum=member.quorum and belongs(member) and not 0 < member.peers < quorum(largest),
             cluster=uid if member.cluster is None else member.cluster,
         )
         for member in members

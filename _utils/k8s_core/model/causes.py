@@ -1,7 +1,7 @@
 """
 The table of causes: what can be wrong with a running cluster, and the next command for each.
 
-Status, health, gate and rollout all word their advice by it. Each cause has a section of docs/runbook.md.
+Preflight, gate, health and status all return a ``Finding`` with one of them. Each cause has a section of docs/runbook.md.
 
 A finding is the consequence of another if it needs a service that the other breaks. A service is a component of the finding's
 node, such as ``etcd``, one of another node (``at``), or one of ``SHARED``. Services form layers, and a finding needs only lower
@@ -14,6 +14,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, NamedTuple, TypedDict
 
 from k8s_core.model.config.schema import API
+from k8s_core.model.etcd.quorum import quorum
 
 ETCD = "etcd"
 READS, WRITES, SAME_DATA, BACKUPS = SHARED = ("reads", "writes", "same data", "backups")  # of the whole cluster
@@ -65,6 +66,8 @@ class Cause(str, enum.Enum):
     BACKUP_UNPROVEN = "BackupUnproven"
     TIMEOUT = "CheckTimeout"
     CHECK_FAILED = "CheckFailed"
+    REFUSED = "ChangeRefused"  # the last two are the preflight's, for what is declared and does not run yet
+    RISKY = "ChangeRisky"
 
     __str__ = str.__str__
 
@@ -191,6 +194,8 @@ TABLE = {
     Cause.BACKUP_UNPROVEN: Advice("A drill of an encrypted backup needs identity=FILE.", RUN + "drill", STALE),
     Cause.TIMEOUT: Advice("", RUN + "status timeout_s={subject}", UNCHECKED),
     Cause.CHECK_FAILED: Advice("", RUN + "support", UNCHECKED),
+    Cause.REFUSED: Advice("", RUN + "plan", "A rollout fails"),
+    Cause.RISKY: Advice("", RUN + "plan", "A rollout fails"),
 }
 UNKNOWN = (Cause.TIMEOUT, Cause.CHECK_FAILED)
 BROKEN_MEMBER = (Cause.MEMBER_DAMAGED, Cause.MEMBER_REMOVED, Cause.MEMBER_DIVERGED)
@@ -217,12 +222,16 @@ class Finding(NamedTuple):
     subject: str = ""  # of the next command
     component: str = ""  # of its node, which is out of service by it
     needs: tuple[str, ...] = ()  # services whose failure explains it
+    uncertain: bool = False  # the evidence is not enough to act on
 
     @classmethod
     def load(cls, fields: Sequence[Any]) -> "Finding":
         """Salt delivers a list. That of a node with release 1.0.0 ends after the subject."""
         finding = cls(Cause(fields[0]), *fields[1:])
         return finding._replace(needs=tuple(finding.needs))
+
+    def with_advice(self, sentence: str) -> "Finding":
+        return self._replace(detail=f"{self.detail} {sentence}")
 
     def problem(self, node: str, cluster: str | None = None) -> Problem:
         advice = TABLE[self.cause]
@@ -243,6 +252,29 @@ class Finding(NamedTuple):
         problem = self._replace(detail="" if is_quoted else self.detail).problem(node)
         sentences = [f"{text.rstrip('.')}." for text in (message, problem["message"]) if text]
         return " ".join([*sentences, f"Next: `{problem['next']}` ({problem['runbook']})"])
+
+
+class Check(NamedTuple):
+    """The result of a probe that has something to say also if all is well."""
+
+    message: str
+    finding: Finding | None = None
+    leader: str | None = None  # the host that holds the lease of a component with an election; "" for none
+    seconds: float = 0  # for which the gate waited
+    downtime_s: float = 0  # of them without a response, as far as this was seen
+
+    @property
+    def ok(self) -> bool:
+        return self.finding is None
+
+    @property
+    def blames_generation(self) -> bool:
+        """A gate that fails returns NOT_READY unless it has found a cause outside of the generation."""
+        return self.finding is not None and self.finding.cause is Cause.NOT_READY
+
+
+def failed(message: str, cause: Cause = Cause.NOT_READY, **fields: Any) -> Check:
+    return Check(message, Finding(cause, message, **fields))
 
 
 def unknown(check: str, reason: str = "", needs: Iterable[str] = ()) -> Finding:
@@ -282,7 +314,7 @@ def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str
     apart = {node for node, finding in findings if finding.cause in BROKEN_MEMBER}  # it may lead a cluster of its own
     followers = sum(has_leader[node] for node in has_leader.keys() - apart)
     isolated = Finding(Cause.NOT_READY, "etcd knows no leader, although another member does.", ETCD, ETCD)
-    verdict = Finding(Cause.MEMBER_CUT_OFF) if followers > size / 2 else isolated
+    verdict = Finding(Cause.MEMBER_CUT_OFF) if followers >= quorum(size) else isolated
 
     def is_leaderless(node: str, finding: Finding) -> bool:
         is_symptom = finding.component == ETCD and finding.cause in (Cause.NOT_READY, Cause.TIMEOUT)

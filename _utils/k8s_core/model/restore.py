@@ -3,6 +3,8 @@
 from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
+from k8s_core.model.etcd.quorum import quorum
+
 READY, ASIDE, IN = (
     "ready",
     "aside",
@@ -44,7 +46,7 @@ def is_committed(notes: Collection[Mapping[str, Any]], declared: int) -> bool:
         return False
     members = max((note["members"] for note in notes if "members" in note), default=declared)
     has_served = any(note.get("step") == IN and note.get("alarms") is False for note in notes)
-    return has_served or sum(map(has_exchanged, notes)) > members // 2
+    return has_served or sum(map(has_exchanged, notes)) >= quorum(members)
 
 
 def refusal(note: Mapping[str, Any]) -> str:

@@ -5,8 +5,8 @@ import re
 import shutil
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import tasks
-from k8s_core.system import clock, run
+from k8s_core.model import clock, tasks
+from k8s_core.system import run
 
 PROGRAM = "systemd-analyze"
 # The second line is printed only where the local zone is another one.

@@ -10,9 +10,9 @@ from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import net
-from k8s_core.system import files, run
+from k8s_core.system import files, observations, run
 
-PROPERTIES = "LoadState,ActiveState,MainPID,NRestarts,ExecMainStartTimestampMonotonic,FragmentPath,UnitFileState,User"
+PROPERTIES = "LoadState,ActiveState,MainPID,NRestarts,ExecMainStartTimestampMonotonic,FragmentPath,UnitFileState,User,DropInPaths"
 # What a component says when it gives up, and what else may tell why.
 VERDICT = re.compile(r"command failed|^Error: |^error: |^panic: |cannot bind socket")
 TELLING = re.compile(r"fatal|unknown flag|not defined|No such file|Permission denied|^F\d{4} ")
@@ -34,6 +34,8 @@ class Process(NamedTuple):
     unit: str = ""  # path of the unit file
     user: str = ""  # that a start would have; "" for root
     enabled: bool = False
+    masked: bool = False
+    drop_ins: tuple[str, ...] = ()
 
 
 class Listener(NamedTuple):
@@ -43,16 +45,10 @@ class Listener(NamedTuple):
     binary: str | None = "unknown"
 
 
+@observations.observed
 def of_unit(name: str) -> Process:
-    """
-    Return what systemd knows of the unit ``name``.
-
-    name
-        The component, which is also the name of its unit.
-    """
-    shown = dict(
-        line.split("=", 1) for line in systemctl("show", f"{name}.service", "-p", PROPERTIES).splitlines() if "=" in line
-    )
+    """``name`` is without ``.service``."""
+    shown = properties(systemctl("show", f"{name}.service", "-p", PROPERTIES))
     pid, since = int(shown.get("MainPID", 0)), int(shown.get("ExecMainStartTimestampMonotonic", 0) or 0)
     return Process(
         state=shown.get("ActiveState", "unknown"),
@@ -63,18 +59,21 @@ def of_unit(name: str) -> Process:
         unit=shown.get("FragmentPath", ""),
         user=shown.get("User", ""),
         enabled=shown.get("UnitFileState") == "enabled",
+        masked=shown.get("LoadState") == "masked",
+        drop_ins=tuple(shown.get("DropInPaths", "").split()),
     )
+
+
+def properties(shown: str) -> dict[str, str]:
+    """Parse the output of ``systemctl show`` for one unit."""
+    return dict(line.split("=", 1) for line in shown.splitlines() if "=" in line)
 
 
 def listener(port: int, address: str | None = None) -> Listener | None:
     """
     Return the process that listens on a TCP port, or None when nothing does.
 
-    port
-        The TCP port.
-    address
-        The address (str) that it is asked for: whoever listens on this one or on all of them counts. By default, and for
-        ``0.0.0.0`` and ``::``, whoever listens on any.
+    One that listens on all addresses counts for each ``address``. Without one, or for a wildcard, any address counts.
     """
     inodes = _listening(port, address)
     if not inodes:
@@ -93,10 +92,7 @@ def listener(port: int, address: str | None = None) -> Listener | None:
 def of_another_account(process: Process) -> bool:
     """
     Tell whether a process runs as another account than its unit would start it as now: a run that put back the former
-    account was cut off before its restart.
-
-    process
-        What ``of_unit`` returned.
+    account was interrupted before its restart.
     """
     if not process.pid or process.state != "active":  # while it starts it is root's for a moment
         return False
@@ -107,15 +103,15 @@ def of_another_account(process: Process) -> bool:
         return False
 
 
-def restart(name: str) -> None:
-    """
-    Let systemd start or restart the unit ``name``, without waiting for it to be ready (the gate does that).
+def restart(*names: str, verb: str = "restart") -> None:
+    """Let systemd restart units, even if they have reached its start limit. The gate, not this, waits until they are ready."""
+    units = [f"{name}.service" for name in names]
+    systemctl("reset-failed", *units, check=False)
+    systemctl(verb, "--no-block", *units)
 
-    name
-        The component, which is also the name of its unit.
-    """
-    systemctl("reset-failed", f"{name}.service", check=False)
-    systemctl("restart", "--no-block", f"{name}.service")
+
+def start(*names: str) -> None:
+    restart(*names, verb="start")
 
 
 def journal(name: str, since: float | None = None, pattern: str = "") -> list[str]:

@@ -7,11 +7,11 @@ import time
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
 from k8s_core.master.step import Run
-from k8s_core.model import backup
+from k8s_core.model import backup, clock
 from k8s_core.model.backup import Contents, Copy
 from k8s_core.model.config.schema import API
 from k8s_core.model.formats import go_yaml
-from k8s_core.system import clock, files
+from k8s_core.system import files
 from k8s_core.system.pki import fingerprints
 
 # A drill prefers the copy that would be left after a disaster.

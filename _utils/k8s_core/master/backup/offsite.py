@@ -7,11 +7,11 @@ from collections.abc import Iterator
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog
 from k8s_core.master.step import Run
-from k8s_core.model import backup, tasks
+from k8s_core.model import backup, clock, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.tasks import Task
-from k8s_core.system import clock, files
+from k8s_core.system import files
 
 Listing = concurrent.futures.Future[list[Copy]]
 

@@ -18,13 +18,13 @@ import yaml
 
 from k8s_core.master.backup import signing
 from k8s_core.master.step import Run
-from k8s_core.model import backup, encoding
+from k8s_core.model import backup, clock, encoding
 from k8s_core.model.backup import File
 from k8s_core.model.config import clusters, schedule
 from k8s_core.model.config.schema import API, CONTROL_PLANE, PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import with_overrides
-from k8s_core.system import age, archives, clock, pillar
+from k8s_core.system import age, archives, pillar
 from k8s_core.system.pki import fingerprints
 
 FORMAT = 2  # in the digest, so that a part without the fingerprints of its keys is replaced

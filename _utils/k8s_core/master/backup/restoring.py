@@ -12,9 +12,9 @@ import time
 from collections.abc import Mapping
 from typing import Any
 
-from k8s_core.model import operation, request
+from k8s_core.model import clock, operation, request
 from k8s_core.model.request import Request
-from k8s_core.system import clock, files
+from k8s_core.system import files
 
 PLAN = "restore.json"
 ASKED, BEGUN, DONE = "asked", "begun", "done"

@@ -3,12 +3,11 @@
 from collections.abc import Iterator, Mapping, Sequence
 
 from k8s_core.master.report import summary, terminal
-from k8s_core.model import backup, causes, tasks
+from k8s_core.model import backup, causes, clock, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Problem
 from k8s_core.model.config.schema import API
 from k8s_core.model.status import Diagnosis, Overview
-from k8s_core.system import clock
 
 COLUMNS = {"etcd": "ETCD", API: "API SERVER", "kube-controller-manager": "CONTROLLER MANAGER", "kube-scheduler": "SCHEDULER"}
 

@@ -10,8 +10,9 @@ from typing import cast
 
 from k8s_core.errors import suppress
 from k8s_core.master.report import summary
+from k8s_core.model import clock
 from k8s_core.model.record import Record
-from k8s_core.system import clock, files
+from k8s_core.system import files
 
 NO_ROLLOUT = ("preparation", "backup", "drill", "extraction", "survey", "kubeconfig")  # runs that change no controller
 KEEP, NEWEST = 100, 20  # records: how many of each kind stay, and how many tell how long a change takes

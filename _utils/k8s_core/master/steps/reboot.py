@@ -8,12 +8,11 @@ from k8s_core.errors import FormulaError
 from k8s_core.master import operations, survey
 from k8s_core.master.step import Run, Step
 from k8s_core.master.steps.nodes import Apply, options
-from k8s_core.model import operation
+from k8s_core.model import clock, operation
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import BootStatus
-from k8s_core.system import clock
 
 POLL_S, CONTACT_S = 1, 4
 

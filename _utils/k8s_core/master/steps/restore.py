@@ -13,10 +13,11 @@ from k8s_core.master.backup import keys, restoring, transfer
 from k8s_core.master.pki import material
 from k8s_core.master.step import Run, Step
 from k8s_core.master.steps import restore_preview
-from k8s_core.model import operation
+from k8s_core.model import clock, operation
+from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.result import Result
-from k8s_core.system import archives, clock
+from k8s_core.system import archives
 
 BUMP = 1_000_000_000  # revisions beyond the present one, more than can be written until all is stopped
 States = Mapping[str, Mapping[str, Any]]  # the controllers' responses to ``known``
@@ -173,7 +174,7 @@ class StartRestored(Recovery):
     def execute(self, run: Run) -> Result:
         cluster.note_restore(run.config)
         exchanged, _ = self.ask(run, self.responding(run), "replace")
-        if len(exchanged) <= len(run.config["controllers"]) // 2:
+        if len(exchanged) < quorum(len(run.config["controllers"])):
             raise FormulaError("Too few controllers have the restored data for a quorum, so none was started.")
         self.note(run, committed=True)
         return self.start(run, list(exchanged), "the restored data")

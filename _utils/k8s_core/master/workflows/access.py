@@ -11,12 +11,12 @@ import yaml
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.pki import admin, rotation
 from k8s_core.master.step import Run, Step, refusal
-from k8s_core.model import record
+from k8s_core.model import clock, record
 from k8s_core.model.config import certificates, schema
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import Request, User
 from k8s_core.model.result import Result
-from k8s_core.system import clock, files
+from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig as kubeconfigs
 
 TITLE = "Write the kubeconfig"

@@ -11,13 +11,13 @@ from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertifica
 from k8s_core.master.steps.nodes import Apply, Survey, options
 from k8s_core.master.steps.restore_preview import OpenBackup, TrySnapshot
 from k8s_core.master.workflows import deploy, pending
-from k8s_core.model import operation
+from k8s_core.model import clock, operation
 from k8s_core.model import restore as notes
 from k8s_core.model.config.types import Config
+from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Options, Request
 from k8s_core.model.result import Outcome, Result
-from k8s_core.system import clock
 
 CONFIRMED, RESTORED = "Check the confirmation", "Restore etcd"
 
@@ -77,7 +77,7 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     is_exchanging = any(state.get("touched") or notes.has_exchanged(state) for state in states.values())
     yield steps.StopControlPlane("Stop the control plane", name, nodes, forward if is_exchanging else back)
     yield steps.ExchangeData("Replace the etcd data", name, nodes, forward)
-    if len(able) > len(nodes) // 2:
+    if len(able) >= quorum(len(nodes)):
         yield steps.StartControlPlane("Start the control plane on the restored data", name, able)
     yield steps.FinishRestore("Finish the restore", name)
 
@@ -97,7 +97,7 @@ def abandon(run: Run, name: str) -> Iterator[Step]:
     controllers = list(run.config["controllers"])
     states, errors = transfer.ask_any(run.transport, controllers, "known", {"name": name})
     forward = notes.is_committed(states.values(), len(controllers))
-    if len(states) <= len(controllers) // 2:
+    if len(states) < quorum(len(controllers)):
         advice = "Most controllers have to respond, to tell which data to keep. Nothing was changed."
         yield refusal("Check the unfinished restore", "\n".join([*errors, advice]))
     elif run.request.is_preview:

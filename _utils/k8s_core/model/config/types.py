@@ -15,6 +15,7 @@ class InRehearsal(TypedDict, total=False):
 
     unit_name: str
     stands_for: str  # the home that flags and files name
+    network: str  # path of the sandbox's network namespace
     since: float
     replaced: dict[str, str]  # by name, the files of its generation that have another content there
 

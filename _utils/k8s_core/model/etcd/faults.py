@@ -4,43 +4,18 @@ What the members of etcd should be: decisions on what ``survey`` found. Plain fu
 A controller is a member if a member has its peer address: etcd gives an added member no name before it starts.
 """
 
-import posixpath
-from collections.abc import Collection
-from typing import TypedDict
+import collections
 
-from k8s_core.model import bootstrap, messages, net
-from k8s_core.model.bootstrap import Mark
+from k8s_core.model import net
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.etcd import transition
-from k8s_core.model.etcd.transition import Change, addresses
-from k8s_core.model.etcd.types import Answers, FirstStart, Look, Me, Member, State, Survey
+from k8s_core.model.etcd.quorum import quorum
+from k8s_core.model.etcd.transition import addresses
+from k8s_core.model.etcd.types import Answer, Answers, Look, Me, Member, Survey
 
-FOUNDING_S = 900  # members without data may found a cluster for this long after the master allowed it
-STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)  # of one that may have a cluster, if no member lists the others
 PAGE = "docs/controllers.md"
-RESTORE = 'docs/runbook.md, "Restore etcd from a snapshot by hand"'
 REPAIR = "`salt-run k8s_rollout.repair` does that."
 DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook.md, "The members of etcd differ").'
-HEAL = (
-    "Repair the other members first: `salt 'controller-*' k8s_health.status` says what is wrong. If so many have lost their data "
-    f"that there is no quorum, restore them ({RESTORE})."
-)
-MAKE_PKI = "`salt-run state.orchestrate kubernetes_controller.orchestrate.pki`"
-NOT_TOLD = (
-    "and without a master nobody knows whether this cluster exists: no member answers, but the one that has the data may be "
-    "stopped. If the cluster never existed (no controller has data of it, not even a stopped one), say so for one run on all "
-    f"controllers at once: {messages.once({'found': True})}. If it exists, start etcd where the data are. If they are lost for "
-    f"good, restore a snapshot ({RESTORE})."
-)
-
-
-class LocalData(TypedDict):
-    """The data of etcd on a node where the formula has not started a member."""
-
-    there: bool  # in the declared directory
-    foreign: str | None  # another directory with data, of an etcd that the formula did not start
-    runs: bool  # that etcd
-    beside: list[str]  # directories with data that nothing names
 
 
 def unwell(controllers: dict[str, str], cluster: Survey) -> dict[str, str | None]:
@@ -101,10 +76,10 @@ def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | 
         return None
     what = f"etcd: the data in {me['data_dir']} belong to member {data}, "
     if not mine and transition.are_others(members, me["controllers"], me["known"]):
-        return f"{what}and the members that answer ({_list(members)}) to no declared controller: {transition.COPY}"
+        return f"{what}and the members that answer ({describe(members)}) to no declared controller: {transition.COPY}"
     if not mine:
         way = f"move them away, and this node joins as a new member. {REPAIR}"
-        return f"{what}which etcd does not list (it has {_list(members)}): {way}"
+        return f"{what}which etcd does not list (it has {describe(members)}): {way}"
     listed = mine[0]
     way = (
         "move them away, and it joins"
@@ -149,84 +124,6 @@ def is_open(asked: Answers, looks: list[Look]) -> bool:
     if len(looks) > 1 and parted & _parted(looks[-2]):
         return False
     return bool(parted or _not_compared(asked))
-
-
-def quorum_faults(cluster: Survey, mine: Collection[str]) -> list[str]:
-    """
-    Return why this node's member must not be interrupted (list of sentences): etcd would lose its quorum.
-
-    mine
-        Ids of this node's members: one, or none.
-
-    If all voters are healthy, one of them may restart; with one or two voters this interrupts etcd in any case. Otherwise a
-    quorum must be left without this member.
-    """
-    voters = [member for member in cluster["members"] or [] if not member["learner"]]
-    others = [(member, transition.heard_of(member, cluster["asked"]) or {}) for member in voters if member["id"] not in mine]
-    unwell = [
-        f"{member['name'] or member['id']} ({answer.get('said') or 'no answer'})"
-        for member, answer in others
-        if not answer.get("healthy")
-    ]
-    left, quorum = len(voters) - len(unwell) - 1, len(voters) // 2 + 1
-    if not unwell or left >= quorum or len(others) == len(voters):
-        return []
-    return [
-        f"etcd has {len(voters)} voting members, and not all are healthy: {', '.join(unwell)}. Without this one, {left} would be "
-        f"left, and {quorum} are needed"
-    ]
-
-
-def unclaimed(declared: str, data: LocalData, adopt: bool) -> str | None:
-    """
-    Return why no cluster is founded here (a sentence), or None. There may be data of a member that this formula did not create.
-    """
-    if data["foreign"] and (data["runs"] or not data["there"]):
-        places = [data["foreign"]]
-    elif data["there"]:
-        places = [] if adopt else [declared]
-    else:
-        places = data["beside"]
-    if not places:
-        return None
-    return (
-        f"etcd: data of a member that this formula did not create are in {', '.join(places)}. If they belong to this cluster, "
-        f"declare kubernetes_controller:etcd:data_dir: {places[0]}, and for one run kubernetes_controller:rollout:adopt: true. "
-        f"Otherwise move them out of {posixpath.dirname(declared)}, or choose a data_dir in a directory of its own."
-    )
-
-
-def first_start(
-    me: Me, mark: Mark, cluster: Survey | None, now: float, has_master: bool = True, told: bool = False
-) -> FirstStart:
-    """
-    Decide how a member without data may start.
-
-    mark
-        What is known of the cluster (``cluster_mark.mark``); {} for nothing.
-    cluster
-        What ``survey`` returned, or None if nobody could be asked.
-    now
-        Seconds since the epoch.
-    has_master
-        False: there is no master and so no mark; only the other declared controllers are asked.
-    told
-        Whether the operator said that there is no cluster yet (``rollout:found``). This counts only without a master.
-
-    Returns ``refusal`` (a sentence, or None), ``state`` (``new`` or ``existing``), ``initial_cluster``, and ``before``: the
-    changes of membership that must be made first. Make the first one, and ask again. ``transient`` is True if the refusal may
-    pass by itself.
-    """
-    if cluster is not None and cluster["members"] is not None:
-        return _join(me, cluster)
-    if has_master:
-        forbidden, founders = founding_forbidden(me, mark, now), mark.get("controllers", [])
-    else:
-        forbidden, founders = None if told else NOT_TOLD, list(me["controllers"])
-    why = _exists(me, mark, cluster) or forbidden or _may_exist(me, founders, cluster)
-    if why:
-        return FirstStart(f"{me['id']} has no data in {me['data_dir']}, {why}")
-    return FirstStart(state="new", initial_cluster=me["initial_cluster"])
 
 
 def moved_data(etcd: Component, before: Settings, has_data: bool, once: str) -> list[str]:
@@ -301,127 +198,6 @@ def _strangers(cluster: Survey) -> list[str]:
     return errors
 
 
-def _exists(me: Me, mark: Mark, cluster: Survey | None) -> str | None:
-    """Return why nothing is founded in the place of a cluster that is known to exist, in words that go on after a comma."""
-    if mark.get("state") != bootstrap.FOUNDED:
-        return None
-    return (
-        f"but this cluster exists (since {mark.get('since', '?')}), and no member that has its data "
-        f"answers{_silence(_others(me), cluster)}. If the directory is a mount that is missing, mount it. Otherwise start etcd "
-        f"on the other controllers first. If their data are lost for good, restore a snapshot ({RESTORE}). An empty cluster "
-        "never replaces one that exists."
-    )
-
-
-def founding_forbidden(me: Me, mark: Mark, now: float) -> str | None:
-    """Return why the master does not allow this node to found a cluster at this moment, in words that go on after a comma."""
-    founders = mark.get("controllers", [])
-    if mark.get("state") != bootstrap.FOUNDING:
-        return (
-            "and the master has not said whether this cluster exists (pillar kubernetes_controller_pki:cluster.json). On the "
-            f"master, run {MAKE_PKI}. Then run this again."
-        )
-    if me["id"] not in founders:
-        return (
-            f"and the cluster is being founded by {', '.join(founders)} without it. Run `salt-run k8s_rollout.deploy`, which "
-            "asks all controllers first."
-        )
-    if abs(now - mark.get("at", 0)) > FOUNDING_S:
-        return (
-            f"and its clock is more than {FOUNDING_S // 60} minutes off the time at which the master allowed the cluster to be "
-            f"founded ({mark.get('since', '?')}), so the cluster may exist by now. If the clocks of master and node differ, "
-            f"correct them. On the master, run {MAKE_PKI}, which asks all controllers. Then run this again."
-        )
-    return None
-
-
-def _may_exist(me: Me, founders: Collection[str], cluster: Survey | None) -> str | None:
-    """Return what speaks for a cluster that exists and cannot be asked, in words that go on after a comma."""
-    strange = {
-        minion: address
-        for minion, address in me["controllers"].items()
-        if (state := _state(address, cluster)) in STRANGE or state == State.WAITS and minion not in founders
-    }
-    if strange:
-        return (
-            f"and something on {', '.join(strange)} listens on etcd's port but does not answer this "
-            f"node{_silence(strange, cluster)}. It may be a cluster that exists, so no other one is founded. If it is this one, "
-            "declare the CAs that it trusts (kubernetes_controller:pki), and adopt it (docs/adopt.md). "
-            "Otherwise stop it, and move its data away."
-        )
-    others = _others(me)
-    silent = [minion for minion, address in others.items() if _state(address, cluster) not in (State.REFUSES, State.WAITS)]
-    if silent:
-        return (
-            f"and {', '.join(silent)} cannot be reached{_silence(others, cluster)}, so nobody knows whether this cluster exists. "
-            "A cluster is founded only while all its controllers answer. Start them, or remove those that were never part of it "
-            "from kubernetes_controller:controllers."
-        )
-    return None
-
-
-def _others(me: Me) -> dict[str, str]:
-    return {minion: address for minion, address in me["controllers"].items() if minion != me["id"]}
-
-
-def _join(me: Me, cluster: Survey) -> FirstStart:
-    """Decide what has to change before this node's member can join a cluster that answers, and as which member it starts."""
-    members, nothing = cluster["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
-    if "members" not in me["ignore"] and transition.are_others(members, me["controllers"], me["known"]):
-        error = f"{nothing}, and the members that answer ({_list(members)}) belong to no declared controller: {transition.COPY}"
-        return FirstStart(f"{error} {messages.override('members')}")
-    lost = [*me["replace"], me["id"]] if me["blank"] else me["replace"]
-    steps = transition.changes(me["controllers"], cluster, me["known"], lost)
-    mine = next((step for step in steps if step.how == "add" and step.minion == me["id"]), None)
-    if mine is None:
-        listed = next(member for member in members if transition.whose(member, me["controllers"], me["known"]) == me["id"])
-        if not transition.is_gone(listed, cluster["asked"]):
-            return FirstStart(f"{nothing}, but etcd lists it as member {listed['id']}, which answers: it runs somewhere else.")
-        once = messages.override({"replace": [me["id"]]})
-        return FirstStart(
-            f"{nothing}, but this cluster exists, and etcd lists it as member {listed['id']}, which had data. If the directory "
-            f"is a mount that is missing, mount it. If the data are lost for good, replace the member. {once}"
-        )
-    if mine.member:
-        name = {mine.member: me["name"]}
-        pairs = [
-            f"{name.get(member['id']) or member['name'] or member['id']}={url}"
-            for member in members
-            for url in member["peer_urls"]
-        ]
-        return FirstStart(state="existing", initial_cluster=",".join(pairs))
-    before = [*filter(None, map(_cleared, steps)), mine]  # etcd takes one learner at a time
-    why = transition.hindrance(before[0], cluster)
-    if why:
-        error = f"{nothing}, but this cluster exists, and another change of its members must wait ({before[0]}): {why}. {HEAL}"
-        return FirstStart(error, transient=True)
-    return FirstStart(state="existing", before=before)
-
-
-def _cleared(step: Change) -> Change | None:
-    """Return the step for another controller's member that must come before one joins, or None."""
-    if step.how == "add" and step.member:
-        return step._replace(how="remove")
-    return step if step.how in ("remove", "vote") else None
-
-
-def _silence(others: dict[str, str], cluster: Survey | None) -> str:
-    """Return the answers of those that were asked, in brackets, or ""."""
-    asked = (cluster or {"asked": {}})["asked"]
-    reasons = [
-        f"{minion}: {answer['said'] or answer['state']}"
-        for minion, address in others.items()
-        for url, answer in asked.items()
-        if net.host(url) == address
-    ]
-    return f" ({'; '.join(reasons)})" if reasons else ""
-
-
-def _state(address: str, cluster: Survey | None) -> State | None:
-    asked = (cluster or {"asked": {}})["asked"]
-    return next((answer["state"] for url, answer in asked.items() if net.host(url) == address), None)
-
-
 def _controller(member: Member, controllers: dict[str, str]) -> str | None:
     """Return the minion to which a member belongs, or None."""
     return next((minion for minion, address in controllers.items() if address in addresses(member)), None)
@@ -431,7 +207,22 @@ def _who(member: Member, controllers: dict[str, str]) -> str:
     return _controller(member, controllers) or member["name"] or ", ".join(member["peer_urls"])
 
 
-def _list(members: list[Member]) -> str:
+def describe(members: list[Member]) -> str:
     return ", ".join(
         f"{member['name'] or 'no name yet'} ({member['id']}, {', '.join(member['peer_urls'])})" for member in members
     )
+
+
+def others_have_quorum(etcd: Component, cluster: Survey) -> bool:
+    """Tell whether the other members alone are a quorum, and agree on their data. An alarm about this one does not count."""
+    voters = [member for member in cluster["members"] or [] if not member["learner"]]
+    others = [member for member in voters if etcd["address"] not in transition.addresses(member)]
+    answers = [transition.heard_of(member, cluster["asked"]) or {} for member in others]
+    healthy = [answer for answer in answers if answer.get("healthy") or _is_corrupt(answer)]
+    agreeing = collections.Counter((answer.get("cluster"), answer.get("hash")) for answer in healthy)
+    return max(agreeing.values(), default=0) >= quorum(len(voters))
+
+
+def _is_corrupt(answer: Answer) -> bool:
+    """Tell whether the alarm CORRUPT, which may be about another member, is all that is wrong with a member."""
+    return {"alarm:CORRUPT" in error for error in answer.get("errors", ())} == {True}

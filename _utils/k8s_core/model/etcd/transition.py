@@ -8,6 +8,7 @@ from collections.abc import Collection, Mapping
 from typing import Literal, NamedTuple
 
 from k8s_core.model import net
+from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.etcd.types import Answer, Answers, Member, State, Survey
 
 GONE = (State.REFUSES, State.SILENT)  # nobody listens there; whoever listens may be a member that is slow
@@ -105,9 +106,9 @@ def hindrance(change: Change, survey: Survey) -> str | None:
     voters = [voter for voter in survey["members"] or [] if not voter["learner"]]
     unwell = {voter["id"]: _unwell(voter, survey["asked"]) for voter in voters}
     silent = {member: reason for member, reason in unwell.items() if reason}
-    listed, quorum = "; ".join(silent.values()), len(voters) // 2 + 1
-    if len(voters) - len(silent) < quorum:
-        return f"{len(voters) - len(silent)} of {len(voters)} voting members are healthy, {quorum} are needed ({listed})"
+    listed, needed = "; ".join(silent.values()), quorum(len(voters))
+    if len(voters) - len(silent) < needed:
+        return f"{len(voters) - len(silent)} of {len(voters)} voting members are healthy, {needed} are needed ({listed})"
     if silent and not (change.how in ("remove", "move") and change.member in silent):
         return f"not all other voting members are healthy ({listed})"
     return None
@@ -165,3 +166,29 @@ def heard_of(member: Member, responses: Answers) -> Answer | None:
 def _unwell(member: Member, responses: Answers) -> str:
     response = heard_of(member, responses) or {"said": "no answer"}
     return "" if response.get("healthy") else f"{member['name'] or member['id']}: {response['said'] or response.get('state')}"
+
+
+def interruption_risks(cluster: Survey, mine: Collection[str]) -> list[str]:
+    """
+    Return why this node's member must not be interrupted (list of sentences): etcd would lose its quorum.
+
+    mine
+        Ids of this node's members: one, or none.
+
+    If all voters are healthy, one of them may restart; with one or two voters this interrupts etcd in any case. Otherwise a
+    quorum must be left without this member.
+    """
+    voters = [member for member in cluster["members"] or [] if not member["learner"]]
+    others = [(member, heard_of(member, cluster["asked"]) or {}) for member in voters if member["id"] not in mine]
+    unwell = [
+        f"{member['name'] or member['id']} ({answer.get('said') or 'no answer'})"
+        for member, answer in others
+        if not answer.get("healthy")
+    ]
+    left, needed = len(voters) - len(unwell) - 1, quorum(len(voters))
+    if not unwell or left >= needed or len(others) == len(voters):
+        return []
+    return [
+        f"etcd has {len(voters)} voting members, and not all are healthy: {', '.join(unwell)}. Without this one, {left} would be "
+        f"left, and {needed} are needed"
+    ]

@@ -25,6 +25,7 @@ class Answer(TypedDict, total=False):
 
     state: State
     said: str  # why there is no answer, or why it is not healthy
+    errors: list[str]  # etcd's own, such as alarms
     cluster: str  # hex
     member: str  # hex
     leads: bool

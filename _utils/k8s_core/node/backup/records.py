@@ -1,6 +1,5 @@
 """What the controllers and the master tell each other of scheduled tasks, by keys in etcd. A restore keeps them."""
 
-import base64
 import json
 from collections.abc import Sequence
 from typing import Any
@@ -8,7 +7,7 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import net, tasks
+from k8s_core.model import tasks
 from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
 
@@ -24,8 +23,7 @@ Entry = dict[str, Any]
 def read(component: Component) -> dict[str, Entry]:
     """Return an entry for each key, {} if it is missing or damaged. It needs no quorum. Raises FormulaError if etcd is silent."""
     key = tasks.key(component["turn"]["key"])
-    response = json.loads(_ask(component, ["get", "--prefix", "--consistency=s", "--write-out=json", key]))
-    values = {base64.b64decode(pair["key"]): base64.b64decode(pair.get("value", "")) for pair in response.get("kvs", [])}
+    values = {pair.key: pair.value for pair in etcdctl.pairs(_ask(component, ["get", "--prefix", "--consistency=s", key]))}
     return {name: _entry(name, values.get(f"{key}{name}".encode(), b"{}")) for name in (TAKEN, PROVEN, FAILED, UPLOADED, MASTER)}
 
 
@@ -34,13 +32,13 @@ def write(component: Component, name: str, entry: Entry, servers: Sequence[str] 
     _ask(component, ["put", tasks.key(component["turn"]["key"]) + name, json.dumps(entry)], servers)
 
 
-def _ask(component: Component, arguments: list[str], servers: Sequence[str] = ()) -> str:
+def _ask(component: Component, arguments: list[str], servers: Sequence[str] = ()) -> Any:
     """Given all servers at once, etcdctl would pick one, even if that is cut off."""
     access, reason = etcdctl.whole(component), ""
-    for url in servers or sorted(etcdctl.servers(access), key=lambda url: net.host(url) != component["address"]):
+    for url in servers or etcdctl.own_first(component, access):
         try:
             if not (reason := etcdctl.closed(url) or ""):
-                return etcdctl.ask(component, arguments, etcdctl.at(access, url))
+                return etcdctl.query(component, arguments, etcdctl.at(access, url))
         except CommandExecutionError as exc:
             log_ignored(exc)
             reason = str(exc)

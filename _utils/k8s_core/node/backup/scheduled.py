@@ -3,13 +3,12 @@
 import os
 import time
 from collections.abc import Iterator, Mapping
-from typing import NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import log_ignored
 from k8s_core.model import backup, causes, tasks
-from k8s_core.model.causes import Cause, Finding
+from k8s_core.model.causes import Cause, Check, Finding
 from k8s_core.model.config import schedule, schema
 from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.model.tasks import Task
@@ -21,12 +20,6 @@ from k8s_core.system.loader import __opts__
 
 HOUR_S = 3600
 BACKUPS = (tasks.BACKUP, tasks.UPLOAD)
-PREFIX = "last "  # of the names of these checks
-
-
-class Check(NamedTuple):
-    message: str
-    finding: Finding | None = None
 
 
 def read(cfg: NodeConfig) -> dict[str, Entry]:
@@ -80,7 +73,7 @@ def checks(cfg: NodeConfig) -> dict[str, Check]:
     except OSError as exc:
         log_ignored(exc)
         message = "none is scheduled on this node yet. Apply kubernetes_controller here"
-    return {"last backup": Check(message, Finding(Cause.BACKUP, message))} if cfg["backups"]["schedule"] else {}
+    return {"last backup": causes.failed(message, Cause.BACKUP)} if cfg["backups"]["schedule"] else {}
 
 
 def _checks(cfg: NodeConfig, entries: Mapping[str, Entry], known: Mapping[str, Task], now: float) -> Iterator[tuple[str, Check]]:
@@ -94,10 +87,10 @@ def _checks(cfg: NodeConfig, entries: Mapping[str, Entry], known: Mapping[str, T
                 "The last backup has no keys, and cannot rebuild the cluster. `salt-run k8s_rollout.deploy` fixes later ones."
             )
             finding = finding or Finding(Cause.BACKUP_FAILED, detail, str(entry.get("node")))
-        yield PREFIX + name, Check(_describe(name, state, entry, now), finding)
+        yield f"last {name}", Check(_describe(name, state, entry, now), finding)
         node = str(entries[records.FAILED].get("node")) if name == tasks.BACKUP else ""
         if finding := tasks.failure_finding(name, state, now, node):
-            yield f"{PREFIX}{name} attempt", Check(finding.detail, finding)
+            yield f"last {name} attempt", Check(finding.detail, finding)
     declared, proven = cfg["backups"], entries[records.PROVEN]
     if declared["schedule"] and (declared["recipients"] or proven):
         yield "last proven backup", _proof(proven, declared["max_proven_age_h"], now)
@@ -135,7 +128,7 @@ def _proof(proven: Entry, max_age_h: float, now: float) -> Check:
     if not max_age_h or now - tasks.start(proven.get("at", 0), _scheduled_at(), now) <= max_age_h * HOUR_S:
         return Check(message if proven else f"{message}. {advice}")
     message = f"{message} (kubernetes_controller:backups:max_proven_age_h: {max_age_h}). {advice}"
-    return Check(message, Finding(Cause.BACKUP_UNPROVEN, message))
+    return causes.failed(message, Cause.BACKUP_UNPROVEN)
 
 
 def _scheduled_at() -> float:

@@ -1,15 +1,10 @@
 """The snapshot of a backup, for the master and for the timer: from which member it comes, and whose data it has."""
 
-import base64
-import concurrent.futures
-import json
 import os
 from typing import Any
 
-from salt.exceptions import CommandExecutionError
-
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import backup, net
+from k8s_core.model import backup
 from k8s_core.model.backup import Member
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component
@@ -17,7 +12,7 @@ from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import identity
 from k8s_core.node.etcd import snapshot
 from k8s_core.node.generation import disk
-from k8s_core.system import files
+from k8s_core.system import files, observations
 
 QUORUM_S = 5  # longer than an election
 
@@ -25,9 +20,8 @@ QUORUM_S = 5  # longer than an election
 def members(component: Component) -> list[Member]:
     """Return the members that answer, the best source first. Raises FormulaError if there is none."""
     access = etcdctl.environment(component)
-    servers = sorted(etcdctl.servers(access), key=lambda url: net.host(url) != component["address"])
-    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
-        responses = list(pool.map(lambda url: _probe(component, etcdctl.at(access, url)), servers))
+    servers = etcdctl.own_first(component, access)
+    responses = [*observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), servers).values()]
     if not (answering := [response for response in responses if isinstance(response, Member)]):
         raise FormulaError(f"No member of etcd gives its data: {str(responses[0]).rstrip('.')}.")
     return backup.rank(answering, len(servers), files.load(os.path.join(component["home"], identity.FILE)))
@@ -58,26 +52,23 @@ def _probe(component: Component, access: etcdctl.Access) -> Member | str:
     (url,) = etcdctl.servers(access)
     if reason := etcdctl.closed(url):
         return f"{url}: {reason}"
-    key = schema.prefix(disk.flags((component["api"] or component)["home"])) + identity.NAMESPACE
+    prefix = schema.prefix(disk.flags((component["api"] or component)["home"]))
     for consistency in "ls":
         try:
-            arguments = ["get", key, f"--consistency={consistency}", "--write-out=json"]
-            response = json.loads(etcdctl.ask(component, arguments, access, timeout_s=QUORUM_S))
+            data = identity.read_namespace(component, access, prefix, consistency, timeout_s=QUORUM_S)
         except etcdctl.PermissionDenied:
             raise
-        except (CommandExecutionError, ValueError) as exc:
-            log_ignored(exc)
-            reason = str(exc)
+        except etcdctl.EtcdError as exc:
+            reason = exc.reason
             continue
-        header, values = response["header"], [base64.b64decode(pair.get("value", "")) for pair in response.get("kvs", [])]
-        uid = identity.UID.search(values[0]) if values else None
-        cluster = uid[0].decode() if uid else None if values else ""
-        member = Member(url, consistency == "l", header.get("revision", 0), cluster, format(header["cluster_id"], "x"))
+        member = Member(
+            url, consistency == "l", data["revision"], "" if data["empty"] else data["kube_system"], data["etcd_cluster"]
+        )
         return member._replace(peers=_peers(component, access)) if member.quorum else member
     return f"{url}: {reason}"
 
 
 def _peers(component: Component, access: etcdctl.Access) -> int:
-    with suppress(CommandExecutionError, ValueError, KeyError):
-        return len(json.loads(etcdctl.ask(component, ["member", "list", "--write-out=json"], access))["members"])
+    with suppress(etcdctl.EtcdError):
+        return len(etcdctl.query(component, ["member", "list"], access)["members"])
     return 0

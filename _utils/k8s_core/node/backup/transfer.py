@@ -12,6 +12,7 @@ from typing import IO, Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import backup, sealed
+from k8s_core.model.config.types import Components
 from k8s_core.node.etcd import snapshot
 from k8s_core.system import backups, checksums, files, run
 from k8s_core.system.loader import __opts__, __salt__
@@ -107,8 +108,9 @@ def take(order: Order) -> dict[str, Any]:
     return {"received": True}
 
 
-def received(path: str) -> str:
+def received(components: Components, order: Order) -> str:
     """Return the path of a snapshot that was received, unpacked."""
+    path = snapshot_path(components, order)
     if os.path.exists(f"{path}.gz"):  # which goes when it is unpacked
         command = ["gzip", "--force", "--synchronous", "--decompress", f"{path}.gz"]
         run.output(run.program(command, timeout_s=TIMEOUT_S, within="system.slice"))
@@ -167,3 +169,14 @@ def _window_key(order: Order) -> bytes:
 
 def _sha256(path: str) -> str:
     return checksums.digests(path)["sha256"]
+
+
+def directory(components: Components) -> str:
+    directory = next(iter(components.values()))["snapshots"]["directory"]
+    os.makedirs(directory, mode=0o700, exist_ok=True)
+    return directory
+
+
+def snapshot_path(components: Components, order: Order) -> str:
+    """Return the path of the snapshot on this node, in a directory of root's alone."""
+    return os.path.join(directory(components), f"{PREFIX}{order['name']}.db")

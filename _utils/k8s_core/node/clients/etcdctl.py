@@ -1,56 +1,63 @@
-"""Ask etcd by ``etcdctl``, as this node: with the live identity, or with the declared one."""
+"""The client of etcd: ``etcdctl`` with this node's live or declared identity, its timeouts, paging and errors."""
 
 import base64
-import concurrent.futures
 import errno
 import glob
 import json
 import os
 import re
+import signal
 import socket
 import time
 import urllib.parse
-from collections.abc import Sequence
-from typing import Any
+from collections.abc import Iterator, Mapping
+from typing import Any, NamedTuple
 
 from cryptography.x509.oid import NameOID
-from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import net
-from k8s_core.model.config.types import Component, Instance, Settings
+from k8s_core.model.config.types import Component
+from k8s_core.model.etcd.space import NO_SPACE
 from k8s_core.model.etcd.types import Answer, State
 from k8s_core.model.pki import pem
-from k8s_core.node.generation import cluster_mark, disk
-from k8s_core.system import files, https, run
+from k8s_core.node.generation import cluster_mark, disk, live
+from k8s_core.system import files, https, observations, run
 
 TIMEOUT_S, MOMENT_S, AGAIN_S = 3, 0.3, 60
 WAITED: dict[str, float] = {}  # ``since``: when this process last began to wait for a member that does not run
+PAGE, PAGE_MIB = 200, 512  # an object has at most 1.5 MiB, and etcdctl writes it in base64
+SMALL_PAGE, PAGE_BYTES = 16, 16 << 20  # large objects come in smaller pages
 MEMBER = ("listen-client-urls", "trusted-ca-file", "peer-cert-file", "peer-key-file")
 CLIENT = ("etcd-servers", "etcd-cafile", "etcd-certfile", "etcd-keyfile")
 VARIABLES = ("ETCDCTL_ENDPOINTS", "ETCDCTL_CACERT", "ETCDCTL_CERT", "ETCDCTL_KEY")
 Access = dict[str, str]  # the environment in which etcdctl reaches somebody
-# What etcdctl says of a full etcd: all members answer well, and take no writes. ``etcd/quota`` looks after that.
-NO_SPACE = re.compile(r"alarm:NOSPACE|Active Alarm\(s\): (NOSPACE ?)+$")
 DENIED = re.compile(r"etcdserver: (permission denied|user name not found|user name is empty)")
 
 
-class PermissionDenied(FormulaError):
+class EtcdError(FormulaError):
+    """``reason`` is etcd's own. A negative ``returncode`` is the signal that killed etcdctl."""
+
+    def __init__(self, reason: str, returncode: int = 1) -> None:
+        super().__init__(reason)
+        self.reason, self.returncode = reason, returncode
+
+
+class PermissionDenied(EtcdError):
     """etcd has authentication enabled, and the user of this node's certificate lacks a permission."""
+
+
+class Pair(NamedTuple):
+    key: bytes
+    value: bytes
+    revision: int  # of the last write
 
 
 def environment(component: Component, directory: str | None = None) -> Access:
     """
-    Return the environment in which etcdctl reaches the cluster.
+    Return the access of this node's API server, or for etcd that of its member. Raises FormulaError if there is none.
 
-    component
-        A row of the configuration's ``components``. The identity is that of the node's API server, or the member's own
-        where the row is etcd's.
-    directory
-        Where the row's declared generation is drafted (``build.draft``) or prepared, if that is the identity to
-        use. Without it, and for components that have none, the live one counts.
-
-    Raises FormulaError if there is no identity.
+    ``directory`` has the component's drafted or prepared generation. Without it, and for other components, the live one counts.
     """
     etcd = component["name"] == "etcd"
     if directory and (etcd or component["name"] == "kube-apiserver"):
@@ -62,7 +69,7 @@ def environment(component: Component, directory: str | None = None) -> Access:
     if not all(access):
         raise FormulaError(f"no generation of {'etcd' if etcd else 'kube-apiserver'} with access to etcd is live here")
     if etcd:
-        access[0] = ",".join(own_urls(component, flags))
+        access[0] = ",".join(live.own_urls(component, flags))
     return access_to(*access)
 
 
@@ -81,24 +88,12 @@ def at(access: Access, *urls: str) -> Access:
     return access | {VARIABLES[0]: ",".join(urls)}
 
 
-def own_urls(etcd: Instance, flags: Settings) -> list[str]:
-    """Return the URLs at which this node's member can be asked: for one of all addresses, the node's own."""
-    urls = []
-    for url in filter(None, flags.get("listen-client-urls", "").split(",")):
-        where = urllib.parse.urlsplit(url)
-        everywhere = (where.hostname or "") in net.WILDCARDS
-        urls.append(net.url(etcd["address"], where.port or etcd["port"], where.scheme) if everywhere else url)
-    return list(dict.fromkeys(urls))
-
-
 def whole(component: Component, directory: str | None = None) -> Access:
     """
     Return the environment in which etcdctl reaches the cluster by whichever member answers.
 
-    component, directory
-        See ``environment``, which for etcd's own row has this node's member alone: that one may be about to restart, and
-        what has to outlive it (the restart lock) asks the members of the neighbours, too. One whose generation is only prepared
-        is no member yet, or has no vote, so the others are asked alone.
+    For etcd, ``environment`` has only this node's member, which may be about to restart: the restart lock has to outlive it. One
+    whose generation is only prepared (``directory``) is no member yet, or has no vote, so only the others are asked.
     """
     access = environment(component, directory)
     if component["name"] != "etcd":
@@ -119,10 +114,57 @@ def neighbours(etcd: Component) -> list[str]:
     return [net.url(address, etcd["port"]) for address in etcd["neighbours"].values()]
 
 
+def own_first(component: Component, access: Access) -> list[str]:
+    """Return the servers, that of this node first."""
+    return sorted(servers(access), key=lambda url: net.host(url) != component["address"])
+
+
 def get(component: Component, prefix: str, directory: str | None = None) -> dict[str, str]:
-    """Return {key: value} of all keys that begin with ``prefix``."""
-    answer = json.loads(ask(component, ["get", "--prefix", "--write-out=json", prefix], whole(component, directory)))
-    return {_plain(pair["key"]): _plain(pair.get("value", "")) for pair in answer.get("kvs", [])}
+    """Return the keys that begin with ``prefix``, with their values. Anybody with access to etcd can write any bytes."""
+    response = query(component, ["get", "--prefix", prefix], whole(component, directory))
+    return {pair.key.decode(errors="replace"): pair.value.decode(errors="replace") for pair in pairs(response)}
+
+
+def scan(component: Component, prefix: bytes, access: Access, revision: int = 0) -> Iterator[Pair]:
+    """Yield all that etcd holds below a prefix, page by page."""
+    end, last, limit = prefix[:-1] + bytes([prefix[-1] + 1]), b"", min(PAGE, SMALL_PAGE)
+    while True:  # each page begins with the last key of the one before: the next possible key cannot be an argument of a process
+        arguments: run.Command = ["get", last or prefix, end, f"--limit={limit}", *[f"--rev={revision}"] * bool(revision)]
+        page = pairs(query(component, arguments, access, timeout_s=60, most_mib=PAGE_MIB))
+        yield from (pair for pair in page if pair.key != last)
+        if len(page) < limit:
+            return
+        size = sum(len(pair.key) + len(pair.value) for pair in page) * 4 // 3
+        last, limit = page[-1].key, min(PAGE, 4 * limit, max(SMALL_PAGE, limit * PAGE_BYTES // size))
+
+
+def pairs(response: Mapping[str, Any]) -> list[Pair]:
+    return [
+        Pair(base64.b64decode(entry["key"]), base64.b64decode(entry.get("value", "")), entry.get("mod_revision", 0))
+        for entry in response.get("kvs") or ()
+    ]
+
+
+def statuses(component: Component, access: Access, urls: list[str] | None = None) -> dict[str, dict[str, Any]]:
+    """Return the status of each server that responds, by its URL (default: of all that ``access`` names)."""
+    urls = servers(access) if urls is None else urls
+    known = observations.facts().setdefault((statuses, access.get("ETCDCTL_CERT")), {})
+    if missing := [url for url in urls if url not in known]:
+        known |= dict.fromkeys(missing) | endpoints(component, access, missing, "status")
+    return {url: known[url] for url in urls if known[url]}
+
+
+def status(component: Component, access: Access) -> dict[str, Any]:
+    """Return the status of the only server that ``access`` names. Raises EtcdError."""
+    return dict(query(component, ["endpoint", "status"], access)[0]["Status"])
+
+
+def endpoints(component: Component, access: Access, urls: list[str], *arguments: str, **options: Any) -> dict[str, Any]:
+    """Return the result of ``etcdctl endpoint status`` or ``hashkv`` for each server that responds, by its URL."""
+    with suppress(EtcdError):
+        entries = query(component, ["endpoint", *arguments], at(access, *urls), partly=True, **options) if urls else None
+        return {entry["Endpoint"]: entry.get("Status") or entry["HashKV"] for entry in entries or ()}
+    return {}
 
 
 def put(component: Component, key: str, value: str, directory: str | None = None) -> None:
@@ -143,34 +185,60 @@ def reader(access: Access) -> run.Account:
     return run.Account(run.NOBODY.user if key.st_gid and not key.st_uid else key.st_uid, key.st_gid)
 
 
-def ask(
-    component: Component,
-    arguments: Sequence[str],
+def query(component: Component, arguments: run.Command, access: Access, **options: Any) -> Any:
+    """Return etcdctl's output as JSON; see ``ask``."""
+    position = arguments.index("--") if "--" in arguments else len(arguments)
+    output = ask(component, [*arguments[:position], "--write-out=json", *arguments[position:]], access, **options)
+    try:
+        return json.loads(output)
+    except ValueError as exc:
+        raise EtcdError("etcdctl printed no JSON") from exc
+
+
+def ask(component: Component, arguments: run.Command, access: Access, **options: Any) -> str:
+    """Return etcdctl's output; see ``execute``. Raises EtcdError; PermissionDenied names the permissions that are needed."""
+    _expect_one(servers(access))
+    is_small_read = (arguments[0] in ("get", "endpoint") or "list" in arguments[:2]) and "most_mib" not in options
+    program = _installed(component["etcdctl"])
+    try:
+        if is_small_read:
+            return _observe(program, tuple(arguments), tuple(access.items()), **options)
+        return execute(program, arguments, access, **options)
+    except EtcdError as exc:
+        raise_if_denied(component, access, exc.reason)
+        raise
+
+
+def execute(
+    program: str,
+    arguments: run.Command,
     access: Access,
     partly: bool = False,
     timeout_s: float = TIMEOUT_S,
+    dial_s: float = TIMEOUT_S,
     stdin: str = "",
+    **options: Any,
 ) -> str:
     """
-    Run etcdctl and return what it prints.
+    Run etcdctl without root's rights, and return its output. Raises EtcdError.
 
-    partly
-        True: what it prints counts although some of several endpoints did not answer.
-
-    Raises FormulaError with etcd's own reason; PermissionDenied with the permissions that the formula needs.
+    With ``partly``, the output counts although some of several servers did not respond. ``options`` are for ``run.program``.
     """
-    program = _installed(component["etcdctl"])
-    _expect_one(servers(access))
-    command = [program, f"--dial-timeout={TIMEOUT_S}s", f"--command-timeout={timeout_s}s", *arguments]
+    command = [program, f"--dial-timeout={dial_s}s", f"--command-timeout={timeout_s}s", *arguments]
     try:
-        answer = run.program(command, access, timeout_s=timeout_s + 3 * TIMEOUT_S, account=reader(access), told=stdin)
+        process = run.program(command, access, timeout_s=timeout_s + 3 * dial_s, account=reader(access), told=stdin, **options)
     except run.Failed as exc:
-        raise FormulaError(f"{program}: {exc.reason}") from exc
-    if answer.returncode and not (partly and answer.stdout.strip()):
-        reason = _reason(answer.stderr + answer.stdout)
-        raise_if_denied(component, access, reason)
-        raise FormulaError(reason)
-    return answer.stdout
+        raise EtcdError(f"{program}: {exc.reason}") from exc
+    if process.returncode < 0:
+        raise EtcdError(f"{program} was killed by {signal.Signals(-process.returncode).name}", process.returncode)
+    if process.returncode and not (partly and process.stdout.strip()):
+        raise EtcdError(_reason(process.stderr + process.stdout))
+    return process.stdout
+
+
+@observations.observed
+def _observe(program: str, arguments: run.Command, access: tuple[tuple[str, str], ...], **options: Any) -> str:
+    return execute(program, arguments, dict(access), **options)
 
 
 def raise_if_denied(component: Component, access: Access, reason: str) -> None:
@@ -198,8 +266,8 @@ def _expect_one(urls: list[str]) -> None:
         if now - WAITED.get("since", -AGAIN_S) >= AGAIN_S:
             WAITED["since"] = now
         if now - WAITED["since"] > TIMEOUT_S:
-            raise FormulaError(f"{', '.join(urls)}: {os.strerror(errno.ECONNREFUSED)}")
-        time.sleep(0.2)
+            raise EtcdError(f"{', '.join(urls)}: {os.strerror(errno.ECONNREFUSED)}")
+        observations.pause(0.2)
 
 
 def _installed(program: str) -> str:
@@ -213,11 +281,10 @@ def _installed(program: str) -> str:
 def complaints(component: Component, directory: str | None = None) -> dict[str, str | None]:
     """Return for each etcd server why it does not answer or has no quorum; None if it is well, full or not: {url: reason}."""
     access = environment(component, directory)
-    urls = servers(access)
-    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
-        return dict(zip(urls, pool.map(lambda url: _trouble(component, url, access), urls), strict=True))
+    return observations.parallel(lambda url: _trouble(component, url, access), servers(access))
 
 
+@observations.observed
 def reach(server: str, timeout_s: float = TIMEOUT_S) -> Answer:
     """Tell whether somebody listens at a URL, whether at least its machine answers, or neither: ``state``, and ``said`` (why)."""
     where = urllib.parse.urlsplit(server)
@@ -254,72 +321,6 @@ def must_answer() -> str:
     )
 
 
-def leads(etcd: Component) -> bool:
-    """Return whether this node's member is the leader; False also if that is not known."""
-    with suppress(KeyError, ValueError, CommandExecutionError):
-        return _leads(_own_status(etcd, environment(etcd))[0])
-    return False
-
-
-def is_isolated(etcd: Component) -> bool:
-    """Return whether this node's member answers, and knows no leader."""
-    with suppress(KeyError, ValueError, CommandExecutionError):
-        return not _own_status(etcd, environment(etcd))[0].get("leader")
-    return False
-
-
-def hand_over(etcd: Component) -> str | None:
-    """
-    Let another member lead if this node's does. Returns that member (str, hex), or None if this one did not lead.
-
-    A leader that stops hands over by itself, but is gone a tenth of a second later. What a member that has not heard of
-    it by then passes on to the former leader is lost, and the API answers that write with 500 after 7 s. A leader that
-    stays passes it on. None, too, if no other member takes over: the restart does what it can.
-    """
-    candidates = []
-    try:
-        own, access = _own_status(etcd, environment(etcd))
-        if not _leads(own):
-            return None
-    except (KeyError, ValueError, CommandExecutionError) as exc:
-        log_ignored(exc)
-        return None
-    for server in neighbours(etcd):
-        with suppress(KeyError, ValueError, CommandExecutionError):
-            other = status(etcd, at(access, server))
-            candidates.append((other["raftIndex"], format(other["header"]["member_id"], "x")))
-    for _, member in sorted(
-        candidates, reverse=True
-    ):  # one that lags would have to catch up first, and no write is taken meanwhile
-        with suppress(CommandExecutionError):
-            ask(etcd, ["move-leader", member], access)
-            return member
-    return None
-
-
-def status(component: Component, access: Access) -> dict[str, Any]:
-    """Return what a member says of itself, the only one that ``access`` names; raise FormulaError without an answer."""
-    (endpoint,) = json.loads(ask(component, ["endpoint", "status", "--write-out=json"], access))
-    return dict(endpoint["Status"])
-
-
-def _own_status(component: Component, access: Access) -> tuple[dict[str, Any], Access]:
-    """
-    Return what this node's member says of itself, and the environment with the first of its URLs at which it answers.
-
-    The live flags may name one where it listens only after its restart. Raises if it answers at none.
-    """
-    *others, last = [at(access, url) for url in servers(access)]
-    for candidate in others:
-        with suppress(KeyError, ValueError, CommandExecutionError):
-            return status(component, candidate), candidate
-    return status(component, last), last
-
-
-def _leads(member: dict[str, Any]) -> bool:
-    return bool(member["leader"] == member["header"]["member_id"])
-
-
 def _trouble(component: Component, server: str, access: Access) -> str | None:
     """Return why one etcd server is not healthy, or None."""
     reason = closed(server)
@@ -327,16 +328,12 @@ def _trouble(component: Component, server: str, access: Access) -> str | None:
         return reason
     try:
         ask(component, ["endpoint", "health"], at(access, server))
-    except CommandExecutionError as exc:
-        if NO_SPACE.search(str(exc)):
+    except EtcdError as exc:
+        if NO_SPACE.search(exc.reason):
             return None
         how, alert = greeting(server, access)  # of TLS; etcdctl often writes too soon to see it
         return alert if how == "refused" else str(exc)
     return None
-
-
-def _plain(text: str) -> str:
-    return base64.b64decode(text).decode(errors="replace")  # anybody with access to etcd can write anything
 
 
 def _reason(output: str) -> str:

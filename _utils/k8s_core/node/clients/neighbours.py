@@ -1,6 +1,5 @@
 """Ask the other API servers for their release and time, or for an object."""
 
-import concurrent.futures
 import email.utils
 import json
 import os
@@ -9,9 +8,9 @@ from typing import NamedTuple
 
 from k8s_core.errors import suppress
 from k8s_core.model.config.types import Component
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import apiserver
 from k8s_core.node.generation import disk
-from k8s_core.system import https
+from k8s_core.system import https, observations
 
 
 class Neighbour(NamedTuple):
@@ -40,33 +39,19 @@ def neighbours(component: Component, directory: str | None = None) -> dict[str, 
     access = _access(component, directory)
     if access is None:
         return {}
-    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
-        answers = pool.map(lambda address: _ask(address, *access), component["neighbours"].values())
-        return dict(zip(component["neighbours"], answers, strict=True))
+    return observations.parallel(lambda minion: _ask(component["neighbours"][minion], *access), component["neighbours"])
 
 
 def read(component: Component, path: str) -> dict[str, https.Answer | None]:
     """Return each other API server's answer for the metadata of one object, by minion; None if it gives none."""
-    access, headers = _access(component, None), {**readiness.FORMULA_USER, "Accept": readiness.HEAD}
+    access, headers = _access(component, None), {**apiserver.FORMULA_USER, "Accept": apiserver.HEAD}
 
     def get(address: str) -> https.Answer | None:
         with suppress(OSError):
             return access and https.request(address, access[0], path, access[1], access[2], headers=headers)
         return None
 
-    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
-        return dict(zip(component["neighbours"], pool.map(get, component["neighbours"].values()), strict=True))
-
-
-def clock_faults(answers: dict[str, Neighbour], limit_s: float, here: str) -> dict[str, str]:
-    """Return {minion: sentence} of the neighbours whose clock differs from this node's by more than ``limit_s`` seconds."""
-    return {
-        minion: f"the clock of {here} is {abs(answer.behind_s):.0f} s {'ahead of' if answer.behind_s > 0 else 'behind'} that of "
-        f"{minion} (at most {limit_s} s, kubernetes_controller:rollout:preflight:max_clock_skew_s): certificates, tokens and "
-        "leases would be judged differently. Correct the wrong clock, and let both run NTP."
-        for minion, answer in answers.items()
-        if abs(answer.behind_s) > limit_s + 0.5
-    }
+    return observations.parallel(lambda minion: get(component["neighbours"][minion]), component["neighbours"])
 
 
 def _access(component: Component, directory: str | None) -> tuple[int, str, tuple[str, str]] | None:
@@ -83,10 +68,11 @@ def _access(component: Component, directory: str | None) -> tuple[int, str, tupl
     return int(flags.get("secure-port", component["api"]["port"])), authority, pair
 
 
+@observations.observed
 def _ask(address: str, port: int, authority: str, pair: tuple[str, str]) -> Neighbour:
     answer = Neighbour()
     try:
-        got = https.request(address, port, "/version", authority, pair, headers=readiness.FORMULA_USER)
+        got = https.request(address, port, "/version", authority, pair, headers=apiserver.FORMULA_USER)
         answer = answer._replace(serves=True, here=time.time())
         if got["date"]:
             answer = answer._replace(clock=email.utils.parsedate_to_datetime(got["date"]).timestamp())

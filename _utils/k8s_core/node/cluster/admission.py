@@ -1,10 +1,9 @@
 """A new API server may deny what an admission policy allows, until it has discovered the kind of the policy's parameter."""
 
-import time
-
 from k8s_core.model.config.types import Instance
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import apiserver
 from k8s_core.node.cluster.stored import BUILT_IN
+from k8s_core.system import observations
 
 DISCOVERY_S = 32  # an API server renews the discovery of its admission plugins every 30 s, and retries policies every second
 GROUP = "/apis/admissionregistration.k8s.io"
@@ -14,16 +13,16 @@ def delay_s(api: Instance) -> int:
     """Return for how long a server that has just become ready may deny writes: 0 unless a bound policy has a custom parameter."""
     for kind in ("validatingadmissionpolicies", "mutatingadmissionpolicies"):
         for version in ("v1", "v1beta1"):
-            policies = (readiness.get_json(api, f"{GROUP}/{version}/{kind}") or {}).get("items", [])
+            policies = (apiserver.peek(api, f"{GROUP}/{version}/{kind}") or {}).get("items", [])
             custom = {policy["metadata"]["name"] for policy in policies if _is_custom(policy["spec"].get("paramKind"))}
-            bindings = readiness.get_json(api, f"{GROUP}/{version}/{kind.removesuffix('ies')}ybindings") if custom else None
+            bindings = apiserver.peek(api, f"{GROUP}/{version}/{kind.removesuffix('ies')}ybindings") if custom else None
             if any(binding["spec"].get("policyName") in custom for binding in (bindings or {}).get("items", [])):
                 return DISCOVERY_S
     return 0
 
 
 def wait(api: Instance) -> None:
-    time.sleep(delay_s(api))
+    observations.pause(delay_s(api))
 
 
 def _is_custom(kind: dict[str, str] | None) -> bool:

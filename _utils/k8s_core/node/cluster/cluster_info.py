@@ -2,16 +2,16 @@
 
 import base64
 import glob
-import json
 
 import yaml
 from cryptography import x509
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import log_ignored
 from k8s_core.model.config.types import Instance
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import apiserver
+from k8s_core.node.generation import live
 from k8s_core.system import files
 
 PATH = "/api/v1/namespaces/kube-public/configmaps/cluster-info"
@@ -20,15 +20,12 @@ FIELD = "certificate-authority-data"
 
 def updated_kubeconfig(api: Instance) -> str | None:
     """Return the kubeconfig of the ConfigMap with the live CAs of the API server; None if there is nothing to update."""
-    flags = readiness.live_flags(api)
+    flags = live.flags(api)
     if flags and not {"tls-cert-file", "proxy-client-cert-file", "requestheader-client-ca-file"} <= {*flags}:
         return None  # the formula cannot ask such an API server
-    response = readiness.api(api, PATH)
-    if response["status"] == 404:
+    if not (config_map := apiserver.Client(api).find(PATH)):
         return None
-    if response["status"] != 200:
-        raise FormulaError(f"the API server returned status {response['status']}")
-    kubeconfig = json.loads(response["body"]).get("data", {}).get("kubeconfig", "")
+    kubeconfig = config_map.get("data", {}).get("kubeconfig", "")
     former = "".join(map(files.text, glob.glob(f"{glob.escape(api['home'])}/generations/*/ca.crt")))
     return with_authorities(kubeconfig, files.text(f"{api['home']}/live/ca.crt"), former)
 
@@ -60,7 +57,4 @@ def _subjects(bundle: str) -> set[x509.Name]:
 
 def write(api: Instance, kubeconfig: str) -> None:
     """Replace the kubeconfig. The controller manager's bootstrap signer signs it again for each bootstrap token."""
-    body = json.dumps({"data": {"kubeconfig": kubeconfig}})
-    response = readiness.api(api, PATH, method="PATCH", body=body, content_type="application/merge-patch+json")
-    if response["status"] != 200:
-        raise FormulaError(f"the API server refused the update with status {response['status']}: {response['body'][:300]}")
+    apiserver.Client(api).call(PATH, "PATCH", {"data": {"kubeconfig": kubeconfig}}, content_type="application/merge-patch+json")

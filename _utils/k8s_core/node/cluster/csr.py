@@ -1,40 +1,24 @@
 """CertificateSigningRequests that are approved and wait for a signature, and the answer to one."""
 
 import base64
-import json
 from typing import Any
 
-from k8s_core.errors import FormulaError
 from k8s_core.model.config.types import Instance
 from k8s_core.model.pki.csr import USAGE, Request
-from k8s_core.node.clients import readiness
-from k8s_core.node.cluster import objects
+from k8s_core.node.clients import apiserver
 
 REQUESTS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 
 
 def waiting(api: Instance) -> list[Request]:
-    """
-    Return the approved requests that nobody has signed or refused yet, to the signers of Kubernetes for clients and kubelets.
-
-    Raises FormulaError if the API server does not answer.
-    """
-    return [_request(item) for item in objects.listed(api, REQUESTS) if _waits(item)]
+    """Return the approved requests that nobody has signed or refused yet, to Kubernetes' signers for clients and kubelets."""
+    return [_request(item) for item in apiserver.Client(api).items(REQUESTS) if _waits(item)]
 
 
 def answer(api: Instance, name: str, certificate: str, refusal: str) -> None:
-    """
-    Store the certificate of a request, or why it gets none, as the controller manager does.
-
-    certificate
-        PEM; "" if it gets none.
-    refusal
-        The reason then.
-
-    Raises FormulaError if the API server does not take it.
-    """
+    """Store the ``certificate`` (PEM) of a request, or without one the ``refusal``, as the controller manager does."""
     path = f"{REQUESTS}/{name}"
-    item = readiness.get_json(api, path)
+    item = apiserver.peek(api, path)
     if not item or not _waits(item):
         return  # it was deleted, or somebody else was faster
     status = item["status"]
@@ -43,9 +27,7 @@ def answer(api: Instance, name: str, certificate: str, refusal: str) -> None:
     else:
         failed = {"type": "Failed", "status": "True", "reason": "SignerValidationFailure", "message": refusal}
         status["conditions"] = [*status["conditions"], failed]
-    response = readiness.api(api, f"{path}/status", method="PUT", body=json.dumps(item))
-    if response["status"] != 200:
-        raise FormulaError(f"{name}: the API server said {response['status']}: {response['body'][:300]}")
+    apiserver.Client(api).call(f"{path}/status", "PUT", item)
 
 
 def _waits(item: dict[str, Any]) -> bool:

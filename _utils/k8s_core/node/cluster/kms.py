@@ -6,8 +6,8 @@ import time
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.types import Component
-from k8s_core.node.clients import readiness
-from k8s_core.system import protobuf
+from k8s_core.node.clients import apiserver
+from k8s_core.system import observations, protobuf
 
 # What the API server tells of the key id that the plugin named last, each minute: k8s.io/apiserver 0.37.2,
 # pkg/storage/value/encrypt/envelope/metrics. Its label has the hash of ``fingerprint``.
@@ -38,26 +38,21 @@ def in_use(api: Component, name: str, since: float) -> str:
                 f"the API server got no answer from KMS {name} for {time.time() - when:.0f} s, so nobody knows which key is in "
                 "use. Repair the plugin on this node, and run this again."
             )
-        with suppress(OSError):
-            readiness.api(api, "/readyz")
-        time.sleep(PAUSE_S)
+        apiserver.is_ready(api)
+        observations.pause(PAUSE_S)
 
 
 def _last_reported(api: Component, name: str) -> tuple[float, str]:
     """Return when the plugin last told this node's API server its key, and the fingerprint of that."""
     samples = []
-    try:
-        answer = readiness.api(api, "/metrics")
-    except OSError as exc:
-        raise FormulaError(f"the API server does not tell the key of KMS {name}: {exc}") from exc
-    for labels, when in KEY_METRIC.findall(answer["body"]):
+    for labels, when in KEY_METRIC.findall(apiserver.Client(api).send("/metrics")["body"]):
         known = dict(re.findall(r'(\w+)="([^"]*)"', labels))
         if known.get("provider_name") == name and known.get("key_id_hash"):
             samples.append((float(when), known["key_id_hash"]))
     if not samples:
         raise FormulaError(
-            f"the API server does not tell the key of KMS {name} in /metrics ({answer['status']}), so it is not known what is "
-            "under a former one. It does a minute after its start, if the plugin answers."
+            f"the API server's /metrics has no key of KMS {name}, so it is not known which objects have a former one. The metric "
+            "appears a minute after the API server starts, if the plugin responds."
         )
     return max(samples)
 

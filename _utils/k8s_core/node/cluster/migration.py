@@ -1,7 +1,6 @@
 """Migrate stored objects to their storage version: with Kubernetes' migrator, and by rewriting what that leaves."""
 
 import functools
-import json
 import time
 from collections.abc import Collection, Mapping
 from typing import Any
@@ -10,10 +9,10 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.schema import FORMULA
 from k8s_core.model.config.types import Component
 from k8s_core.model.upgrade import Migration
-from k8s_core.node.clients import readiness
-from k8s_core.node.cluster import stored
-from k8s_core.node.cluster.usage import items
-from k8s_core.system import https
+from k8s_core.node.clients import apiserver
+from k8s_core.node.clients.apiserver import Client
+from k8s_core.node.cluster import inventory, stored
+from k8s_core.system import observations
 
 # Served by default since 1.37, as v1. In 1.35 and 1.36 it is v1beta1, behind the feature gate StorageVersionMigrator.
 MIGRATIONS = "storageversionmigrations.storagemigration.k8s.io"
@@ -30,14 +29,14 @@ MAX_ERRORS = 10  # for each resource: behind a webhook that is down, every objec
 def migrate(api: Component, test: bool) -> Migration:
     """Raises FormulaError if the API server cannot list its resources."""
     result: Migration = {"migrated": [], "rewritten": [], "warnings": [], "errors": []}
-    with https.Session() as session:
-        paths = _collections(api, session)
+    with Client(api, stored.TRIES) as client:
+        paths = _collections(client)
         migrator, resources = paths.get(MIGRATIONS), []
         if migrator and not test:
-            _delete_migrations(api, migrator, session)  # of a run that was killed
+            _delete_migrations(client, migrator)  # of a run that was killed
         for resource, path in paths.items():
             try:
-                if resource not in EVENTS and any(items(api, path, session, limit=1, accept=readiness.HEADS)):
+                if resource not in EVENTS and any(client.items(path, limit=1, accept=apiserver.HEADS)):
                     resources.append(resource)
             except FormulaError as exc:
                 result["errors"].append(str(exc))
@@ -45,38 +44,36 @@ def migrate(api: Component, test: bool) -> Migration:
             result["migrated" if migrator else "rewritten"].extend(resources)
             return result
         if migrator:
-            result["migrated"], result["warnings"] = _run_migrator(api, migrator, resources, session)
+            result["migrated"], result["warnings"] = _run_migrator(client, migrator, resources)
         for resource in resources:
             if resource not in result["migrated"]:
-                errors = _rewrite(api, paths[resource], session)
+                errors = _rewrite(client, paths[resource])
                 result["errors"] += errors
                 result["rewritten"] += [] if errors else [resource]
     return result
 
 
-def _collections(api: Component, session: https.Session) -> dict[str, str]:
+def _collections(client: Client) -> dict[str, str]:
     """Return the API path of each resource. Those of aggregated API servers are left out: they have their own storage."""
-    services = [service["spec"] for service in items(api, "/apis/apiregistration.k8s.io/v1/apiservices", session)]
-    aggregated = {f"/apis/{spec['group']}/{spec['version']}" for spec in services if spec.get("service")}
+    aggregated = inventory.aggregated(client)
 
     @functools.cache
     def discover(path: str) -> dict[str, Any] | None:
-        return None if path in aggregated else stored.get(api, "discovery", path, session)
+        return None if path.removeprefix("/apis/") in aggregated else client.call(path)
 
-    return {resource: path for resource in readiness.resources(discover) if (path := readiness.collection(resource, discover))}
+    return {resource: path for resource in inventory.names(discover) if (path := inventory.collection(resource, discover))}
 
 
-def _run_migrator(api: Component, path: str, resources: Collection[str], session: https.Session) -> tuple[list[str], list[str]]:
+def _run_migrator(client: Client, path: str, resources: Collection[str]) -> tuple[list[str], list[str]]:
     """Return the resources that the migrator has migrated, and why it has left the others."""
     try:
         for resource in resources:
-            _create_migration(api, path, resource, session)
-        conditions = _await_migrations(api, path, session)
+            _create_migration(client, path, resource)
+        conditions = _await_migrations(client, path)
     except FormulaError as exc:
         return [], [f"Kubernetes' migrator was not used: {exc}"]
     finally:
-        with suppress(FormulaError):  # the next run deletes them
-            _delete_migrations(api, path, session)
+        _delete_migrations(client, path)
     migrated = [resource for resource in resources if "Succeeded" in conditions.get(resource, {})]
     return migrated, [
         f"Kubernetes' migrator did not finish {resource}: {_reason(conditions.get(resource, {}))}"
@@ -89,7 +86,7 @@ def _reason(conditions: Mapping[str, str]) -> str:
     return (conditions.get("Failed") or conditions.get("Running") or "it did not start")[:300]
 
 
-def _create_migration(api: Component, path: str, resource: str, session: https.Session) -> None:
+def _create_migration(client: Client, path: str, resource: str) -> None:
     name, _, group = resource.partition(".")
     migration = {
         "apiVersion": path.removeprefix("/apis/").rpartition("/")[0],
@@ -97,16 +94,14 @@ def _create_migration(api: Component, path: str, resource: str, session: https.S
         "metadata": {"generateName": f"{name}-", "labels": {LABEL: FORMULA}},
         "spec": {"resource": {"group": group, "resource": name}},
     }
-    response = stored.request(api, path, session, method="POST", body=json.dumps(migration))
-    if response["status"] != 201:
-        raise FormulaError(f"the migration of {resource} was refused: {response['status']} {response['body'][:300]}")
+    client.call(path, "POST", migration)
 
 
-def _await_migrations(api: Component, path: str, session: https.Session) -> dict[str, dict[str, str]]:
+def _await_migrations(client: Client, path: str) -> dict[str, dict[str, str]]:
     """Return the messages of the true conditions, by resource and type. Raises FormulaError if no migrator runs."""
     ended, since = 0, time.monotonic()
     while True:
-        migrations = stored.get(api, MIGRATIONS, f"{path}?{SELECTOR}", session)["items"]
+        migrations = client.call(f"{path}?{SELECTOR}")["items"]
         conditions = {_resource(migration): _conditions(migration) for migration in migrations}
         count = sum("Succeeded" in types or "Failed" in types for types in conditions.values())
         if count > ended:
@@ -117,7 +112,7 @@ def _await_migrations(api: Component, path: str, session: https.Session) -> dict
         running = any("Running" in types for types in conditions.values())
         if idle_s > STALL_S or (count == len(conditions) and (not running or idle_s > CLEANUP_S)):
             return conditions
-        time.sleep(POLL_S)
+        observations.pause(POLL_S)
 
 
 def _resource(migration: Mapping[str, Any]) -> str:
@@ -130,14 +125,15 @@ def _conditions(migration: Mapping[str, Any]) -> dict[str, str]:
     return {condition["type"]: condition.get("message", "") for condition in conditions if condition["status"] == "True"}
 
 
-def _delete_migrations(api: Component, path: str, session: https.Session) -> None:
-    stored.request(api, f"{path}?{SELECTOR}", session, method="DELETE")
+def _delete_migrations(client: Client, path: str) -> None:
+    with suppress(FormulaError):  # the next run deletes them
+        client.send(f"{path}?{SELECTOR}", "DELETE")
 
 
-def _rewrite(api: Component, path: str, session: https.Session) -> list[str]:
+def _rewrite(client: Client, path: str) -> list[str]:
     """Rewrite all objects of a collection, and return the errors."""
     try:  # all names first, as the token for the next page expires
-        metadata = (item["metadata"] for item in items(api, path, session, accept=readiness.HEADS))
+        metadata = (item["metadata"] for item in client.items(path, accept=apiserver.HEADS))
         places = ["/".join(filter(None, (fields.get("namespace"), fields["name"]))) for fields in metadata]
     except FormulaError as exc:
         return [str(exc)]
@@ -146,7 +142,7 @@ def _rewrite(api: Component, path: str, session: https.Session) -> list[str]:
         if len(errors) == MAX_ERRORS:
             return [*errors, f"{path.rpartition('/')[2]}: {len(places) - index} more were not tried."]
         try:
-            stored.put_back(api, path, place, session)
+            stored.put_back(client, path, place)
         except FormulaError as exc:
             errors.append(str(exc).strip())
     return errors

@@ -1,7 +1,5 @@
 """What etcd really holds: objects that a former key encrypted, and how to rewrite them."""
 
-import base64
-import json
 import time
 import urllib.parse
 from collections.abc import Iterable, Iterator
@@ -9,20 +7,19 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.encryption import configuration
 from k8s_core.model.resources import Resource
-from k8s_core.node.clients import etcdctl, readiness
-from k8s_core.node.cluster import kms
+from k8s_core.node.clients import apiserver, etcdctl, readiness
+from k8s_core.node.clients.apiserver import ApiError, Client
+from k8s_core.node.cluster import inventory, kms
 from k8s_core.node.generation import disk
-from k8s_core.system import https, pillar, run
+from k8s_core.system import pillar
 
 FLAG = "encryption-provider-config"
 MARK = b"k8s:enc:"
-PAGE, MOST_MIB = 200, 512  # an object has at most 1.5 MiB, and etcdctl writes it in base64
-SMALL_PAGE, PAGE_BYTES = 16, 16 << 20  # large objects come in smaller pages
 TRIES = 3
 # Where what the API server has compiled in lies in etcd, if not under its plural (k8s.io/kubernetes 1.37.2,
 # pkg/kubeapiserver/default_storage_factory_builder.go, SpecialDefaultResourcePrefixes).
@@ -154,12 +151,13 @@ def rewrite(api: Component | None = None) -> dict[str, int]:
     """
     api, begin = api or _api(pillar.valid(fresh=True)["components"]), time.time()
     done: dict[str, int] = {}
-    with https.Session() as session:
+    with Client(api, TRIES) as client:
         for resource, pairs in configuration.flat(configured(api)).items():
             if places := _strangers(api, resource, pairs, begin):
-                collection = _collection(api, resource, session)
+                if not (collection := inventory.collection(resource, client.call)):
+                    raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
                 for place in places:
-                    put_back(api, collection, place, session)
+                    put_back(client, collection, place)
                 done[resource] = len(places)
     return done
 
@@ -276,69 +274,26 @@ def _prefixes(api: Component, resource: str) -> list[bytes]:
     return [f"{root}/{place}/".encode() for place in places]
 
 
+def put_back(client: Client, collection: str, place: str) -> None:
+    """Write an object back unchanged. The API server stores it anew if its key or its storage version is outdated."""
+    path = object_path(collection, place)
+    for retries in reversed(range(5)):
+        try:
+            client.send(path, "PUT", client.send(path)["body"])
+            return
+        except ApiError as exc:
+            if exc.status == 404:  # removed meanwhile
+                return
+            if exc.status == 409 and retries:  # somebody else wrote it meanwhile
+                continue
+            if exc.status == apiserver.NO_ANSWER:
+                raise FormulaError(f"{exc}. Run this again.") from exc
+            raise FormulaError(
+                f"{collection.rpartition('/')[2]} {place} cannot be rewritten: {exc.status} {exc.reason[:300]}"
+            ) from exc
+
+
 def _stored(
     api: Component, prefix: bytes, access: etcdctl.Access | None = None, revision: int = 0
 ) -> Iterator[tuple[bytes, bytes]]:
-    """Yield key and value of all that etcd, or one that is reached by ``access``, holds below a prefix, page by page."""
-    end, last, limit = prefix[:-1] + bytes([prefix[-1] + 1]), b"", min(PAGE, SMALL_PAGE)
-    while True:  # each page begins with the last key of the one before: what follows it at once is no argument of a process
-        command: run.Command = [api["etcdctl"], "get", last or prefix, end, f"--limit={limit}", "--write-out=json"]
-        command = [*command, f"--rev={revision}"] if revision else command
-        try:
-            access = access or etcdctl.environment(api)
-            page = run.output(run.program(command, access, timeout_s=60, most_mib=MOST_MIB, account=etcdctl.reader(access)))
-        except run.Failed as exc:
-            raise FormulaError(f"etcd cannot be asked what it holds: {exc.reason}") from exc
-        pairs = json.loads(page).get("kvs", [])
-        for pair in pairs:
-            key = base64.b64decode(pair["key"])
-            if key != last:
-                yield key, base64.b64decode(pair.get("value", ""))
-        if len(pairs) < limit:
-            return
-        last, limit = key, min(PAGE, 4 * limit, max(SMALL_PAGE, limit * PAGE_BYTES // len(page)))
-
-
-def _collection(api: Component, resource: str, session: https.Session) -> str:
-    """Return the API path of all objects of a resource."""
-    collection = readiness.collection(resource, lambda path: get(api, resource, path, session))
-    if not collection:
-        raise FormulaError(f"{resource}: the API server has no such resource, but etcd holds some of it.")
-    return collection
-
-
-def get(api: Component, resource: str, path: str, session: https.Session, **options: Any) -> dict[str, Any]:
-    answer = request(api, path, session, **options)
-    if answer["status"] != 200:
-        raise FormulaError(f"{resource}: the API server said {answer['status']} to {path}")
-    return dict(json.loads(answer["body"]))
-
-
-def request(api: Component, path: str, session: https.Session, **words: Any) -> https.Answer:
-    """Return the API server's answer; of thousands of connections one may break, so it is asked again."""
-    tries = 1
-    while True:
-        try:
-            return readiness.api(api, path, session=session, **words)
-        except OSError as exc:
-            log_ignored(exc)
-            if tries == TRIES:
-                raise FormulaError(f"{path}: the API server does not answer: {exc}. Run this again.") from exc
-        tries += 1
-        time.sleep(1)
-
-
-def put_back(api: Component, collection: str, place: str, session: https.Session) -> None:
-    """Write an object back unchanged. The API server stores it anew if its key or its storage version is outdated."""
-    path, plural = object_path(collection, place), collection.rpartition("/")[2]
-    for _ in range(5):
-        answer = request(api, path, session)
-        if answer["status"] == 404:  # removed meanwhile
-            return
-        if answer["status"] == 200:
-            answer = request(api, path, session, method="PUT", body=answer["body"])
-        if answer["status"] in (200, 404):
-            return
-        if answer["status"] != 409:  # somebody else wrote it meanwhile
-            break
-    raise FormulaError(f"{plural} {place} cannot be rewritten: {answer['status']} {answer['body'][:300]}")
+    return ((pair.key, pair.value) for pair in etcdctl.scan(api, prefix, access or etcdctl.environment(api), revision))

@@ -15,7 +15,7 @@ from k8s_core.model.config import consistency, merge, normalise
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
-from k8s_core.node.clients import etcdctl
+from k8s_core.node.etcd import leader
 from k8s_core.node.generation import build, disk, store
 from k8s_core.node.preflight import accepted
 from k8s_core.system import pillar, processes
@@ -57,7 +57,8 @@ def certificate_ends(directory: str, within_days: float | None) -> dict[str, str
 
 def process(name: str) -> dict[str, Any]:
     substate = processes.systemctl("show", f"{name}.service", "--value", "-p", "SubState").strip()
-    return {**processes.of_unit(name)._asdict(), "substate": substate or "unknown"}
+    facts = {key: value for key, value in processes.of_unit(name)._asdict().items() if key not in ("masked", "drop_ins")}
+    return {**facts, "substate": substate or "unknown"}
 
 
 def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict[str, Any] | None) -> tuple[Declared, list[str]]:
@@ -69,7 +70,7 @@ def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict
 
 def is_etcd_leader() -> bool:
     component = pillar.components().get("etcd")
-    return component is not None and etcdctl.leads(component)
+    return component is not None and leader.leads(component)
 
 
 def is_intact(home: str, name: str) -> bool:

@@ -5,7 +5,7 @@ import shutil
 from collections.abc import Callable
 
 from k8s_core.model.config.types import Component, Components
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import apiserver
 from k8s_core.node.rehearsal import exercises, sandbox, scratch
 from k8s_core.system import files
 
@@ -64,7 +64,7 @@ def _revision(api: Component) -> int:
     """Return a revision at which the copy has all objects. If the API server does not answer, the check reports that."""
     if saved := files.text(REVISION):
         return int(saved)
-    namespaces = sandbox.inside(readiness.get_json, api, "/api/v1/namespaces?limit=1")
+    namespaces = sandbox.inside(apiserver.peek, api, "/api/v1/namespaces?limit=1")
     return int(namespaces["metadata"]["resourceVersion"]) if namespaces else 1
 
 

@@ -1,7 +1,5 @@
 """
 The data directories of etcd on this node: whose data they hold, and which of them this formula did not make.
-
-``row`` is etcd's row of the configuration's ``components`` everywhere.
 """
 
 import glob
@@ -11,7 +9,7 @@ import re
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import bootstrap
 from k8s_core.model.config.types import Component, Settings
-from k8s_core.model.etcd import faults
+from k8s_core.model.etcd import first_start
 from k8s_core.node.generation import cluster_mark, disk
 from k8s_core.system import files, processes, protobuf
 
@@ -34,11 +32,11 @@ def unclaimed(etcd: Component) -> str | None:
 
     If a generation of etcd is live here, or the cluster is known to exist, other checks take its place.
     """
-    if disk.links(etcd["home"])["live"] or cluster_mark.mark(etcd).get("state") == bootstrap.FOUNDED:
+    if disk.is_installed(etcd) or cluster_mark.mark(etcd).get("state") == bootstrap.FOUNDED:
         return None
     present, (place, runs) = has_data(etcd), _foreign(etcd)
-    data: faults.LocalData = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(etcd)}
-    return faults.unclaimed(etcd["settings"].get("data-dir", ""), data, etcd["adopt"])
+    data: first_start.LocalData = {"foreign": place, "runs": runs, "there": present, "beside": [] if present else beside(etcd)}
+    return first_start.unclaimed(etcd["settings"].get("data-dir", ""), data, etcd["adopt"])
 
 
 def other_place(etcd: Component, pid: int, unit: str = "") -> str | None:

@@ -5,56 +5,23 @@ What is moved lies beside the data directory, so that a move is a rename; if tha
 note says how far this is, so it goes on where it was cut off.
 """
 
-import json
 import os
 import shutil
 import stat
 import time
-from typing import Any, cast
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import restore
-from k8s_core.model.config.types import Component, Components
-from k8s_core.node.clients import etcdctl
-from k8s_core.node.etcd import snapshot
+from k8s_core.model.config.types import Component
+from k8s_core.node.etcd import hold, snapshot
 from k8s_core.node.generation import owners
 from k8s_core.system import files, run
 
-NOTE = "restore.json"
 BEFORE, READY, EMPTY = "before", "restored", "empty"
 MADE = "made"  # etcdutl wants to make the directories itself, and has one of its own for that
 LEFT = "lost+found"
-DISARM_S = 30  # members that have just started may be slow
-
-
-def last_note(components: Components) -> restore.Note:
-    """Return the progress of the last restore on this node, for the master."""
-    progress = files.load(os.path.join(components["etcd"]["home"], NOTE)) if "etcd" in components else {}
-    return cast(restore.Note, {key: value for key, value in progress.items() if key != "backup"})
-
-
-def refuse_if_held(components: Components) -> None:
-    """Raise FormulaError while only a restore may start this node's components, or move its data."""
-    if error := restore.refusal(last_note(components)):
-        raise FormulaError(error)
-
-
-def noted(etcd: Component, name: str) -> dict[str, Any]:
-    """
-    Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and what else was recorded.
-    """
-    progress = files.load(os.path.join(etcd["home"], NOTE))
-    return progress if progress.get("name") == name else {"name": name}
-
-
-def note(etcd: Component, name: str, **facts: Any) -> dict[str, Any]:
-    """Record the progress of a restore (see ``noted``), and return all that is recorded."""
-    progress = {**noted(etcd, name), **facts}
-    owners.make(etcd["home"], f"{owners.PASSABLE:04o}")
-    files.write(os.path.join(etcd["home"], NOTE), json.dumps(progress, sort_keys=True) + "\n")
-    return progress
 
 
 def former(etcd: Component, name: str) -> str | None:
@@ -97,7 +64,7 @@ def prepare(etcd: Component, path: str, name: str, bump: int, token: str) -> Non
     except (CommandExecutionError, OSError):  # no room, for instance
         discard(etcd, name)
         raise
-    note(etcd, name, step="ready", held=False, members=len(etcd["neighbours"]) + 1)
+    hold.note(etcd, name, step="ready", held=False, members=len(etcd["neighbours"]) + 1)
 
 
 def exchange(etcd: Component, name: str) -> bool:
@@ -105,7 +72,7 @@ def exchange(etcd: Component, name: str) -> bool:
     Move the present data aside, and those that ``prepare`` made in their place, while etcd does not run. Returns whether
     anything was left to do.
     """
-    step, places = noted(etcd, name).get("step"), _places(etcd).values()
+    step, places = hold.noted(etcd, name).get("step"), _places(etcd).values()
     if step == "in":
         return False
     if step not in ("ready", "aside"):
@@ -113,54 +80,39 @@ def exchange(etcd: Component, name: str) -> bool:
     if step == "ready":
         for place in places:
             _move(place, files.aside(place, f"{BEFORE}-{name}"), place)
-        note(etcd, name, step="aside")
+        hold.note(etcd, name, step="aside")
     for place in places:
         _move(os.path.join(files.aside(place, f"{READY}-{name}"), MADE), place, place)
         shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
-    note(etcd, name, step="in", alarms=True)
+    hold.note(etcd, name, step="in", alarms=True)
     return True
 
 
 def roll_back(etcd: Component, name: str) -> None:
     """Undo as much of ``exchange`` as was done, while etcd does not run. What was in the data's place is kept, too."""
-    step, places = note(etcd, name, rollback=True, held=True).get("step"), _places(etcd).values()
+    step, places = hold.note(etcd, name, rollback=True, held=True).get("step"), _places(etcd).values()
     if step in (restore.ASIDE, restore.IN):
         for place in places:
             _move(place, files.aside(place, f"{READY}-{name}-abandoned"), place)
-        note(etcd, name, step=restore.OUT, alarms=False)
+        hold.note(etcd, name, step=restore.OUT, alarms=False)
     for place in places:
         before = files.aside(place, f"{BEFORE}-{name}")
         if os.path.isdir(before):
             _move(before, place, place)
             os.rmdir(before)
-    note(etcd, name, step=restore.BACK)
+    hold.note(etcd, name, step=restore.BACK)
 
 
 def is_touched(etcd: Component, name: str) -> bool:
     """Tell whether ``exchange`` has begun. It moves the data before it notes that."""
     moved = any(os.path.isdir(files.aside(place, f"{BEFORE}-{name}")) for place in _places(etcd).values())
-    return moved or noted(etcd, name).get("step") in (restore.ASIDE, restore.IN, restore.OUT)
+    return moved or hold.noted(etcd, name).get("step") in (restore.ASIDE, restore.IN, restore.OUT)
 
 
 def discard(etcd: Component, name: str) -> None:
     """Remove the data that ``prepare`` made."""
     for place in _places(etcd).values():
         shutil.rmtree(files.aside(place, f"{READY}-{name}"), ignore_errors=True)
-
-
-def may_have_alarms(etcd: Component) -> bool:
-    """Tell whether the member has not served since a restore. Its alarms are then those of the snapshot."""
-    return bool(files.load(os.path.join(etcd["home"], NOTE)).get("alarms"))
-
-
-def disarm(etcd: Component) -> None:
-    etcdctl.ask(etcd, ["alarm", "disarm"], etcdctl.environment(etcd), timeout_s=DISARM_S)
-
-
-def note_served(etcd: Component) -> None:
-    """Record that later alarms are the member's own."""
-    if may_have_alarms(etcd):
-        note(etcd, files.load(os.path.join(etcd["home"], NOTE))["name"], alarms=False)
 
 
 def move_aside(etcd: Component, name: str) -> list[str]:

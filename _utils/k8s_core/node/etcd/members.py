@@ -1,146 +1,33 @@
 """
 The members of a managed etcd, as etcd itself lists them, and how a member without data starts.
-
-``row`` is etcd's row of the configuration's ``components`` everywhere.
 """
 
 import os
 import time
-from collections.abc import Callable, Collection, Mapping
-from typing import Any, Literal, NamedTuple
+from collections.abc import Callable
+from typing import Any, Literal
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import bootstrap, causes, messages
+from k8s_core.model import bootstrap
 from k8s_core.model.config import components
-from k8s_core.model.config.types import Component
-from k8s_core.model.etcd import faults, transition
+from k8s_core.model.config.types import Component, Components
+from k8s_core.model.etcd import faults, first_start, transition
 from k8s_core.model.etcd.transition import Change, How
-from k8s_core.model.etcd.types import Answers, FirstStart, Me, State, Survey
+from k8s_core.model.etcd.types import FirstStart, Me, Survey
 from k8s_core.model.formats import systemd
-from k8s_core.model.status import MemberStatus
 from k8s_core.node.clients import etcdctl
-from k8s_core.node.etcd import datadir, quota, survey
+from k8s_core.node.etcd import datadir, leader, survey
 from k8s_core.node.generation import cluster_mark, disk
-from k8s_core.system import files, pillar
+from k8s_core.system import files, observations
 from k8s_core.system.loader import __opts__
-from k8s_core.system.pki import expiry
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
-PENDING = "`salt-run k8s_rollout.deploy` does that."
-MOVE = 'docs/controllers.md, "Move a controller to another address"'
 TIMEOUT_S = 60  # etcd takes no change of its members before all of them have been connected for 5 s
 # What etcd says of a change that an earlier try made, whose answer was lost.
 MADE = ("member not found", "can only promote a learner member", "Peer URLs already exists")
-
-
-class Faults(NamedTuple):
-    """What is wrong with the members of etcd."""
-
-    persistent: list[str]  # somebody must act: members that are not declared, do not vote, or hold other data
-    transient: list[str]  # may pass by itself: members that do not answer
-    needs: Mapping[str, str] = {}  # by fault, the service whose failure would explain it; see ``causes``
-    unknown: str = ""  # why their data could not be compared
-
-
-def problems(etcd: Component, timeout_s: float = 0, scan: bool = True) -> Faults:
-    """
-    Return the faults of the members. One may be silent for ``timeout_s``, as another controller may be restarting its own. See
-    ``survey.survey`` for ``scan``.
-    """
-    if not disk.links(etcd["home"])["live"]:
-        return Faults([], [])
-    deadline = time.monotonic() + timeout_s
-    while True:
-        try:
-            cluster = survey.survey(etcd, hashes=True, scan=scan)
-        except CommandExecutionError as exc:
-            return Faults([], [f"etcd: the members could not be asked: {exc}."])
-        faults = _faults(etcd, cluster)
-        if faults.persistent or not faults.transient or time.monotonic() >= deadline:
-            return faults
-        time.sleep(1)
-
-
-def external_problems(component: Component) -> Faults:
-    """The only fault is that the servers of an external etcd, which the live API server asks, are of several clusters."""
-    try:
-        access = etcdctl.environment(component)
-    except CommandExecutionError as exc:
-        log_ignored(exc)
-        return Faults([], [])  # no API server is live, which other checks report
-    urls = etcdctl.servers(access)
-    reachable = [url for url in urls if len(urls) > 1 and etcdctl.reach(url)["state"] == State.ANSWERS]
-    if len(reachable) < 2:
-        return Faults([], [])
-    statuses = survey.statuses(component, access, reachable)
-    asked: Answers = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
-    silent = ", ".join(url for url in reachable if url not in statuses and not _denies_status(component, etcdctl.at(access, url)))
-    return Faults(faults.data_faults({"members": None, "asked": asked}), [], {}, silent and f"no status from {silent}")
-
-
-def status(name: str = "etcd") -> dict[str, Any]:
-    """Return the members as etcd lists them, and what is not in order; see ``k8s_etcd.members``."""
-    cfg = pillar.valid(fresh=True)
-    if name not in cfg["components"]:
-        raise FormulaError("kubernetes_controller:etcd:managed is false, so the members of etcd are not the formula's.")
-    etcd = cfg["components"][name]
-    cluster = survey.survey(etcd, hashes=True)
-    faults = _faults(etcd, cluster)
-    return {"members": cluster["members"], "faults": faults.persistent + faults.transient}
-
-
-def refusals(etcd: Component, directory: str | None = None) -> list[str]:
-    """
-    Return why etcd must not be changed on this node now (list of sentences): this member would lose its data, or the members
-    are not those that the pillar declares.
-
-    A member that does not answer is no reason (the restart lock counts those), nor is a change of ``controllers``, which a
-    rollout makes. If no member can be asked there is nothing to compare.
-    """
-    cluster, has_data, once = None, datadir.has_data(etcd), messages.override
-    good = disk.flags(etcd["home"], link="good")
-    unclaimed = datadir.unclaimed(etcd)
-    errors = faults.moved_data(etcd, good, has_data, once("identity")) + ([unclaimed] if unclaimed else [])
-    with suppress(CommandExecutionError):
-        cluster = survey.survey(etcd, directory, hashes=bool(good))
-    refusal = None if has_data or errors else _first_start(etcd, cluster).refusal
-    errors += [refusal] if refusal else []
-    errors += of_another(etcd, cluster) or _parted(etcd, has_data)
-    if cluster is None:
-        return errors
-    errors += faults.data_faults(cluster)
-    if cluster["members"] is not None and "members" not in etcd["ignore"]:
-        known = bootstrap.traces(cluster_mark.mark(etcd))
-        errors += [f"{error} {once('members')}" for error in faults.strangers(_controllers(etcd), cluster["members"], known)]
-    return errors
-
-
-def standing(known: transition.Known, lost: Collection[str]) -> MemberStatus:
-    """
-    Return, for the master, whether this node's member leads (``leads``) or knows no leader (``isolated``), whether etcd is
-    full (``full``), whether a certificate that the member runs with has ended (``ended``), and the changes of membership
-    that lead to the declared controllers (``changes``: list of dicts with ``how``, ``minion``, and ``said`` for the operator).
-
-    known, lost
-        See ``transition.changes``. The pillar that a minion keeps may have an older mark than the master.
-    """
-    etcd, changes = pillar.components().get("etcd"), []
-    ending = expiry.ends(os.path.join(etcd["home"], "live"), within_days=0) if etcd else {}
-    ended = any(expiry.days_left(facts) is not None for facts in ending.values())
-    if not etcd or ended:  # nobody would answer
-        return {"leads": False, "full": False, "ended": ended, "changes": []}
-    with suppress(CommandExecutionError):
-        changes = transition.changes(_controllers(etcd), survey.survey(etcd), known, lost)
-    return {
-        "leads": (leads := etcdctl.leads(etcd)),
-        "isolated": not leads and etcdctl.is_isolated(etcd),
-        "full": any(usage.full for usage in quota.ask(etcd)),
-        "ended": False,
-        "changes": [{"how": change.how, "minion": change.minion, "said": str(change)} for change in changes],
-    }
 
 
 def ids(etcd: Component) -> dict[str, str]:
@@ -149,7 +36,8 @@ def ids(etcd: Component) -> dict[str, str]:
     with suppress(CommandExecutionError):
         listed = survey.survey(etcd)["members"] or []
     by_minion = {
-        minion: [member["id"] for member in listed if where in addresses(member)] for minion, where in _controllers(etcd).items()
+        minion: [member["id"] for member in listed if where in addresses(member)]
+        for minion, where in cluster_mark.controllers(etcd).items()
     }
     return {minion: members[0] for minion, members in by_minion.items() if members}
 
@@ -161,19 +49,6 @@ def own_peers(etcd: Component) -> list[str]:
             if etcd["address"] in transition.addresses(member):
                 return member["peer_urls"]
     return []
-
-
-def quorum_refusals(etcd: Component, directory: str | None = None) -> list[str]:
-    """
-    Return why this node's member must not be interrupted now (list of sentences): etcd would lose its quorum, by the members
-    that it really has.
-    """
-    cluster = survey.survey(etcd, directory)
-    if cluster["members"] is None:
-        return []  # the neighbours say why
-    controllers, known = _controllers(etcd), bootstrap.traces(cluster_mark.mark(etcd))
-    mine = [member["id"] for member in cluster["members"] if transition.whose(member, controllers, known) == etcd["minion"]]
-    return faults.quorum_faults(cluster, mine)
 
 
 def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any] = str) -> Literal["found", "join", "data"]:
@@ -204,9 +79,9 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
             for error in of_another(etcd, cluster):
                 raise FormulaError(error)
             return "data"
-        plan = _first_start(etcd, cluster)
+        plan = plan_first_start(etcd, cluster)
         if plan.transient and time.monotonic() < deadline:
-            time.sleep(1)
+            observations.pause(1)
             continue
         if plan.refusal:
             forbid_first_start()
@@ -228,7 +103,7 @@ def pending_change(etcd: Component, directory: str) -> How | None:
     """
     if etcd["name"] != "etcd":
         return None
-    if not datadir.has_data(etcd) and not faults.founding_forbidden(_me(etcd), cluster_mark.mark(etcd), time.time()):
+    if not datadir.has_data(etcd) and not first_start.forbidden(_me(etcd), cluster_mark.mark(etcd), time.time()):
         return None  # a founder that started first has no answer before this one starts, and each question to it takes 6 s
     try:
         cluster = survey.survey(etcd, directory)
@@ -239,7 +114,7 @@ def pending_change(etcd: Component, directory: str) -> How | None:
         return None
     if datadir.has_data(etcd):
         return next((change.how for change in _own(etcd, cluster)), None)
-    plan = _first_start(etcd, cluster)
+    plan = plan_first_start(etcd, cluster)
     if plan.refusal and not plan.transient:
         raise FormulaError(plan.refusal)
     # One that was added with a vote counts already: without it there may be no quorum, and so no lock.
@@ -283,9 +158,8 @@ def make(etcd: Component, change: Change, cluster: Survey, directory: str | None
         try:
             etcdctl.ask(etcd, ["member", *commands[change.how]], access)
             return
-        except CommandExecutionError as exc:
-            log_ignored(exc)
-            error = str(exc)
+        except etcdctl.EtcdError as exc:
+            error = exc.reason
         if error.endswith(MADE):
             return
         stands = _position(etcd) if change.how == "vote" else None
@@ -293,7 +167,7 @@ def make(etcd: Component, change: Change, cluster: Survey, directory: str | None
             deadline, stood = time.monotonic() + timeout_s, stands
         if time.monotonic() > deadline:
             raise FormulaError(f"etcd: {change}, and etcd does not take that: {error}. The next run tries it again")
-        time.sleep(1)
+        observations.pause(1)
 
 
 def forbid_first_start() -> None:
@@ -304,7 +178,7 @@ def forbid_first_start() -> None:
 
 def planned(etcd: Component, cluster: Survey) -> list[Change]:
     """Return the changes of membership that lead to the declared controllers; see ``transition.changes``."""
-    return transition.changes(_controllers(etcd), cluster, bootstrap.traces(cluster_mark.mark(etcd)), etcd["replace"])
+    return transition.changes(cluster_mark.controllers(etcd), cluster, bootstrap.traces(cluster_mark.mark(etcd)), etcd["replace"])
 
 
 def _own(etcd: Component, cluster: Survey) -> list[Change]:
@@ -314,20 +188,15 @@ def _own(etcd: Component, cluster: Survey) -> list[Change]:
 
 def _hand_over(etcd: Component, change: Change, cluster: Survey, access: etcdctl.Access) -> None:
     """If the member that is to leave is the leader, let another one lead. It may be on another node."""
-    leader = next(
-        (url for url, answer in cluster["asked"].items() if answer.get("member") == change.member and answer.get("leads")), None
-    )
     stay = [voter["id"] for voter in cluster["members"] or [] if not voter["learner"] and voter["id"] != change.member]
-    for member in stay if leader else ():
-        with suppress(CommandExecutionError):
-            etcdctl.ask(etcd, ["move-leader", member], etcdctl.at(access, str(leader)))
+    for url, answer in cluster["asked"].items():
+        if answer.get("member") == change.member and answer.get("leads") and leader.transfer(etcd, etcdctl.at(access, url), stay):
             return
 
 
 def _position(etcd: Component) -> tuple[int, int]:
     """Return the progress of this node's member: in the log, and in bytes."""
-    access = etcdctl.environment(etcd)
-    statuses = survey.statuses(etcd, access)
+    statuses = leader.own_statuses(etcd)
     return max(((status.get("raftIndex", 0), status.get("dbSize", 0)) for status in statuses.values()), default=(0, 0))
 
 
@@ -338,7 +207,7 @@ def _me(etcd: Component) -> Me:
         "id": etcd["minion"],
         "address": etcd["address"],
         "name": etcd["settings"].get("name", etcd["minion"]),
-        "controllers": _controllers(etcd),
+        "controllers": cluster_mark.controllers(etcd),
         "initial_cluster": first.get("initial-cluster", ""),
         "data_dir": etcd["settings"].get("data-dir"),
         "peers": first.get("initial-advertise-peer-urls", "").split(","),
@@ -357,52 +226,13 @@ def of_another(etcd: Component, cluster: Survey | None) -> list[str]:
     return [error] if error else []
 
 
-def _parted(etcd: Component, has_data: bool) -> list[str]:
-    """Return a sentence, as a list, if the members cannot find each other any more, as all have new addresses at once."""
-    known = (cluster_mark.mark(etcd).get("members") or {}).get(etcd["minion"])
-    if not has_data or not cluster_mark.all_moved(etcd) or datadir.member(etcd) != known:  # restored data know the new addresses
-        return []
-    with suppress(CommandExecutionError):  # machines may have the former addresses, too, and then move one by one
-        if any(answer.get("healthy") for answer in survey.survey(etcd)["asked"].values()):
-            return []
-    return [
-        "etcd: all controllers have new addresses, no member serves, and each knows only the former addresses of the others, so "
-        "they would not find each other. Give all of them the data of one, which tells them the new addresses: "
-        f"`salt-run k8s_rollout.restore from={etcd['minion']}` ({MOVE})."
-    ]
-
-
-def _first_start(etcd: Component, cluster: Survey | None) -> FirstStart:
+def plan_first_start(etcd: Component, cluster: Survey | None) -> FirstStart:
     mark = cluster_mark.mark(etcd)
     remote = __opts__.get("file_client") == "remote"
-    return faults.first_start(_me(etcd), mark, cluster, time.time(), has_master=remote, told=etcd["found"])
+    return first_start.decide(_me(etcd), mark, cluster, time.time(), has_master=remote, told=etcd["found"])
 
 
-def _faults(etcd: Component, cluster: Survey) -> Faults:
-    controllers = _controllers(etcd)
-    persistent, unwell = faults.data_faults(cluster), faults.unwell(controllers, cluster)
-    transient, needs = list(unwell), dict.fromkeys(persistent, causes.SAME_DATA)
-    needs |= {fault: causes.at(causes.ETCD, minion) if minion else causes.READS for fault, minion in unwell.items()}
-    known = bootstrap.traces(cluster_mark.mark(etcd))
-    if cluster["members"] is not None:
-        persistent += faults.strangers(controllers, cluster["members"], known)
-    for change in transition.changes(controllers, cluster, known):
-        if not (change.how == "add" and change.member):  # which ``unwell`` reports
-            message = f"etcd: {change}. {PENDING}"
-            (transient if change.how in ("add", "vote") else persistent).append(message)
-            needs[message] = causes.at(causes.ETCD, change.minion)
-    unhashed = ", ".join(faults.without_hash(cluster["asked"]))
-    return Faults(persistent, transient, needs, unhashed and f"no hash of the data from {unhashed}")
-
-
-def _denies_status(etcd: Component, access: etcdctl.Access) -> bool:
-    """The owner of an external etcd need not grant that. Then the check does not apply."""
-    try:
-        etcdctl.status(etcd, access)
-    except (CommandExecutionError, KeyError, ValueError) as exc:
-        return isinstance(exc, etcdctl.PermissionDenied)
-    return False
-
-
-def _controllers(etcd: Component) -> dict[str, str]:
-    return {etcd["minion"]: etcd["address"], **etcd["neighbours"]}
+def managed(components: Components) -> Component:
+    if "etcd" not in components:
+        raise FormulaError("kubernetes_controller:etcd:managed is false: its data are restored where it runs.")
+    return components["etcd"]

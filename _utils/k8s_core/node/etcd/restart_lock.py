@@ -1,8 +1,6 @@
 """The restart lock: the right to interrupt something that serves. One holder per cluster, by a lock in etcd."""
 
 import contextlib
-import itertools
-import os
 import time
 from collections.abc import Iterator
 
@@ -10,11 +8,11 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import messages
-from k8s_core.model.config.types import Component, Instance
-from k8s_core.node.clients import etcdctl, readiness
-from k8s_core.node.etcd import members, quota
-from k8s_core.node.generation import cluster_mark, disk, service
-from k8s_core.system import https, run
+from k8s_core.model.config.types import Component
+from k8s_core.model.etcd import space
+from k8s_core.node.clients import etcdctl, progress
+from k8s_core.node.etcd import quota
+from k8s_core.system import observations, run
 
 POLL_S = 5  # between two looks at who holds the restart lock
 SILENCE_S = 45  # an etcd that elects a leader, or a member that starts, is back before
@@ -52,7 +50,7 @@ class Holder(run.Companion):
                 break
             except CommandExecutionError as exc:
                 log_ignored(exc)
-                time.sleep(1)
+                observations.pause(1)
         if not (exists and self.runs()):
             raise LockLost(
                 "the restart lock was lost (was this node frozen, or cut off from etcd?), so nothing was interrupted. "
@@ -93,81 +91,11 @@ def acquire(component: Component, directory: str | None = None) -> Holder:
         if isinstance(exc, LockHeld | etcdctl.PermissionDenied):
             way = messages.override("turn")
         elif any(usage.full for usage in quota.ask(component)):
-            way = f"A full etcd has no room for a lock. {quota.ADVICE} {messages.override('turn')}"
+            way = f"A full etcd has no room for a lock. {space.ADVICE} {messages.override('turn')}"
         else:
             way = etcdctl.must_answer()
         raise FormulaError(f"{exc}; nothing was touched. {way}") from exc
     return holder
-
-
-def refusals(component: Component, directory: str | None = None) -> list[str]:
-    """
-    Return a sentence for each neighbour that is not ready, so that nothing may be interrupted here now. Neighbours are API
-    servers, or for etcd its members.
-    """
-    flags = disk.staged_flags(component, directory) if directory else disk.flags(component["home"])
-    if component["name"] == "etcd":
-        pair = (flags["peer-cert-file"], flags["peer-key-file"])
-        errors = _not_ready(component, component["probe"]["path"], [component["port"]], flags["trusted-ca-file"], pair)
-        return errors + members.quorum_refusals(component, directory)
-    if not component["api"]:
-        return []  # no API server is the formula's here
-    client = readiness.client(
-        flags if directory and component["name"] == "kube-apiserver" else disk.flags(component["api"]["home"])
-    )
-    return _not_ready(
-        component, "/readyz", _ports(component["api"]), os.path.join(directory or f"{component['home']}/live", "ca.crt"), client
-    )
-
-
-def _not_ready(component: Component, path: str, ports: list[int], authority: str, pair: tuple[str, str] | None) -> list[str]:
-    """Return a sentence for each neighbour that the cluster had before and that does not answer ``path`` with 200."""
-    errors, newcomers = [], cluster_mark.newcomers(component)
-    for minion, address in component["neighbours"].items():
-        if minion in newcomers:
-            continue
-        faults = []
-        places = dict.fromkeys([address, cluster_mark.former_address(component, minion) or address])  # one may have yet to move
-        for place, port in itertools.product(places, ports):
-            try:
-                ask = https.request if component["name"] == "etcd" else readiness.readiness
-                answer = ask(place, port, path, authority, pair)
-            except https.NoAnswer as exc:
-                faults.append(str(exc))
-                continue
-            if answer["status"] == 200:
-                break
-            faults.append(f"{path} said {answer['status']}")
-        else:
-            errors.append(f"{minion} is not ready ({'; '.join(dict.fromkeys(faults))})")
-    return errors
-
-
-def neighbours_ready(component: Component, directory: str | None = None) -> None:
-    """
-    Wait until every neighbour is ready; raise FormulaError naming those that are not, and the override. If the operator
-    gave that already, nobody is asked.
-    """
-    if "neighbours" in component["ignore"]:
-        return
-    timeout_s = component["turn"]["neighbours_timeout_s"]
-    deadline = time.monotonic() + timeout_s
-    while errors := refusals(component, directory):
-        if time.monotonic() > deadline:
-            what = "A second etcd member would be down" if component["name"] == "etcd" else "A second API server would be down"
-            raise FormulaError(
-                f"{'; '.join(errors)}. {what}. Nothing was changed. Waited {timeout_s} s "
-                f"(kubernetes_controller:rollout:turn:neighbours_timeout_s). Repair it first: `salt 'controller-*' "
-                f"k8s_health.status` says what is wrong. {messages.override('neighbours')}"
-            )
-        time.sleep(1)
-
-
-def _ports(api: Instance) -> list[int]:
-    """
-    Return where a neighbour's API server listens: at the declared port, or, before its own turn, at the one that was live here.
-    """
-    return list(dict.fromkeys([api["port"], int(disk.flags(api["home"]).get("secure-port", api["port"]))]))
 
 
 def _wait_for_lock(component: Component, waiting: Holder, directory: str | None) -> str:
@@ -195,4 +123,4 @@ def _wait_for_lock(component: Component, waiting: Holder, directory: str | None)
             )
         if who != shown:
             shown = who
-            service.tell(component["name"], "turn", f"waits for the restart lock, which {who} holds")
+            progress.tell(component["name"], "turn", f"waits for the restart lock, which {who} holds")

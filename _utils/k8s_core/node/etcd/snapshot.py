@@ -14,14 +14,15 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import messages, net
+from k8s_core.errors import FormulaError
+from k8s_core.model import clock, messages
 from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
 from k8s_core.system import files, run
 
 MIB = 1 << 20
 DRAFT, PLACE = "snapshot.db", ".snapshot-"  # while it is written: its name, and how that of its directory begins
+ALL_S = 300  # for a program that reads or writes all of the data
 ROOM = 2.2  # the snapshot, and what is restored from it
 ROOM_MOVED, LOG_MIB = 1.1, 192  # for a rehearsal, which gives back the one as it makes the other; and a new etcd's log
 ELSEWHERE = (
@@ -60,42 +61,31 @@ def save(
     to make it answer, and etcdctl.PermissionDenied.
     """
     environment = etcdctl.environment(component, directory)
-    servers = [server] if server else etcdctl.servers(environment)
-    servers.sort(key=lambda url: net.host(url) != component["address"])  # the member of this node first
+    servers = [server] if server else etcdctl.own_first(component, environment)
     complaint = "no etcd server is declared"
     for url in servers:
         asked = etcdctl.at(environment, url)
         try:
-            size = _size_mib(component, asked)
+            _refuse_too_large(_size_mib(component, asked), os.path.dirname(target), max_mib)
+            with _place(target, etcdctl.reader(asked)) as (place, account):
+                etcdctl.ask(
+                    component, ["snapshot", "save", DRAFT], asked, timeout_s=ALL_S, within="system.slice", directory=place
+                )
+                if verified:
+                    _verify(component, target, place, account)
+                _take_over(place, target)
+            return target
         except etcdctl.PermissionDenied:
             raise
-        except CommandExecutionError as exc:
-            log_ignored(exc)
-            complaint = str(exc)
-            continue
-        _refuse_too_large(size, os.path.dirname(target), max_mib)
-        with _place(target, etcdctl.reader(asked)) as (place, account):
-            try:
-                _of_all_data([component["etcdctl"], "snapshot", "save", DRAFT], place, account, asked)
-            except run.Failed as exc:
-                log_ignored(exc)
-                etcdctl.raise_if_denied(component, asked, exc.reason)
-                complaint = exc.reason
-                continue
-            if verified:
-                _verify(component, target, place, account)
-            _take_over(place, target)
-        return target
+        except etcdctl.EtcdError as exc:
+            complaint = exc.reason
     raise Unanswered(f"etcd gives no copy of its data: {complaint.rstrip('.')}. {etcdctl.must_answer()}")
 
 
 def size_mib(component: Component) -> int | None:
     """Return the size of the cluster's data in MiB, or None if no server of etcd says."""
-    environment = etcdctl.environment(component)
-    for server in etcdctl.servers(environment):
-        with suppress(CommandExecutionError):
-            return round(_size_mib(component, etcdctl.at(environment, server)))
-    return None
+    statuses = etcdctl.statuses(component, etcdctl.environment(component)).values()
+    return next((round(status["dbSize"] / MIB) for status in statuses), None)
 
 
 def keep(component: Component, label: str) -> str | None:
@@ -118,7 +108,7 @@ def keep(component: Component, label: str) -> str | None:
         raise FormulaError(error) from exc
     for left in glob.glob(f"{directory}/{PLACE}etcd-*"):  # of a run that was killed: the restart lock has one holder
         shutil.rmtree(left, ignore_errors=True)
-    target = f"{directory}/etcd-{time.strftime('%Y%m%dT%H%M%SZ', time.gmtime())}-before-{label}.db"
+    target = f"{directory}/etcd-{clock.compact(time.time())}-before-{label}.db"
     try:
         save(component, target, verified=True)
     except Unanswered:
@@ -230,13 +220,13 @@ def _take_over(place: str, target: str) -> None:
     try:
         saved = os.fstat(handle)
         if not stat.S_ISREG(saved.st_mode) or saved.st_nlink != 1:
-            raise FormulaError(f"{target}: what etcdctl left there is not a file of its own")
+            raise FormulaError(f"{target}: the snapshot is a link, or not a regular file")
         os.fchown(handle, os.geteuid(), os.getegid())
         os.fchmod(handle, 0o600)
         os.replace(f"{place}/{DRAFT}", target)
         if os.lstat(target).st_ino != saved.st_ino:
             os.unlink(target)
-            raise FormulaError(f"{target}: what etcdctl left there was exchanged")
+            raise FormulaError(f"{target}: the snapshot was replaced by another file while it was saved")
     finally:
         os.close(handle)
 
@@ -261,6 +251,6 @@ def _status(component: Component, name: str, place: str, account: run.Account) -
     return dict(json.loads(_of_all_data([etcdutl(component), "snapshot", "status", name, "--write-out=json"], place, account)))
 
 
-def _of_all_data(command: list[str], place: str, account: run.Account, access: etcdctl.Access | None = None) -> str:
+def _of_all_data(command: list[str], place: str, account: run.Account) -> str:
     """Run a program that reads or writes all of the data in the directory ``place``, and return what it prints."""
-    return run.output(run.program(command, access, timeout_s=300, within="system.slice", account=account, directory=place))
+    return run.output(run.program(command, timeout_s=ALL_S, within="system.slice", account=account, directory=place))

@@ -1,20 +1,17 @@
 """Ask every declared controller and every listed member: who answers, and whose data it has."""
 
-import base64
-import concurrent.futures
-import json
-import time
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored, suppress
+from k8s_core.errors import suppress
 from k8s_core.model import net
 from k8s_core.model.config.types import Component
-from k8s_core.model.etcd import faults
+from k8s_core.model.etcd import faults, space
 from k8s_core.model.etcd.types import Answer, Answers, Look, Member, Position, State, Survey
 from k8s_core.node.clients import etcdctl
 from k8s_core.node.clients.etcdctl import Access
+from k8s_core.system import observations
 
 HASH_S = 30  # a member reads all its data for a hash
 LOOKS = 3  # at data that could not be compared at once
@@ -26,7 +23,7 @@ def survey(etcd: Component, directory: str | None = None, hashes: bool = False, 
     Ask the members of etcd, as this node, who they are and how they are.
 
     directory
-        Where the row's generation is drafted or prepared, if that is the identity to ask with (default: the live one).
+        Where the generation is drafted or prepared, if that is the identity to ask with (default: the live one).
     hashes
         Let the members compare their data at one revision, too. If that decides nothing, it looks again, a second later, at
         most twice.
@@ -56,19 +53,9 @@ def member_lists(etcd: Component, asked: Answers) -> dict[str, list[Member]]:
     return {url: sorted(members, key=lambda member: member["id"]) for url, members in lists.items() if members}
 
 
-def statuses(etcd: Component, access: Access, urls: list[str] | None = None) -> dict[str, dict[str, Any]]:
-    """Return {URL: what etcd says of itself} of those at ``urls`` that answer (default: of all that ``access`` names)."""
-    urls = etcdctl.servers(access) if urls is None else urls
-    return {entry["Endpoint"]: entry["Status"] for entry in _query(etcd, access, urls, "endpoint", "status")} if urls else {}
-
-
 def _ask(etcd: Component, access: Access, urls: list[str]) -> Answers:
     """Return {URL: answer} (see ``survey``)."""
-    urls = list(dict.fromkeys(urls))
-    if not urls:
-        return {}
-    with concurrent.futures.ThreadPoolExecutor(max_workers=8) as pool:
-        asked = dict(zip(urls, pool.map(etcdctl.reach, urls), strict=True))
+    asked = observations.parallel(etcdctl.reach, urls)
     reachable = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS]
     _update_status(etcd, access, asked, reachable)
     return asked
@@ -76,16 +63,16 @@ def _ask(etcd: Component, access: Access, urls: list[str]) -> Answers:
 
 def _update_status(etcd: Component, access: Access, asked: Answers, urls: list[str]) -> None:
     """Write into the answers what the members at ``urls`` say of themselves now."""
-    responses = statuses(etcd, access, urls)
+    responses = etcdctl.statuses(etcd, access, urls)
     for url in urls:
         if url not in responses:
             asked[url] |= _diagnose(url, access)
         if asked[url]["state"] == State.MUTE:  # it may have become ready just now
-            responses |= statuses(etcd, access, [url])
+            responses |= etcdctl.endpoints(etcd, access, [url], "status")
         if url not in responses:
             continue
         status = responses[url]
-        errors = [error for error in status.get("errors") or [] if not etcdctl.NO_SPACE.search(error)]
+        errors = [error for error in status.get("errors") or [] if not space.NO_SPACE.search(error)]
         asked[url] |= {
             "state": State.ANSWERS,
             "cluster": format(status["header"]["cluster_id"], "x"),
@@ -95,6 +82,7 @@ def _update_status(etcd: Component, access: Access, asked: Answers, urls: list[s
             "learner": bool(status.get("isLearner")),
             "revision": status["header"].get("revision", 0),
             "applied": status.get("raftAppliedIndex", 0),
+            "errors": errors,
             "said": "; ".join(errors) or ("" if status.get("leader") else "it knows no leader"),
         }
 
@@ -116,13 +104,9 @@ def _members(etcd: Component, access: Access, asked: Answers) -> list[Member] | 
     )
     for consistency in ("l", "s"):
         for url in urls:
-            arguments = ("member", "list", f"--consistency={consistency}", "--write-out=json")
-            try:
-                response = json.loads(etcdctl.ask(etcd, arguments, etcdctl.at(access, url)))
-            except (CommandExecutionError, ValueError) as exc:
-                log_ignored(exc)
-                continue
-            return [_member(member) for member in response["members"]]
+            with suppress(etcdctl.EtcdError):
+                response = etcdctl.query(etcd, ["member", "list", f"--consistency={consistency}"], etcdctl.at(access, url))
+                return [_member(member) for member in response["members"]]
     return None
 
 
@@ -147,7 +131,7 @@ def _compare(etcd: Component, access: Access, asked: Answers, scan: bool) -> lis
         (_hash if scan else _kept_hash)(etcd, access, asked, voters)
         if len(looks) == LOOKS or not faults.is_open(asked, looks):
             return looks
-        time.sleep(1)
+        observations.pause(1)
         _update_status(etcd, access, asked, voters)
 
 
@@ -197,18 +181,16 @@ def _former_compaction(etcd: Component, access: Access) -> int:
     """Return the revision of the API servers' compaction before the last; 0 if it is not known."""
 
     def compaction(as_of: int) -> int:
-        arguments = ["get", COMPACTION, f"--rev={as_of}", "--consistency=s", "--write-out=json"]
-        return int(base64.b64decode(json.loads(etcdctl.ask(etcd, arguments, access))["kvs"][0]["value"]))
+        return int(etcdctl.pairs(etcdctl.query(etcd, ["get", COMPACTION, f"--rev={as_of}", "--consistency=s"], access))[0].value)
 
-    with suppress(CommandExecutionError, KeyError, ValueError):
+    with suppress(CommandExecutionError, IndexError, ValueError):
         last = compaction(0)
         return last and compaction(last)
     return 0
 
 
 def _hashes(etcd: Component, access: Access, urls: list[str], revision: int) -> dict[str, dict[str, int]]:
-    entries = _query(etcd, access, urls, "endpoint", "hashkv", f"--rev={revision}", timeout_s=HASH_S) if urls else []
-    return {entry["Endpoint"]: entry["HashKV"] for entry in entries}
+    return etcdctl.endpoints(etcd, access, urls, "hashkv", f"--rev={revision}", timeout_s=HASH_S)
 
 
 def _has_compacted(etcd: Component, access: Access, url: str, revision: int) -> bool:
@@ -216,17 +198,6 @@ def _has_compacted(etcd: Component, access: Access, url: str, revision: int) -> 
     try:
         arguments = ["get", "any", f"--rev={revision}", "--keys-only", "--consistency=s"]
         etcdctl.ask(etcd, arguments, etcdctl.at(access, url))
-    except CommandExecutionError as exc:
-        log_ignored(exc)
-        return "compacted" in str(exc)
+    except etcdctl.EtcdError as exc:
+        return "compacted" in exc.reason
     return False  # it had no time for so many keys
-
-
-def _query(
-    etcd: Component, access: Access, urls: list[str], *arguments: str, timeout_s: float = etcdctl.TIMEOUT_S
-) -> list[dict[str, Any]]:
-    """Return what etcdctl tells of several endpoints, those left out that do not answer."""
-    with suppress(CommandExecutionError, ValueError):
-        output = etcdctl.ask(etcd, [*arguments, "--write-out=json"], etcdctl.at(access, *urls), partly=True, timeout_s=timeout_s)
-        return json.loads(output) or []
-    return []

@@ -4,19 +4,21 @@ Build a generation in memory from a component's row, and name it by its digest.
 The row contains references, never secrets. Nothing here returns the content of a secret file to an operator.
 """
 
+import contextlib
 import grp
 import json
 import os
 import re
 import shutil
 import tempfile
+from collections.abc import Iterator
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, suppress
 from k8s_core.model import encoding, messages
 from k8s_core.model.config import sections
-from k8s_core.model.config.types import Component
+from k8s_core.model.config.types import Component, Components
 from k8s_core.model.encryption import configuration
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
@@ -224,3 +226,16 @@ def _mode(component: Component, file: str) -> str:
     """Return the mode of a file of a generation (what lies beside a kubeconfig has the kubeconfig's)."""
     known: dict[str, sections.File] = {"start": {"mode": "0750"}, "unit": {"mode": "0644"}, **component["files"]}
     return known.get(file, known.get(file.rpartition(".")[0], {})).get("mode", "0640")
+
+
+@contextlib.contextmanager
+def drafted(components: Components) -> Iterator[dict[str, str]]:
+    """Hold the declared files of ``rows`` in directories of root's alone; give {component: directory}."""
+    directories = {}
+    try:
+        for name, component in components.items():
+            directories[name] = draft(component)
+        yield directories
+    finally:
+        for directory in directories.values():
+            shutil.rmtree(directory, ignore_errors=True)

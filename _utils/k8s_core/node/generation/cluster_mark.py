@@ -52,12 +52,12 @@ def newcomers(component: Component) -> list[str]:
     had = present.get("nodes") or present.get("members")
     if present.get("state") != FOUNDED or not had:
         return []
-    return [minion for minion, address in _declared(component).items() if minion not in had and address not in had.values()]
+    return [minion for minion, address in controllers(component).items() if minion not in had and address not in had.values()]
 
 
 def former(component: Component) -> dict[str, str]:
     """Return the controllers that are not declared any more, as far as etcd may still have their members: {minion: address}."""
-    present, declared = mark(component), _declared(component)
+    present, declared = mark(component), controllers(component)
     if present.get("members") == {}:  # what answers there has the data from before a restore, or is the cluster that was copied
         return {}
     places = {**(present.get("nodes") or {}), **(present.get("coming") or {})}
@@ -75,7 +75,7 @@ def all_moved(component: Component) -> bool:
     Tell whether all of several controllers have other addresses than at the end of the last rollout. ``component`` is as for
     ``mark``.
     """
-    had, declared = mark(component).get("nodes") or {}, _declared(component)
+    had, declared = mark(component).get("nodes") or {}, controllers(component)
     return len(had) > 1 and bool({*had} & {*declared}) and not {*had.values()} & {*declared.values()}
 
 
@@ -100,12 +100,12 @@ def keep(component: Component, **facts: str | None) -> bool:
 def renumber(component: Component) -> None:
     """Note on this node that its cluster is restored; see ``restored``."""
     known = parsed(files.text(_kept(component)))
-    wanted = restored(known, _declared(component))
+    wanted = restored(known, controllers(component))
     if known and known != wanted:
         files.write(_kept(component), text_of(wanted))
 
 
-def _declared(component: Component) -> dict[str, str]:
+def controllers(component: Component) -> dict[str, str]:
     return {component["minion"]: component["address"], **component["neighbours"]}
 
 

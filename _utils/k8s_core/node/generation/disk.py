@@ -13,7 +13,7 @@ from typing import Literal, NamedTuple, TypedDict
 
 from k8s_core.errors import suppress
 from k8s_core.model.config import releases
-from k8s_core.model.config.types import Settings
+from k8s_core.model.config.types import Instance, Settings
 from k8s_core.model.formats import shell
 from k8s_core.node.generation import script
 from k8s_core.system import files
@@ -187,3 +187,7 @@ def _never_shown(files: Files) -> list[str]:
     """Return the names that a generation's ``start`` lists as secret, as far as they are there."""
     match = re.search(r"^# never shown: (.*)$", text_of(files, "start"), re.M)
     return [name for name in (match[1].split() if match else []) if name in files]
+
+
+def is_installed(component: Instance) -> bool:
+    return target(component["home"], "live") is not None

@@ -130,7 +130,7 @@ def fix_ownership(component: Component) -> list[str]:
 
 def _knowable(component: Component) -> bool:
     """Tell whether there is a live generation whose account is there, or is declared and so about to be."""
-    if not disk.links(component["home"])["live"]:
+    if not disk.is_installed(component):
         return False
     user = _account(component).user
     return user in (component["unit"]["Service"].get("User"), component["user"]) or _id(pwd.getpwnam, user) is not None

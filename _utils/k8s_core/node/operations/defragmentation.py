@@ -5,14 +5,15 @@ import time
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.types import Component
-from k8s_core.node.clients import etcdctl
+from k8s_core.model.etcd import space
+from k8s_core.model.etcd.space import Usage
+from k8s_core.node.clients import etcdctl, progress
+from k8s_core.node.etcd import leader as etcd_leader
 from k8s_core.node.etcd import quota, restart_lock
-from k8s_core.node.etcd.quota import Usage
-from k8s_core.node.generation import service
-from k8s_core.node.probe import gate
+from k8s_core.node.probe import gate, redundancy
 
 # Less room is not worth the time in which the member answers nobody: a part of the data, and of small data these bytes.
-LEAST, LEAST_BYTES = 0.1, 16 * quota.MIB
+LEAST, LEAST_BYTES = 0.1, 16 * space.MIB
 
 
 def due(etcd: Component) -> Usage | None:
@@ -39,12 +40,12 @@ def run(etcd: Component, before: Usage) -> str:
     Returns what was done, in words. Raises FormulaError if another member is not well, or if etcd takes no writes then.
     """
     with restart_lock.held(etcd) if etcd["neighbours"] else contextlib.nullcontext() as holder:
-        restart_lock.neighbours_ready(etcd)
+        redundancy.wait(etcd)
         if before.full:
-            service.tell(etcd["name"], "compact", "gives up former versions")
+            progress.tell(etcd["name"], "compact", "removes old revisions")
             quota.compact(etcd)
-        leader = etcdctl.hand_over(etcd)
-        service.tell(etcd["name"], "defragment", f"{before.in_full()}{f'; {leader} leads now' if leader else ''}")
+        leader = etcd_leader.hand_over(etcd)
+        progress.tell(etcd["name"], "defragment", f"{before.in_full()}{f'; {leader} leads now' if leader else ''}")
         if holder:
             holder.confirm()
         began = time.monotonic()
@@ -56,7 +57,7 @@ def run(etcd: Component, before: Usage) -> str:
         after = quota.ask(etcd, everybody=False)
         message = f"{before} before, {after[0] if after else 'not known'} now."
         facts = {"result": "defragmented", "process": "defragment", "seconds": away_s + answer.seconds, "away_s": away_s}
-        service.tell(etcd["name"], "done", message, **facts)
+        progress.tell(etcd["name"], "done", message, **facts)
         return f"{message} {relieve(etcd)}".rstrip()
 
 
@@ -66,5 +67,5 @@ def relieve(etcd: Component) -> str:
         return ""
     quota.disarm(etcd)
     message = "The alarm was disarmed, and etcd accepts writes."
-    service.tell(etcd["name"], "room", message)
+    progress.tell(etcd["name"], "room", message)
     return message

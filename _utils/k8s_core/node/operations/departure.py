@@ -6,13 +6,13 @@ import time
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import bootstrap, messages
+from k8s_core.model import bootstrap, clock, messages
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
-from k8s_core.node.etcd import datadir, exchange, members, restart_lock, survey
+from k8s_core.node.etcd import datadir, hold, members, restart_lock, survey
 from k8s_core.node.generation import disk, service
-from k8s_core.system import files, processes
+from k8s_core.system import files, observations, processes
 
 OURS = ("generations", "live", "good", "rehearsed.json", "failed.json", "identity.json", "published.json", bootstrap.FILE)
 MEMBER = "member"  # what etcd calls the directory of its data
@@ -49,7 +49,7 @@ def settle(component: Component, release: bool) -> list[Change]:
 
     Raises FormulaError if there is no quorum, if one would put the quorum at risk, or if etcd does not take it.
     """
-    exchange.refuse_if_held({"etcd": component})  # a member whose data are aside looks lost
+    hold.refuse_if_held({"etcd": component})  # a member whose data are aside looks lost
     done = []
     while changes := due(component, release):
         _make(component, changes[0])
@@ -97,7 +97,7 @@ def left(component: Component) -> dict[str, str]:
     Return what the formula made of a component on this node: {what: what is done to it}; {} for nothing. A component that the
     formula did not start has nothing.
     """
-    if not disk.links(component["home"])["live"] and not _places(component):
+    if not disk.is_installed(component) and not _places(component):
         return {}
     changes, unit = {}, processes.of_unit(component["name"])
     if not _is_foreign(component) and (unit.pid or os.path.exists(_unit(component))):
@@ -117,7 +117,7 @@ def remove(component: Component) -> list[str]:
         os.unlink(_unit(component))
         processes.systemctl("daemon-reload")
         processes.systemctl("reset-failed", name, check=False)
-    moved, stamp = [], time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())
+    moved, stamp = [], clock.compact(time.time())
     for place in places:
         target = None if component["delete_data"] else files.aside(place.directory, f"{ASIDE}-{stamp}")
         if target:
@@ -148,7 +148,7 @@ def _make(component: Component, change: Change) -> None:
                     f"etcd: {change}, but not while other members are unhealthy: {why}. Repair them first: "
                     "`salt 'controller-*' k8s_health.status` says what is wrong. Then run this again"
                 )
-            time.sleep(1)
+            observations.pause(1)
         members.make(component, change, cluster)
 
 

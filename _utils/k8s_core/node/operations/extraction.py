@@ -8,58 +8,46 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import messages
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
-from k8s_core.model.encryption import configuration
 from k8s_core.model.extraction import Extraction
 from k8s_core.model.request import Selection
 from k8s_core.model.resources import Object, Resource
 from k8s_core.node.backup import transfer
+from k8s_core.node.clients.apiserver import NO_ANSWER, ApiError, Client
 from k8s_core.node.clients.etcdctl import Access
-from k8s_core.node.cluster import stored
-from k8s_core.node.cluster.inventory import NO_ANSWER, Refused, Server
+from k8s_core.node.cluster import inventory, stored
+from k8s_core.node.operations import drill
 from k8s_core.node.rehearsal import sandbox, steps
-from k8s_core.node.rehearsal.exercises import Failed
-from k8s_core.system import backups, files, https
+from k8s_core.system import backups, files
 
 READ_S = 3600  # for all objects, after which the sandbox ends by itself
 NAMED = 20  # unreadable objects
+TRIES = 5
 # One pass needs no cache, the revision that is read must stay, and an audit policy may log the objects.
 FLAGS: dict[str, str | None] = {"watch-cache": "false", "etcd-compaction-interval": "0", "audit-policy-file": None}
 
 
-def extract(components: Components, snapshot: str, encryption: str, selection: Selection) -> dict[str, Any]:
+def offer(components: Components, order: transfer.Order) -> dict[str, Any]:
     """
-    Write the selected objects beside the snapshot, a line of JSON each, and return the ``offer`` of that file.
+    Write the objects that the order's ``selection`` names beside the snapshot, a line of JSON each, and offer that file.
 
-    ``encryption`` is the text of an EncryptionConfiguration. The result goes to the job cache, so it has only names and numbers.
+    The result goes to the job cache, so it has only names and numbers.
     """
-    live, path = components[API], f"{snapshot}.objects.gz"
-    entries, file = stored.without_secrets(configuration.parse(encryption, "the backup")), stored.file_name(live)
-    api: Component = {**live, "rehearsal": {**live["rehearsal"], "window_s": READ_S}}
-    if file:
-        api = {**api, "files": {**api["files"], file: {"encryption": entries}}, "replaced": {file: encryption}}
-
-    def require_keys(access: Access) -> None:
-        if missing := sandbox.inside(stored.unread, live, access, configuration.flat(entries) if file else None):
-            cause = "neither the backup nor the master has" if file else f"an API server without --{stored.FLAG} cannot use"
-            raise FormulaError(f"the data are encrypted with {', '.join(missing)}, which {cause}.")
-
-    selected = {name: component for name, component in components.items() if name == "etcd"} | {API: api}
-    try:
-        with (
-            steps.serving(selected, snapshot, require_keys, FLAGS) as (sandboxed, access, revision),
-            https.Session() as inside,
-            https.Session() as outside,
-        ):
-            source = _Backup(Server(sandboxed, inside, revision), access)
-            served = source.server.inventory().resources
-            extraction = Extraction(selection, served, source.read, _Cluster(Server(live, outside)).get)
-            count = _write(extraction.manifests(), path)
-    except Failed as exc:
-        raise FormulaError(f"{exc.component} fails on its data and keys: {exc}") from exc
+    snapshot, live = transfer.received(components, order), components[API]
+    selection = Selection(**{field: tuple(words) for field, words in order["selection"].items()})
+    patient: Components = {**components, API: {**live, "rehearsal": {**live["rehearsal"], "window_s": READ_S}}}
+    with (
+        drill.with_keys(patient, snapshot, "neither the backup nor the master has") as (staged, require_keys),
+        steps.serving(staged, snapshot, require_keys, FLAGS) as (api, access, revision),
+        Client(api, TRIES, quote=False) as inside,
+        Client(live, quote=False) as outside,
+    ):
+        source = _Backup(inside, api, access, revision)
+        extraction = Extraction(selection, inventory.of(inside).resources, source.read, _Cluster(outside).get)
+        count = _write(extraction.manifests(), path := f"{snapshot}.objects.gz")
     return {
         "offer": transfer.offer(path),
         "count": count,
@@ -81,8 +69,8 @@ def _write(manifests: Iterator[Object], path: str) -> int:
 
 
 class _Backup:
-    def __init__(self, server: Server, access: Access) -> None:
-        self.server, self._access = server, access
+    def __init__(self, client: Client, api: Component, access: Access, revision: int) -> None:
+        self._client, self._api, self._access, self._revision = client, api, access, revision
         self.unreadable: list[str] = []
 
     def read(self, resource: Resource, namespace: str, name: str) -> Iterator[Object]:
@@ -94,9 +82,9 @@ class _Backup:
                     seen.add((item["metadata"].get("namespace", ""), item["metadata"]["name"]))
                     yield item
                 return
-        except Refused as exc:
+        except ApiError as exc:
             _raise_if_down(exc)
-        values = stored.values(self.server.component, resource, namespace, self._access, self.server.revision)
+        values = stored.values(self._api, resource, namespace, self._access, self._revision)
         while entry := sandbox.inside(next, values, None):
             own_namespace, _, own_name = entry[0].rpartition("/")
             if name in ("", own_name) and (own_namespace, own_name) not in seen:
@@ -115,31 +103,32 @@ class _Backup:
         for version in resource.versions:
             try:
                 return next(self._list(resource, version, namespace, name), None)
-            except Refused as exc:
+            except ApiError as exc:
                 _raise_if_down(exc)
         return None
 
     def _list(self, resource: Resource, version: str, namespace: str, name: str) -> Iterator[Object]:
-        for item in self.server.items(resource.path(version, namespace), name):
+        selector = name and "metadata.name=" + name.translate({ord(character): f"\\{character}" for character in "\\,="})
+        for item in self._client.items(resource.path(version, namespace), selector, inventory.PAGE, self._revision):
             yield item | {"apiVersion": resource.api_version(version), "kind": resource.kind}
 
 
 class _Cluster:
     """The live cluster, which is only read, and need not answer."""
 
-    def __init__(self, server: Server) -> None:
-        self._server, self._answers = server, True
+    def __init__(self, client: Client) -> None:
+        self._client, self._answers = client, True
 
     def get(self, resource: Resource, name: str) -> Object | None:
         try:
-            return self._server.get(f"{resource.path(resource.versions[0])}/{name}", probe=True) if self._answers else None
+            return self._client.call(f"{resource.path(resource.versions[0])}/{name}", probe=True) if self._answers else None
         except CommandExecutionError as exc:
             log_ignored(exc)
-            self._answers = isinstance(exc, Refused) and exc.status == 404
+            self._answers = isinstance(exc, ApiError) and exc.status == 404
             return {} if self._answers else None
 
 
-def _raise_if_down(error: Refused) -> None:
+def _raise_if_down(error: ApiError) -> None:
     log_ignored(error)
     if error.status == NO_ANSWER:
         raise error

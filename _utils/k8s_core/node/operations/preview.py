@@ -1,14 +1,11 @@
 """Which objects of the cluster a snapshot has, and how they differ from the present ones."""
 
-import base64
 import collections
-import json
 from typing import Any
 
 from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster.stored import PLACES
-from k8s_core.system import run
 
 MOST_MIB, TIMEOUT_S = 1024, 300
 NAMED = 8  # objects that would be lost
@@ -19,19 +16,10 @@ Stored = dict[str, int]  # key in etcd: the revision at which it was last writte
 
 
 def listed(component: Component, access: etcdctl.Access) -> Stored:
-    """
-    Return all keys that an etcd has, each with the revision at which it was last written.
-
-    component
-        A row of the configuration's ``components``, which says where etcdctl is.
-    access
-        How etcdctl reaches that etcd; one member is asked, and needs no quorum.
-    """
-    command = [component["etcdctl"], "get", "", "--prefix", "--keys-only", "--consistency=s", "--write-out=json"]
-    account = etcdctl.reader(access)
-    answer = run.program(command, access, timeout_s=TIMEOUT_S, most_mib=MOST_MIB, within="system.slice", account=account)
-    response = json.loads(run.output(answer))
-    return {base64.b64decode(entry["key"]).decode(errors="replace"): entry["mod_revision"] for entry in response.get("kvs") or []}
+    """Return all keys of an etcd. One member is asked, and needs no quorum."""
+    arguments = ["get", "", "--prefix", "--keys-only", "--consistency=s"]
+    response = etcdctl.query(component, arguments, access, timeout_s=TIMEOUT_S, most_mib=MOST_MIB, within="system.slice")
+    return {pair.key.decode(errors="replace"): pair.revision for pair in etcdctl.pairs(response)}
 
 
 def compared(present: Stored, stored: Stored, prefix: str) -> dict[str, Any]:

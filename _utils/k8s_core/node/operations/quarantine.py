@@ -13,14 +13,14 @@ import shlex
 import time
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.model import messages
+from k8s_core.model import clock, messages
 from k8s_core.model.causes import Cause
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Components
-from k8s_core.node.clients import etcdctl, readiness
-from k8s_core.node.generation import disk
+from k8s_core.node.clients import etcdctl
+from k8s_core.node.generation import disk, live
 from k8s_core.node.probe import checks, storage
-from k8s_core.system import clock, files
+from k8s_core.system import files
 
 UNTOUCHED = "Nothing was touched."
 
@@ -31,13 +31,13 @@ def move_aside(components: Components, key: str, test: bool, force: bool) -> str
     if not _is_object_key(api, key) or not (entry := storage.fetch(api, key)):
         raise FormulaError(f"key: etcd has no object {key}. `salt-run k8s_rollout.status` names the key. {UNTOUCHED}")
     try:
-        finding, is_doubtful = storage.judge(api, key, entry.value)
+        finding = storage.judge(api, key, entry.value)
     except (FormulaError, OSError) as exc:
         raise FormulaError(f"key: it is not known whether {key} can be read: {exc}. {UNTOUCHED}") from exc
     if not finding:
         raise FormulaError(f"key: the API server can read {key}. {UNTOUCHED}")
-    if finding.cause is not Cause.UNREADABLE_OBJECT and not (is_doubtful and force):
-        override = " If you are sure that it can never be read again, add force=True." * is_doubtful
+    if finding.cause is not Cause.UNREADABLE_OBJECT and not (finding.uncertain and force):
+        override = " If you are sure that it can never be read again, add force=True." * finding.uncertain
         raise FormulaError(f"key: {key} may be sound. {finding.explain(api['minion'])}.{override} {UNTOUCHED}")
     path = _path(api, entry.value)
     if test:
@@ -64,7 +64,7 @@ def put_back(components: Components, path: str, test: bool, replace: bool) -> st
     _change(api, key, present.revision if present else 0, f"put {_literal(key.encode())} {_literal(value)}")
     sentences = [f"{key} is back in etcd."]
     sentences += [f"The newer object was saved. To return to it: `{_undo(api, newer)} replace=True`."] * bool(present)
-    findings = checks.attempt(key, lambda: storage.judge(api, key, value).finding)
+    findings = checks.attempt(key, lambda: storage.judge(api, key, value))
     return " ".join([*sentences, findings[0].explain(api["minion"]) if findings else "The API server can read it."])
 
 
@@ -75,7 +75,7 @@ def _api(components: Components) -> Component:
 
 
 def _is_object_key(api: Component, key: object) -> bool:
-    return isinstance(key, str) and key.startswith(f"{schema.prefix(readiness.live_flags(api))}/")
+    return isinstance(key, str) and key.startswith(f"{schema.prefix(live.flags(api))}/")
 
 
 def _directory(api: Component) -> str:
@@ -84,7 +84,7 @@ def _directory(api: Component) -> str:
 
 def _path(api: Component, value: bytes) -> str:
     """Two objects can have the same bytes."""
-    stamp = clock.timestamp(time.time()).replace("-", "").replace(":", "")
+    stamp = clock.compact(time.time())
     stem = os.path.join(_directory(api), f"{stamp}-{hashlib.sha256(value).hexdigest()[:12]}")
     namesakes = glob.glob(f"{glob.escape(stem)}*")
     return f"{stem}-{len(namesakes) + 1}.json" if namesakes else f"{stem}.json"
@@ -115,8 +115,7 @@ def _load(api: Component, path: str) -> tuple[str, bytes]:
 def _change(api: Component, key: str, revision: int, request: str) -> None:
     """Run a request only if the key was last written at ``revision``; 0 stands for a key that does not exist."""
     script = f'mod({_literal(key.encode())}) = "{revision}"\n\n{request}\n\n\n'
-    output = etcdctl.ask(api, ["txn", "--write-out=json"], etcdctl.environment(api), stdin=script)
-    if not json.loads(output).get("succeeded"):
+    if not etcdctl.query(api, ["txn"], etcdctl.environment(api), stdin=script).get("succeeded"):
         raise FormulaError(f"{key} was written meanwhile, and stays as it is. Run this again.")
 
 

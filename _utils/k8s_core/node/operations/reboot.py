@@ -3,7 +3,6 @@
 import contextlib
 import fcntl
 import glob
-import math
 import os
 import re
 import shutil
@@ -12,16 +11,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model.causes import OF_EXTENSIONS
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.status import BootStatus
-from k8s_core.node.backup import scheduled
-from k8s_core.node.clients import etcdctl
-from k8s_core.node.etcd import exchange, restart_lock
-from k8s_core.node.probe import vip
-from k8s_core.node.report import health
-from k8s_core.system import files, https, pillar, processes, run
+from k8s_core.node.etcd import hold, leader, restart_lock
+from k8s_core.node.probe import redundancy, vip
+from k8s_core.system import files, https, observations, pillar, processes, run
 
 BOOT_ID = "/proc/sys/kernel/random/boot_id"
 REQUIRED = "/run/reboot-required"
@@ -67,17 +62,6 @@ def _kernel(release: str) -> tuple[str, list[list[int]]]:
     return "".join(flavour), [[*map(int, re.findall(r"\d+", part))] for part in re.split(r"[a-z]+", version)]
 
 
-def problems(config: NodeConfig) -> list[str]:
-    """Return what the health check finds or could not tell. Overdue tasks and broken extensions keep no node from returning."""
-    return [
-        f"{name}: {answer.message}"
-        for name, answer in health.answers(config, scan_s=math.inf).items()
-        if not answer.ok
-        and not name.startswith(scheduled.PREFIX)
-        and not (answer.finding and answer.finding.cause in OF_EXTENSIONS)
-    ]
-
-
 def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
     """Drain this node, and let systemd reboot it in a moment. A repeated call does nothing. Raises FormulaError."""
     if status() != {"boot_id": boot_id, "pending": False}:
@@ -85,13 +69,13 @@ def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
     with open(DRAINING, "w", encoding="ascii", opener=files.private) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
         config = pillar.valid(pillar={**pillar.present_pillar(), **overrides})
-        exchange.refuse_if_held(config["components"])  # systemd starts etcd at boot
+        hold.refuse_if_held(config["components"])  # systemd starts etcd at boot
         components = [config["components"][name] for name in ("etcd", API) if name in config["components"]]
         with (
             restart_lock.held(components[0]) if components and components[0]["neighbours"] else contextlib.nullcontext() as holder
         ):
             for component in components:
-                restart_lock.neighbours_ready(component)
+                redundancy.wait(component)
             if holder:
                 holder.confirm()
             try:
@@ -104,9 +88,8 @@ def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
 
 def start(config: NodeConfig) -> None:
     """Start what a drain stops, and wait for none of it."""
-    exchange.refuse_if_held(config["components"])
-    processes.systemctl("reset-failed", *_units(config), check=False)
-    processes.systemctl("start", "--no-block", *_units(config))
+    hold.refuse_if_held(config["components"])
+    processes.start(*_units(config))
 
 
 def _units(config: NodeConfig) -> list[str]:
@@ -126,7 +109,7 @@ def _is_draining() -> bool:
 def _drain(config: NodeConfig) -> None:
     components = config["components"]
     if "etcd" in components:
-        etcdctl.hand_over(components["etcd"])
+        leader.hand_over(components["etcd"])
     if config["endpoint"]["managed"]:
         _release_address(config["endpoint"], components[API])
     _stop(components)
@@ -147,7 +130,7 @@ def _release_address(endpoint: vip.Address, api: Component) -> None:
         if time.monotonic() > deadline:
             advice = f"see `journalctl -u {keepalived}` there"
             raise FormulaError(f"no other controller answers at {endpoint['address']} after {HANDOVER_S} s: {advice}")
-        time.sleep(0.2)
+        observations.pause(0.2)
     # This closes the connections that are left. A client that only listens, as a watch does, would not notice that they are dead.
     processes.systemctl("stop", f"{haproxy}.service")
 

@@ -1,13 +1,13 @@
 """Which flags, feature gates and admission plugins a binary accepts: its ``--help`` as data."""
 
 import re
-from typing import TypedDict
 
 import salt.utils.hashutils
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.model import messages
+from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.node.generation import disk, forecast
 from k8s_core.node.preflight import dry_run
@@ -27,13 +27,6 @@ OF_ETCD = re.compile(r"comma|\blist of\b|key=value", re.I)
 SEVERAL = ("auth-token", "host-whitelist", "initial-cluster")
 # The CIS benchmark asks for the flag itself, although a scheduler with a configuration file takes it from there.
 DEPRECATED_ON_PURPOSE = {("kube-scheduler", "profiling")}
-
-
-class Problems(TypedDict):
-    """Messages about a declaration, each naming its pillar key."""
-
-    errors: list[str]
-    warnings: list[str]
 
 
 def options(binary: str) -> Known:
@@ -63,7 +56,7 @@ def options(binary: str) -> Known:
     }
 
 
-def problems(component: Component, directory: str) -> Problems:
+def problems(component: Component, directory: str) -> list[Finding]:
     """
     Return what the binary of ``component`` does not accept of its flags, and what it accepts but warns of.
 
@@ -73,18 +66,19 @@ def problems(component: Component, directory: str) -> Problems:
     A test run finds nothing for a binary that is yet to be fetched.
     """
     if forecast.absent(component):
-        return {"errors": [], "warnings": []}
+        return []
     try:
         known = options(component["binary"])
         strange = _other_release(component)
         if strange:
-            return {"errors": [strange], "warnings": []}
+            return [Finding(Cause.REFUSED, strange)]
         errors, settings = _by_help(component, known)
         rejected, warnings = dry_run.problems(component, directory, settings, known)
     except CommandExecutionError as exc:
         way_out = _way_out(component) if isinstance(exc, confined.Damaged) else ""
-        return {"errors": [f"{dry_run.who(component)}: {exc}{way_out}"], "warnings": []}
-    return {"errors": [*errors, *rejected], "warnings": [*_deprecated(component, known), *warnings]}
+        return [Finding(Cause.REFUSED, f"{dry_run.who(component)}: {exc}{way_out}")]
+    findings = [Finding(Cause.REFUSED, error) for error in (*errors, *rejected)]
+    return findings + [Finding(Cause.RISKY, warning) for warning in (*_deprecated(component, known), *warnings)]
 
 
 def _way_out(component: Component) -> str:

@@ -3,24 +3,17 @@ What clients rely on (promise 14 in tests/README.md): issuer, audiences and key 
 the ranges of services and pods, the API server's port, and the names and addresses in its certificate.
 """
 
-import ipaddress
 import os
-import re
 from collections.abc import Collection
 
-from k8s_core.errors import suppress
-from k8s_core.model import messages, net
+from k8s_core.model import guarantees, messages, net
 from k8s_core.model.config import schema
-from k8s_core.model.config.flags import is_on
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.pki import pem
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import apiserver
 from k8s_core.node.generation import adoption, disk
 from k8s_core.system import files
 
-KINDS = ("issuers", "audiences", "service-cidr", "pod-cidr")  # also what rollout:ignore calls them
-BY_DOMAIN = re.compile(r"https://kubernetes\.default\.svc\.[^/]+")  # the formula's issuer
-SETTINGS = "kubernetes_controller:apiserver:settings"
 SERVICE = "/api/v1/namespaces/default/services/kubernetes"
 RANGES = "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"
 NODES = "/api/v1/nodes?limit=500"
@@ -36,54 +29,6 @@ TRUSTS = {
 }
 
 
-def held(flags: dict[str, Settings]) -> dict[str, list[str]]:
-    """
-    Return what clients rely on if components run with ``flags``: a list of str for each of ``issuers`` (the first one signs),
-    ``audiences``, ``service-cidr`` and ``pod-cidr``.
-
-    flags
-        {component: flags}. Only kube-apiserver and kube-controller-manager count; one without flags is left out.
-    """
-    promises: dict[str, list[str]] = {}
-    api, manager = flags.get(schema.API), flags.get(schema.MANAGER)
-    if api:
-        issuers = schema.listed(api.get("service-account-issuer", []))
-        promises |= {
-            "issuers": issuers,
-            "audiences": _split(api.get("api-audiences", [])) or issuers,
-            "service-cidr": _split(api.get("service-cluster-ip-range", [])),
-        }
-    if manager and is_on(manager.get("allocate-node-cidrs")):
-        promises["pod-cidr"] = _split(manager.get("cluster-cidr", []))
-    return promises
-
-
-def refusals(
-    old: dict[str, list[str]], new: dict[str, list[str]], ignore: Collection[str] = (), where: str = "is live"
-) -> list[str]:
-    """
-    Return a sentence for each thing in ``old`` that clients rely on and ``new`` takes away. It names the way out and the
-    override.
-
-    old, new
-        What ``held`` returned. Only keys that are in both are compared.
-    where
-        Where ``old`` applies, in words (default "is live").
-    """
-    asked = [kind for kind in KINDS if kind in old and kind in new]
-    lost = {kind: [value for value in old[kind] if value not in new[kind]] for kind in asked}
-    errors = {}
-    if lost.get("issuers"):
-        errors["issuers"] = _lost_issuers(lost["issuers"], new["issuers"], where)
-    if set(lost.get("audiences", [])) - set(lost.get("issuers", [])):  # one that is an issuer, too, is reported as that
-        errors["audiences"] = _lost_audiences(lost["audiences"], new["audiences"], where)
-    if "service-cidr" in asked and not _is_extended(old["service-cidr"], new["service-cidr"]):
-        errors["service-cidr"] = _moved_services(old["service-cidr"], new["service-cidr"], where)
-    if "pod-cidr" in asked and not _contains(old["pod-cidr"], new["pod-cidr"]):
-        errors["pod-cidr"] = _moved_pods(old["pod-cidr"], new["pod-cidr"], where)
-    return [f"{error} {messages.override(kind)}" for kind, error in errors.items() if kind not in ignore]
-
-
 def cut_off(component: Component, directory: str) -> list[str]:
     """
     Return a sentence for each way in which the declared ``component`` would cut off clients of the good generation on this node.
@@ -97,18 +42,20 @@ def cut_off(component: Component, directory: str) -> list[str]:
     known, after = before(component), disk.staged_flags(component, directory)
     if not known:
         return _unknown_to_pods(component, after) if component["name"] == schema.API else []
-    old, new = held({component["name"]: known}), held({component["name"]: after})
+    old, new = guarantees.held({component["name"]: known}), guarantees.held({component["name"]: after})
     if component["name"] != schema.API:
-        return refusals(old, new, component["ignore"]) + _taken_pods(component, old, new)
+        return guarantees.refusals(old, new, component["ignore"]) + _taken_pods(component, old, new)
     services = old["service-cidr"]
-    if not _is_extended(services, new["service-cidr"]):
-        stored = readiness.get_json(component, RANGES) or {}
+    if not guarantees.is_extended(services, new["service-cidr"]):
+        stored = apiserver.peek(component, RANGES) or {}
         if stored.get("metadata", {}).get("deletionTimestamp"):
             del old["service-cidr"]  # the operator has the cluster leave it
         else:
             old["service-cidr"] = stored.get("spec", {}).get("cidrs") or services  # not what a flag made of it
     errors = (
-        refusals(old, new, component["ignore"]) + _lost_key(component, known, after) + _lost_authorities(component, known, after)
+        guarantees.refusals(old, new, component["ignore"])
+        + _lost_key(component, known, after)
+        + _lost_authorities(component, known, after)
     )
     return errors + _moved_port(component, known, after) + _lost_names(component, known, after, services)
 
@@ -123,8 +70,9 @@ def bind_address_warnings(component: Component, directory: str) -> list[str]:
     if not known or old not in net.WILDCARDS or new in net.WILDCARDS:
         return []
     return [
-        f"{SETTINGS}:bind-address: the API server listens at all addresses of this node now, and then only at {new}. Clients "
-        "that use another one, such as 127.0.0.1, a virtual address or that of a second network, would be refused. If there are "
+        f"{guarantees.SETTINGS}:bind-address: the API server listens at all addresses of this node now, and then only at {new}. "
+        "Clients that use another one, such as 127.0.0.1, a virtual address or that of a second network, would be refused. If "
+        "there are "
         'any, declare "0.0.0.0", or let the controllers share an address (kubernetes_controller:endpoint:managed).'
     ]
 
@@ -153,7 +101,9 @@ def others(components: Components, drafts: dict[str, str], records: dict[str, di
     errors: dict[str, str] = {}
     ignore: Collection[str] = next((component["ignore"] for component in components.values()), [])
     for minion, record in records.items():
-        anonymous, named = (refusals(record, held(flags), ignore, where) for where in ("", f"is live on {minion}"))
+        anonymous, named = (
+            guarantees.refusals(record, guarantees.held(flags), ignore, where) for where in ("", f"is live on {minion}")
+        )
         for refusal, message in zip(anonymous, named, strict=True):
             errors.setdefault(refusal, message)  # one controller with that refusal is enough
     return list(errors.values())
@@ -191,76 +141,15 @@ def _vouches(api: Settings, manager: Settings) -> bool:
     return any(pem.vouches(authority, files.text(path)) for path in _certificates(api))
 
 
-def _lost_issuers(lost: list[str], declared: list[str], where: str) -> str:
-    key = f"{SETTINGS}:service-account-issuer"
-    if all(map(BY_DOMAIN.fullmatch, [*lost, *declared[:1]])):
-        key = f"kubernetes_controller:cluster:domain, by {key}"
-    return (
-        f"{key}: issuer {', '.join(lost)} {where} and not declared any more (declared: {', '.join(declared) or 'none'}), so all "
-        "service account tokens from it would get 401. Keep it after the new one until its tokens are no longer in use (pods "
-        f"renew theirs within the hour): declare [{', '.join([*declared, *lost])}] as {SETTINGS}:service-account-issuer, and run "
-        "`salt-run k8s_rollout.rotate_issuer`. That lets all API servers accept the new issuer before one of them signs with "
-        "it."
-    )
-
-
-def _lost_audiences(lost: list[str], declared: list[str], where: str) -> str:
-    return (
-        f"{SETTINGS}:api-audiences: {', '.join(lost)} {where} and not declared any more (declared: "
-        f"{', '.join(declared) or 'none'}), so tokens for it alone would get 401. List it beside the new one until these tokens "
-        "are no longer in use. Without this flag, the issuers are the audiences."
-    )
-
-
-def _moved_services(live: list[str], declared: list[str], where: str) -> str:
-    ranges = ", ".join(live) or "none"
-    return (
-        f"kubernetes_controller:cluster:service_cidr: {', '.join(declared) or 'none'} is declared, {ranges} {where}. Each "
-        "Service keeps its address, and Kubernetes keeps the range in its ServiceCIDR `kubernetes`, whatever is declared. "
-        f"Declare {ranges}; you may add a range of the other IP family after it. For more addresses, add a ServiceCIDR "
-        "(https://kubernetes.io/docs/tasks/network/extend-service-ip-ranges/). To leave the range, begin with `kubectl delete "
-        "servicecidr kubernetes --wait=false` (docs/networking.md, Change the range of services)."
-    )
-
-
-def _moved_pods(live: list[str], declared: list[str], where: str) -> str:
-    return (
-        f"kubernetes_controller:cluster:pod_cidr: {', '.join(declared) or 'none'} is declared, {', '.join(live)} {where}, and "
-        "is not within it. Nodes have addresses from the present range for their pods, and the controller manager exits if it "
-        "finds a node outside its range. Declare a range that contains the present one; you may add one of the other IP family."
-    )
-
-
-def _is_extended(old: list[str], new: list[str]) -> bool:
-    """Tell whether ``new`` begins with all the ranges of ``old``, in their order."""
-    before, after = _networks(old), _networks(new)
-    return before is None or after is None or after[: len(before)] == before
-
-
-def _contains(old: list[str], new: list[str]) -> bool:
-    """Tell whether each range of ``old`` is within the one at the same place of ``new``: nodes have an address from each."""
-    before, after = _networks(old), _networks(new)
-    if before is None or after is None:
-        return True
-    pairs = zip(before, after, strict=False)
-    return len(before) <= len(after) and all(network[0] in other and network[-1] in other for network, other in pairs)
-
-
 def _taken_pods(component: Component, old: dict[str, list[str]], new: dict[str, list[str]]) -> list[str]:
     """Return a list with a sentence if nodes get ranges again, and one node has addresses from another range."""
     if "pod-cidr" in old or "pod-cidr" not in new or not component["api"]:
         return []
-    for node in (readiness.get_json(component["api"], NODES) or {}).get("items", []):
+    for node in (apiserver.peek(component["api"], NODES) or {}).get("items", []):
         ranges = {"pod-cidr": node.get("spec", {}).get("podCIDRs", [])}
-        if errors := refusals(ranges, new, component["ignore"], f"is what node {node['metadata']['name']} has"):
+        if errors := guarantees.refusals(ranges, new, component["ignore"], f"is what node {node['metadata']['name']} has"):
             return errors
     return []
-
-
-def _networks(ranges: list[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network] | None:
-    with suppress(ValueError):
-        return [ipaddress.ip_network(cidr) for cidr in ranges]
-    return None  # the binary reports it
 
 
 def _lost_key(component: Component, before: Settings, after: Settings) -> list[str]:
@@ -272,10 +161,10 @@ def _lost_key(component: Component, before: Settings, after: Settings) -> list[s
     if "service-account-key" in component["ignore"] or not signs or signs[0] in accepted:
         return []
     return [
-        f"{SETTINGS}:service-account-key-file: the key that signs service account tokens now is not among the declared ones, so "
-        "all tokens in use would get 401. Declare its public key beside the new one until its tokens are no longer in use "
-        "(salt-run state.orchestrate kubernetes_controller.orchestrate.rotate_service_account does this with the master's key). "
-        f"{messages.override('service-account-key')}"
+        f"{guarantees.SETTINGS}:service-account-key-file: the key that signs service account tokens now is not among the "
+        "declared ones, so all tokens in use would get 401. Declare its public key beside the new one until its tokens are no "
+        "longer in use (salt-run state.orchestrate kubernetes_controller.orchestrate.rotate_service_account does this with the "
+        f"master's key). {messages.override('service-account-key')}"
     ]
 
 
@@ -317,8 +206,8 @@ def _lost_names(component: Component, before: Settings, after: Settings, service
     """Return a list with a sentence if the declared certificate lacks names that the node needs, or that the present one has."""
     present, declared = ([files.text(path) for path in _certificates(flags)] for flags in (before, after))
     own = {before.get(flag) for flag in ("advertise-address", "bind-address")}  # of a node that has another one now
-    lost, first = [name for name in pem.lost_names(present, declared) if name not in own], _first(services)
-    addresses = lost and (readiness.get_json(component, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
+    lost, first = [name for name in pem.lost_names(present, declared) if name not in own], guarantees.first_addresses(services)
+    addresses = lost and (apiserver.peek(component, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
     kept = [name for name in lost if name in addresses]  # pods ask there
     return _unnamed(component, declared[0], kept, [name for name in lost if name not in [*kept, *first]])
 
@@ -326,7 +215,9 @@ def _lost_names(component: Component, before: Settings, after: Settings, service
 def _unknown_to_pods(component: Component, after: Settings) -> list[str]:
     """Return a list with a sentence if the first API server of a node has no certificate for the node, or for pods."""
     text = files.text(after.get("tls-cert-file", ""))
-    address = _first(_split(after.get("service-cluster-ip-range", [])))[:1]  # the Service `kubernetes` has no second family
+    address = guarantees.first_addresses(guarantees.split(after.get("service-cluster-ip-range", [])))[
+        :1
+    ]  # the Service `kubernetes` has no second family
     return _unnamed(component, text, [], pem.lacks(text, address))
 
 
@@ -347,16 +238,7 @@ def _unnamed(component: Component, text: str, kept: list[str], others: list[str]
     return [f"{NAMES}: the declared certificate is not valid for {names}, so clients would refuse it. {way}"]
 
 
-def _first(ranges: list[str]) -> list[str]:
-    """Return the first address of each range of services, which the Service `kubernetes` gets."""
-    return [str(network[1]) for network in _networks(ranges) or [] if network.num_addresses > 1]
-
-
 def _certificates(flags: Settings) -> list[str]:
     """Return the certificate files that an API server with ``flags`` serves, first the one for all names."""
     by_name = [entry.partition(",")[0] for entry in schema.listed(flags.get("tls-sni-cert-key", []))]
     return [flags.get("tls-cert-file", ""), *by_name]
-
-
-def _split(value: str | list[str]) -> list[str]:
-    return [part.strip() for entry in schema.listed(value) for part in entry.split(",") if part.strip()]

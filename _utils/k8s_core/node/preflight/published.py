@@ -1,23 +1,20 @@
 """What controllers publish in etcd about the keys and CAs that they accept, and the comparison with it."""
 
-import contextlib
 import json
 import os
-import shutil
 import time
-from collections.abc import Iterator
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import log_ignored
-from k8s_core.model import messages
+from k8s_core.model import messages, overlap
 from k8s_core.model.config.types import Component, Components
+from k8s_core.model.overlap import Credential
 from k8s_core.node.clients import etcdctl, readiness
 from k8s_core.node.clients.neighbours import Neighbour
-from k8s_core.node.generation import build, disk
-from k8s_core.node.preflight import trust
-from k8s_core.node.preflight.trust import Thing
-from k8s_core.system import files, pillar
+from k8s_core.node.generation import disk
+from k8s_core.node.preflight import clients, trust
+from k8s_core.system import files, observations, pillar
 
 PUBLISHED = "published.json"
 EDITION = 2  # of the format of what is published: when it grows, each node publishes again at once
@@ -73,22 +70,22 @@ def not_accepted(components: Components, others: dict[str, Neighbour], drafts: d
     return _refused(component, things, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else TIMEOUT_S)
 
 
-def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Thing]:
+def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Credential]:
     """Return what the declared generations write or sign; if an API server is live, what differs from the live ones."""
-    new: dict[str, Thing] = {}
-    old: dict[str, Thing] = {}
+    new: dict[str, Credential] = {}
+    old: dict[str, Credential] = {}
     for name, component in components.items():
         new |= trust.writes(component, drafts[name])
         old |= trust.writes(component)
-    return trust.differing(new, old) if live else new
+    return overlap.differing(new, old) if live else new
 
 
-def _not_accepted_here(component: Component, things: dict[str, Thing], drafts: dict[str, str]) -> list[str]:
+def _not_accepted_here(component: Component, things: dict[str, Credential], drafts: dict[str, str]) -> list[str]:
     """Return the refusals for ``things`` by this node's own API server: what it does not take, no other does."""
     if component["name"] != "kube-apiserver":
         return []
     own = {what: thing for what, thing in things.items() if thing.kind in OWN}
-    return trust.refusals(own, {f"this node ({component['minion']})": trust.accepts({component["name"]: component}, drafts)})
+    return overlap.refusals(own, {f"this node ({component['minion']})": trust.accepts({component["name"]: component}, drafts)})
 
 
 def read_records(component: Component, directory: str | None) -> dict[str, dict[str, list[str]]]:
@@ -109,21 +106,8 @@ def _is_list_of_texts(value: object) -> bool:
     return isinstance(value, list) and all(isinstance(item, str) for item in value)
 
 
-@contextlib.contextmanager
-def drafted(components: Components) -> Iterator[dict[str, str]]:
-    """Hold the declared files of ``rows`` in directories of root's alone; give {component: directory}."""
-    directories = {}
-    try:
-        for name, component in components.items():
-            directories[name] = build.draft(component)
-        yield directories
-    finally:
-        for directory in directories.values():
-            shutil.rmtree(directory, ignore_errors=True)
-
-
 def _refused(
-    component: Component, things: dict[str, Thing], serving: list[str], directory: str | None, timeout_s: float
+    component: Component, things: dict[str, Credential], serving: list[str], directory: str | None, timeout_s: float
 ) -> list[str]:
     """Return the refusals for ``things`` by what the others published; etcd is asked for it."""
     deadline = time.monotonic() + timeout_s
@@ -149,8 +133,8 @@ def _refused(
             unknown = []
         if not unknown or time.monotonic() > deadline:  # one that was just installed publishes after its gate
             break
-        time.sleep(1)
-    refusals = trust.refusals(things, records)
+        observations.pause(1)
+    refusals = overlap.refusals(things, records)
     for minion in unknown:
         refusals.append(
             f"{minion} has not published what it accepts, so nobody knows whether it accepts "
@@ -163,3 +147,17 @@ def _refused(
 
 def _record(component: Component, minion: str) -> str:
     return f"{os.path.dirname(component['turn']['key'])}/accepts/{minion}"
+
+
+def unlike_others(components: Components, others: dict[str, Neighbour], drafts: dict[str, str]) -> list[str]:
+    """Return why clients of controllers that serve would be cut off here, if no API server was good yet."""
+    component = components.get("kube-apiserver")
+    serving = [minion for minion, answer in others.items() if answer.serves]
+    if not component or not serving or disk.links(component["home"])["good"]:
+        return []
+    try:
+        records = read_records(component, drafts["kube-apiserver"])
+    except (CommandExecutionError, ValueError) as exc:
+        log_ignored(exc)
+        return []  # which ``published.not_accepted`` reports
+    return clients.others(components, drafts, {minion: records.get(minion, {}) for minion in serving})

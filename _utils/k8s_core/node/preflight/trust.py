@@ -12,7 +12,7 @@ from typing import Any, NamedTuple
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import log_ignored
-from k8s_core.model import messages
+from k8s_core.model import guarantees, overlap
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.encryption import configuration
@@ -20,11 +20,9 @@ from k8s_core.model.pki import pem
 from k8s_core.model.status import ROTATED_KINDS, TrustReport, trust_fingerprint
 from k8s_core.node.cluster import stored
 from k8s_core.node.generation import adoption, disk
-from k8s_core.node.preflight import clients
 from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig
 
-PLAIN = "identity"  # what is written without encryption
 SIGNS = {"kube-apiserver": "service-account-signing-key-file", "kube-controller-manager": "service-account-private-key-file"}
 # Certificates that a generation presents to other controllers, and who accepts them there.
 PRESENTS = {
@@ -33,27 +31,6 @@ PRESENTS = {
 }
 TRUSTS_ETCD = {"kube-apiserver": ("etcd-cafile",), "etcd": ("trusted-ca-file", "peer-trusted-ca-file")}
 SHARED = ("encryption", "issuers", "service-account")  # what clients meet at each API server, whoever wrote or signed it
-WHERE = {"encryption": "encryption", "issuers": "apiserver:settings:service-account-issuer"}
-WAYS = {
-    "encryption": (
-        "Add it behind the present key on all controllers first, apply, then move it to the front "
-        "(salt-run state.orchestrate kubernetes_controller.orchestrate.rotate_encryption does that)"
-    ),
-    "service-account": (
-        "Let all API servers verify with the new public key beside the present one first, apply, then sign with it "
-        "(salt-run state.orchestrate kubernetes_controller.orchestrate.rotate_service_account does that with the master's key; "
-        "one of your own goes into kubernetes_controller:apiserver:files:service-account.pub)"
-    ),
-    "issuers": (
-        "Leave the present one in the list, behind it, and run `salt-run k8s_rollout.rotate_issuer`: all API servers accept the "
-        "new one before one of them signs with it (the default has kubernetes_controller:cluster:domain in it)"
-    ),
-    "ca": (
-        "Let all controllers trust the new CA beside the present one first, apply, then use its certificates "
-        "(salt-run state.orchestrate kubernetes_controller.orchestrate.rotate_ca does that with the master's CAs; one of your "
-        "own goes into the component's files, such as kubernetes_controller:apiserver:files:client-ca.crt)"
-    ),
-}
 
 
 class Key(NamedTuple):
@@ -62,15 +39,6 @@ class Key(NamedTuple):
     kind: str  # of provider
     name: str
     fingerprint: str
-
-
-class Thing(NamedTuple):
-    """What a generation writes or signs."""
-
-    kind: str  # what has to accept it: encryption, issuers, service-account, or a kind of CA
-    fingerprint: str
-    message: str  # for the operator
-    resource: str = ""  # that is encrypted
 
 
 def report(components: Components) -> TrustReport:
@@ -84,7 +52,7 @@ def report(components: Components) -> TrustReport:
     return {"accepts": {kind: accepted[kind] for kind in ROTATED_KINDS}, "signs": sorted(signs)}
 
 
-def writes(component: Component, directory: str | None = None) -> dict[str, Thing]:
+def writes(component: Component, directory: str | None = None) -> dict[str, overlap.Credential]:
     """
     Return what a generation writes or signs that other controllers have to accept.
 
@@ -99,13 +67,13 @@ def writes(component: Component, directory: str | None = None) -> dict[str, Thin
     if component["name"] == "kube-apiserver":
         for resource, keys in encryption(component, directory).items():
             message = f"the first key for {resource} ({f'{keys[0].kind} {keys[0].name}'.strip()})"
-            things[f"encryption {resource}"] = Thing("encryption", keys[0].fingerprint, message, resource)
-        for issuer in clients.held({component["name"]: flags}).get("issuers", [])[:1]:
-            things["issuer"] = Thing("issuers", issuer, f"the issuer of service account tokens ({issuer})")
+            things[f"encryption {resource}"] = overlap.Credential("encryption", keys[0].fingerprint, message, resource)
+        for issuer in guarantees.held({component["name"]: flags}).get("issuers", [])[:1]:
+            things["issuer"] = overlap.Credential("issuers", issuer, f"the issuer of service account tokens ({issuer})")
     key = files.text(flags.get(SIGNS.get(component["name"], ""), ""))
     for fingerprint in pem.public_keys(key)[:1] if key else []:
         message = f"the key with which {component['name']} signs service account tokens"
-        things[f"service-account {component['name']}"] = Thing(
+        things[f"service-account {component['name']}"] = overlap.Credential(
             "service-account", trust_fingerprint("service-account", fingerprint), message
         )
     return things | _presented(component, flags, directory or os.path.join(component["home"], "live"))
@@ -138,7 +106,7 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
     ]
     return {
         "encryption": [f"{resource} {key.fingerprint}" for resource, keys in encrypted.items() for key in keys],
-        **clients.held(flags),
+        **guarantees.held(flags),
         "service-account": [
             trust_fingerprint("service-account", key)
             for path in schema.listed(api.get("service-account-key-file") or api.get("tls-private-key-file", ""))
@@ -190,47 +158,6 @@ def encryption(component: Component, directory: str | None = None) -> dict[str, 
     return {resource: keys for resource, keys in by_resource.items() if keys}
 
 
-def differing(new: dict[str, Thing], old: dict[str, Thing]) -> dict[str, Thing]:
-    """
-    Return those of what ``new`` writes that ``old`` does not write already.
-
-    new, old
-        What ``writes`` returned, of several components joined.
-
-    What was encrypted and is written plain from now on differs, too.
-    """
-    changed = {what: thing for what, thing in new.items() if thing.fingerprint != _written(old, what, thing)}
-    for what, thing in old.items():
-        if thing.kind == "encryption" and what not in new:
-            resource = thing.resource
-            if _written(new, what, thing) == PLAIN != thing.fingerprint:
-                changed[what] = Thing("encryption", PLAIN, f"{resource} without encryption", resource)
-    return changed
-
-
-def refusals(things: dict[str, Thing], records: dict[str, dict[str, list[str]]]) -> list[str]:
-    """
-    Return a sentence for each of ``things`` that not all accept, naming who does not and the safe way.
-
-    records
-        {minion: what ``accepts`` returned there}. A kind that a record lacks is not judged by it.
-    """
-    grouped: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
-    for thing in things.values():
-        known = {minion: record for minion, record in records.items() if thing.kind in record}
-        strangers = tuple(minion for minion, record in known.items() if not _accepted(thing, record))
-        if strangers:
-            grouped.setdefault((thing.kind, thing.fingerprint, strangers), []).append(thing.message)
-    errors = []
-    for (kind, _, strangers), names in grouped.items():
-        where, way = WHERE.get(kind, "pki"), WAYS.get(kind, WAYS["ca"])
-        errors.append(
-            f"kubernetes_controller:{where}: {' and '.join(names)} is not known to {', '.join(strangers)} yet, which could not "
-            f"decrypt or trust what this node writes. {way}. {messages.override('overlap')}"
-        )
-    return errors
-
-
 def _flags(component: Component, directory: str | None) -> Settings:
     if directory:
         return disk.staged_flags(component, directory)
@@ -243,13 +170,13 @@ def _authorities(kind: str, path: str) -> list[str]:
 
 def _keys(kind: str, options: dict[str, Any]) -> list[Key]:
     """Return what a provider knows: kind, name and fingerprint of each key; a KMS is known by its name and version."""
-    if kind == PLAIN:
-        return [Key(PLAIN, "", PLAIN)]
+    if kind == overlap.PLAIN:
+        return [Key(overlap.PLAIN, "", overlap.PLAIN)]
     keys = options.get("keys") or [{"name": options.get("name", ""), "secret": options.get("apiVersion", "v1")}]
     return [Key(kind, key["name"], trust_fingerprint("encryption", f"{kind}\0{key['name']}\0{key['secret']}")) for key in keys]
 
 
-def _presented(component: Component, flags: Settings, directory: str) -> dict[str, Thing]:
+def _presented(component: Component, flags: Settings, directory: str) -> dict[str, overlap.Credential]:
     """Return the CAs that signed the certificates which a generation presents to other controllers."""
     known = {path: files.text(path) for path in sorted(glob.glob(os.path.join(glob.escape(directory), "*")))}
     certificates = {
@@ -265,25 +192,28 @@ def _presented(component: Component, flags: Settings, directory: str) -> dict[st
         signer = pem.signed_by(text, list(known.values())) if text else None
         if signer:
             message = f"the CA that signed the certificate of {component['name']} ({name})"
-            things[f"{kind} {component['name']} {name}"] = Thing(kind, trust_fingerprint(kind, signer), message)
+            things[f"{kind} {component['name']} {name}"] = overlap.Credential(kind, trust_fingerprint(kind, signer), message)
     return things
 
 
-def _written(writes: dict[str, Thing], what: str, thing: Thing) -> str | None:
-    """Return the fingerprint that ``writes`` has for a thing; a resource that is not mentioned is written plain."""
-    if thing.kind != "encryption":
-        return writes[what].fingerprint if what in writes else None
-    mentioned = [
-        other for other in writes.values() if other.kind == "encryption" and configuration.covers(other.resource, thing.resource)
+def lost_keys(component: Component, directory: str) -> list[str]:
+    """Return a sentence for each encryption key that a resource is read with and that the declaration drops or exchanges."""
+    if component["drop_encryption_keys"]:
+        return []
+    declared, present = encryption(component, directory), encryption(component)
+    lost: dict[tuple[str, str, str], list[str]] = {}
+    for resource in dict.fromkeys([*present, *declared]) if present else ():
+        kept = _read_with(declared, resource)
+        for kind, key, _ in [known for known in _read_with(present, resource) if known not in kept and known[0] != "identity"]:
+            what = "another under the same name" if (kind, key) in {known[:2] for known in kept} else "not declared any more"
+            lost.setdefault((kind, key, what), []).append(resource)
+    return [
+        f"kubernetes_controller:encryption: {kind} key {key} of the live configuration is {what} for {', '.join(resources)}: "
+        "nobody could read what it encrypted. Put it back. To replace it, see docs/encryption.md."
+        for (kind, key, what), resources in sorted(lost.items())
     ]
-    return mentioned[0].fingerprint if mentioned else PLAIN
 
 
-def _accepted(thing: Thing, record: dict[str, list[str]]) -> bool:
-    if thing.kind != "encryption":
-        return thing.fingerprint in record.get(thing.kind, [])
-    known = [entry.split(" ", 1) for entry in record.get("encryption", [])]
-    patterns = [pattern for pattern, _ in known if configuration.covers(pattern, thing.resource)]
-    if not patterns:
-        return thing.fingerprint == PLAIN
-    return thing.fingerprint in [key for pattern, key in known if pattern == patterns[0]]
+def _read_with(components: dict[str, list[Key]], resource: str) -> list[Key]:
+    """Return the keys of the first row that counts for a resource."""
+    return next((keys for pattern, keys in components.items() if configuration.covers(pattern, resource)), [])

@@ -15,11 +15,10 @@ FOR_ALL = "service.d"  # drop-ins of every service: a rehearsal's has them, too
 
 def refusals(components: Components) -> list[str]:
     """Return a sentence for each thing that makes the units of components differ from what is declared and rehearsed."""
-    errors = masked(components)
+    errors = []
     for component in components.values():
-        shown = processes.systemctl("show", "--property=DropInPaths", f"{component['name']}.service", check=False)
-        facts = dict(line.split("=", 1) for line in shown.splitlines() if "=" in line)
-        added = [path for path in facts.get("DropInPaths", "").split() if os.path.basename(os.path.dirname(path)) != FOR_ALL]
+        drop_ins = processes.of_unit(component["name"]).drop_ins
+        added = [path for path in drop_ins if os.path.basename(os.path.dirname(path)) != FOR_ALL]
         if added and "drop-ins" not in component["ignore"]:
             errors.append(
                 f"{component['name']}: {', '.join(added)} changes its unit, and a rehearsal does not know that. Write it as "
@@ -27,15 +26,6 @@ def refusals(components: Components) -> list[str]:
                 f"{messages.override('drop-ins')}"
             )
     return errors + (_variables() if "etcd" in components else [])
-
-
-def masked(components: Components) -> list[str]:
-    return [
-        f"{name}: its unit is masked, so somebody disabled it. Run `systemctl unmask {name}.service`, or, for all controllers, "
-        f"set kubernetes_controller:{component['key']}:{'managed' if name == 'etcd' else 'enabled'}: false."
-        for name, component in components.items()
-        if "LoadState=masked" in processes.systemctl("show", "--property=LoadState", f"{name}.service", check=False)
-    ]
 
 
 def misread(component: Component, directory: str) -> list[str]:

@@ -1,4 +1,4 @@
-"""What is wrong with this node's member of etcd. ``row`` is etcd's, and ``scan`` as for ``survey.survey``."""
+"""What is wrong with this node's member of etcd. ``scan`` is as for ``survey.survey``."""
 
 import collections
 import re
@@ -9,11 +9,13 @@ from k8s_core.errors import FormulaError
 from k8s_core.model import net
 from k8s_core.model.causes import LOG, Cause, Finding
 from k8s_core.model.config.types import Component
-from k8s_core.model.etcd import transition
+from k8s_core.model.etcd import faults, transition
+from k8s_core.model.etcd.quorum import quorum
 from k8s_core.model.etcd.types import Answer, State, Survey
-from k8s_core.node.clients import etcdctl, readiness
-from k8s_core.node.etcd import datadir, members, survey
-from k8s_core.system import https, processes
+from k8s_core.node.clients import etcdctl
+from k8s_core.node.etcd import datadir, leader, members, survey
+from k8s_core.node.generation import live
+from k8s_core.system import https, observations, processes
 
 # In the last words of a member. New data do not help against a fault of the host.
 DAMAGE = re.compile(r"database|bolt|\bwal|snap|raft|crc|corrupt|tocommit|page|freelist|backend|cluster.?id|fault address", re.I)
@@ -26,15 +28,15 @@ SAMPLE_S, LEAST_FSYNCS, RECENT_S = 2, 3, 30
 
 def as_live(etcd: Component) -> Component:
     """Return the row with the flags that etcd runs with. The pillar may already name other directories for its data."""
-    return {**etcd, "settings": readiness.live_flags(etcd) or etcd["settings"]}
+    return {**etcd, "settings": live.flags(etcd) or etcd["settings"]}
 
 
 def look(etcd: Component, scan: bool = True) -> Survey:
     """Survey etcd. A member that was restored alone lists only itself, so the list of most controllers replaces that one."""
-    cluster, half = survey.survey(etcd, hashes=True, scan=scan), (len(etcd["neighbours"]) + 1) / 2
-    if cluster["members"] and len(cluster["members"]) <= half:
+    cluster, needed = survey.survey(etcd, hashes=True, scan=scan), quorum(len(etcd["neighbours"]) + 1)
+    if cluster["members"] and len(cluster["members"]) < needed:
         lists = survey.member_lists(etcd, cluster["asked"])
-        for agreed in (listed for listed in lists.values() if listed and [*lists.values()].count(listed) > half):
+        for agreed in (listed for listed in lists.values() if listed and [*lists.values()].count(listed) >= needed):
             asked = {url: answer | {"apart": lists.get(url, agreed) != agreed} for url, answer in cluster["asked"].items()}
             return {**cluster, "members": agreed, "asked": asked}
     return cluster
@@ -43,8 +45,8 @@ def look(etcd: Component, scan: bool = True) -> Survey:
 def failure(etcd: Component, complaint: str, scan: bool = True) -> Finding | None:
     """Return why the member does not serve, if data, peers or quorum are the cause. ``complaint`` is why it last exited."""
     etcd, cluster = as_live(etcd), look(etcd, scan)
-    if not others_have_quorum(etcd, cluster):
-        return Finding(Cause.NO_QUORUM) if etcdctl.is_isolated(etcd) else None
+    if not faults.others_have_quorum(etcd, cluster):
+        return Finding(Cause.NO_QUORUM) if leader.is_isolated(etcd) else None
     if members.of_another(etcd, cluster):
         return Finding(Cause.MEMBER_REMOVED, f"etcd does not list member {datadir.member(etcd)} at this node. {OWN_WRITES}")
     if DAMAGE.search(complaint) and not OF_THE_HOST.search(complaint) and not OF_THE_FLAGS.search(complaint):
@@ -54,7 +56,7 @@ def failure(etcd: Component, complaint: str, scan: bool = True) -> Finding | Non
 
 def broken(etcd: Component, cluster: Survey) -> Finding | None:
     """Return what a running member tolerates: its data are gone, or are not those of the majority."""
-    if not others_have_quorum(etcd, cluster):
+    if not faults.others_have_quorum(etcd, cluster):
         return None
     if not datadir.has_data(etcd):
         return Finding(Cause.MEMBER_DAMAGED, f"{etcd['settings'].get('data-dir')} has no data.")
@@ -65,19 +67,9 @@ def broken(etcd: Component, cluster: Survey) -> Finding | None:
     answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
     for key, label in (("cluster", "cluster ID"), ("hash", "hash at the same revision")):
         counts = collections.Counter(answer.get(key) for answer in answers.values() if answer.get(key))
-        if own.get(key) and any(value != own.get(key) and count > voters / 2 for value, count in counts.items()):
+        if own.get(key) and any(value != own.get(key) and count >= quorum(voters) for value, count in counts.items()):
             return Finding(Cause.MEMBER_DIVERGED, f"Its {label} differs. {OWN_WRITES}")
     return None
-
-
-def others_have_quorum(etcd: Component, cluster: Survey) -> bool:
-    """Tell whether the other members alone are a quorum, and agree on their data. An alarm about this one does not count."""
-    voters = [member for member in cluster["members"] or [] if not member["learner"]]
-    others = [member for member in voters if etcd["address"] not in transition.addresses(member)]
-    answers = [transition.heard_of(member, cluster["asked"]) or {} for member in others]
-    healthy = [answer for answer in answers if answer.get("healthy") or _has_only_alarms(answer.get("said", ""))]
-    agreeing = collections.Counter((answer.get("cluster"), answer.get("hash")) for answer in healthy)
-    return max(agreeing.values(), default=0) > len(voters) / 2
 
 
 def is_broken(etcd: Component, scan: bool = True) -> Finding | None:
@@ -91,7 +83,7 @@ def slow_disk(etcd: Component) -> Finding | None:
         return Finding(Cause.SLOW_DISK, f"{len(stalls)} writes of its log took more than 1 s in the last {RECENT_S} s.")
     slow_before, total_before = _fsyncs(etcd)
     if slow_before >= LEAST_FSYNCS:
-        time.sleep(SAMPLE_S)
+        observations.pause(SAMPLE_S)
         slow_after, total_after = _fsyncs(etcd)
         slow, total = slow_after - slow_before, total_after - total_before
         if slow >= LEAST_FSYNCS and slow > total / 2:
@@ -103,7 +95,7 @@ def _cut_off(etcd: Component, cluster: Survey) -> Finding | None:
     """The other members have a quorum. A member that starts without its peers answers nobody, so only a running one does harm."""
     own = _own_answer(etcd, cluster)
     if own.get("state") == State.ANSWERS:
-        return Finding(Cause.MEMBER_CUT_OFF) if not own.get("healthy") and etcdctl.is_isolated(etcd) else None
+        return Finding(Cause.MEMBER_CUT_OFF) if not own.get("healthy") and leader.is_isolated(etcd) else None
     others = [member for member in cluster["members"] or [] if etcd["address"] not in transition.addresses(member)]
     urls = [url for member in others for url in member["peer_urls"]]
     if not urls or any(etcdctl.reach(url, 1)["state"] == State.ANSWERS for url in urls):
@@ -121,9 +113,9 @@ def _own_answer(etcd: Component, cluster: Survey) -> Answer:
 
 def _fsyncs(etcd: Component) -> tuple[int, int]:
     """Return the number of slow writes of the log, and of all."""
-    flags = readiness.live_flags(etcd)
+    flags = live.flags(etcd)
     identity = flags["peer-cert-file"], flags["peer-key-file"]
-    metrics = https.request(*readiness.place(etcd, flags), "/metrics", flags["trusted-ca-file"], identity, most_mib=16)["body"]
+    metrics = https.request(*live.address(etcd, flags), "/metrics", flags["trusted-ca-file"], identity, most_mib=16)["body"]
     buckets = {bound: int(float(count)) for bound, count in FSYNCS.findall(metrics)}
     if len(buckets) < 2:
         raise FormulaError("etcd's /metrics has no durations of its writes")
@@ -132,7 +124,3 @@ def _fsyncs(etcd: Component) -> tuple[int, int]:
 
 def _own_urls(etcd: Component) -> list[str]:
     return etcdctl.servers(etcdctl.environment(etcd))
-
-
-def _has_only_alarms(errors: str) -> bool:
-    return bool(errors) and all("alarm:CORRUPT" in error for error in errors.split("; "))

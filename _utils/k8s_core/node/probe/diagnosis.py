@@ -1,19 +1,15 @@
 """Why a component fails its probe."""
 
-import re
 import time
 
-from k8s_core.errors import suppress
 from k8s_core.model import causes
 from k8s_core.model.causes import ETCD, READS, WRITES, Cause, Finding
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component
-from k8s_core.node.clients import etcdctl, readiness
+from k8s_core.node.clients import apiserver, etcdctl
 from k8s_core.node.generation import disk
-from k8s_core.node.probe import checks, damage, inherited, rbac, space, storage
+from k8s_core.node.probe import checks, damage, extensions, inherited, ports, rbac, space, storage
 from k8s_core.system import processes
-
-READY_WITHOUT_ETCD = re.compile(r"\[-\](?!etcd|informer-sync|poststarthook/)")  # a failed check of /readyz
 
 
 def needs(component: Component) -> tuple[str, ...]:
@@ -21,10 +17,10 @@ def needs(component: Component) -> tuple[str, ...]:
     return (READS,) if component["name"] in (ETCD, API) else (API, WRITES)
 
 
-def symptom(component: Component, message: str) -> Finding:
-    """Return what systemd alone knows, at once. ``message`` is the answer of the probe."""
+def symptom(component: Component, probed: Finding) -> Finding:
+    """Return what systemd alone knows of a failed probe, at once."""
     name = component["name"]
-    if not disk.links(component["home"])["live"]:
+    if not disk.is_installed(component):
         return Finding(Cause.STOPPED, f"{name} is not installed.")
     unit = processes.of_unit(name)
     if not unit.pid and unit.state == "inactive":
@@ -34,10 +30,8 @@ def symptom(component: Component, message: str) -> Finding:
         detail = f"{name} exits again and again: {complaint or 'see its journal'}"
         return Finding(Cause.CRASHING, detail, name, needs=() if complaint or name == ETCD else needs(component))
     error = processes.last_error(name)
-    detail = f"{name} is not ready: {message}" + (f". Its log: {error}" if error else "")
-    return Finding(
-        Cause.NOT_READY, detail, name, needs=() if name == API and READY_WITHOUT_ETCD.search(message) else needs(component)
-    )
+    detail = f"{name} is not ready: {probed.detail}" + (f". Its log: {error}" if error else "")
+    return Finding(Cause.NOT_READY, detail, name, needs=probed.needs)
 
 
 def cause(component: Component, scan: bool = True) -> Finding | None:
@@ -47,11 +41,9 @@ def cause(component: Component, scan: bool = True) -> Finding | None:
     The component has failed already, so a check that cannot run leaves the symptom. Without ``scan``, nothing is asked
     of etcd that costs more with more data.
     """
-    if held := port_holder(component):
-        return held
-    if full := space.full(component):
-        return Finding(Cause.DISK_FULL, full.strip(". "))
-    if not disk.links(component["home"])["live"]:
+    if finding := ports.holder(component) or space.full(component):
+        return finding
+    if not disk.is_installed(component):
         return None
     of_component = _of_etcd if component["name"] == ETCD else _of_kubernetes
     return checks.first(lambda: of_component(component, scan), lambda: _inherited(component))
@@ -62,21 +54,6 @@ def _inherited(component: Component) -> Finding | None:
         for variable, origin in inherited.variables(component, inherited.environment()).items():
             return inherited.inheritance(f"{component['name']} fails, and inherits", variable, origin)
     return None
-
-
-def port_holder(component: Component) -> Finding | None:
-    if not (flags := readiness.live_flags(component)):
-        return None
-    address, port = readiness.place(component, flags)
-    holder = processes.listener(port, address)
-    if not holder or not holder.pid or holder.pid == processes.of_unit(component["name"]).pid:
-        return None
-    if (holder.binary or "") == component.get("binary") and not processes.executable(
-        holder.pid
-    ):  # its own, which has just exited
-        return None
-    detail = f"Port {port} is held by process {holder.pid} ({holder.binary}): stop it, then run this again"
-    return Finding(Cause.PORT_IN_USE, detail, str(holder.pid))
 
 
 def _of_etcd(component: Component, scan: bool) -> Finding | None:
@@ -104,12 +81,11 @@ def _of_kubernetes(component: Component, scan: bool) -> Finding | None:
         return None
     if finding := checks.first(
         lambda: rbac.missing_rbac(api, f"{component['name']}|authentication-reader"),
-        lambda: rbac.blocking_webhook(api, leases_only=True),
+        lambda: extensions.blocking_webhook(api, leases_only=True),
     ):
         return finding
-    with suppress(OSError):
-        if readiness.api(api, "/readyz", probe=True)["status"] == 200:
-            return None
+    if apiserver.is_ready(api):
+        return None
     return Finding(Cause.DEPENDENCY, f"{component['name']} waits for this node's API server.", needs=(API, READS))
 
 

@@ -11,7 +11,7 @@ from k8s_core.errors import suppress
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.generation import disk, service
-from k8s_core.system import files, processes
+from k8s_core.system import files, observations, processes
 from k8s_core.system.processes import Process
 
 # Variables that change what a component does. Their values may be secret.
@@ -30,6 +30,7 @@ def findings(components: Components) -> list[Finding]:
     return results
 
 
+@observations.observed
 def environment() -> dict[str, str]:
     """Return what systemd sets for every service, by its file; "" stands for what systemd has now."""
     sources = {"": processes.systemctl("show-environment")}

@@ -4,6 +4,7 @@ import os
 from collections.abc import Iterable
 
 from k8s_core.errors import suppress
+from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.types import Component, Components
 
 MIB = 1024 * 1024
@@ -12,10 +13,9 @@ LEAST_FILES = 1000  # that can still be made; a run makes some hundred
 NEXT_LOG_MIB = 64
 
 
-def short(directories: Iterable[str], least_mib: int) -> list[str]:
+def short(directories: Iterable[str], least_mib: int) -> list[Finding]:
     """
-    Return a sentence for each file system of some directories that has too little free space. With ``least_mib`` 0 nothing is
-    checked.
+    Return a finding for each file system of these directories that is short of space or inodes; none if ``least_mib`` is 0.
     """
     errors: list[str] = []
     places: dict[int, tuple[str, dict[str, None]]] = {}
@@ -34,24 +34,24 @@ def short(directories: Iterable[str], least_mib: int) -> list[str]:
                 f"{named}: {_free_mib(stat)} MiB free, expected at least {least_mib} "
                 '(kubernetes_controller:rollout:preflight:min_free_mib). Make room there: docs/runbook.md, "A disk is full".'
             )
-    return errors
+    return [Finding(Cause.DISK_FULL, error) for error in errors]
 
 
-def wanting(components: Components) -> list[str]:
+def wanting(components: Components) -> list[Finding]:
     """Return what ``short`` says of the directories that the components write to while they run."""
     written = [directory for component in components.values() for directory in component["directories"]]
     try:
         return short(written, next((component["preflight"]["min_free_mib"] for component in components.values()), 0))
     except OSError as exc:  # the disk is damaged
-        return [str(exc)]
+        return [Finding(Cause.DISK_FULL, str(exc))]
 
 
-def full(component: Component) -> str:
-    """Return a phrase on the full disk that keeps a component from writing; "" if there is none."""
+def full(component: Component) -> Finding | None:
+    """Return the full disk that keeps a component from writing."""
     for directory, free in free_mib(component).items():
         if free < NEXT_LOG_MIB:
-            return f". {directory} has {free} MiB free: make room there, then run this again"
-    return ""
+            return Finding(Cause.DISK_FULL, f"{directory} has {free} MiB free: make room there, then run this again")
+    return None
 
 
 def free_mib(component: Component) -> dict[str, int]:

@@ -1,19 +1,16 @@
 """
-Why an API server cannot read stored objects. ``api`` is the row of this node's.
+Why an API server cannot read stored objects. ``api`` is this node's.
 
 Kubernetes calls an object corrupt whenever reading it fails, also if a conversion webhook or a KMS plugin is down. Only ``judge``
 decides that the stored bytes are the cause, for the status and for the quarantine.
 """
 
-import base64
+import collections
 import functools
 import itertools
-import json
 import re
 import time
-import urllib.parse
 from collections.abc import Iterable, Iterator
-from typing import NamedTuple
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import messages
@@ -21,8 +18,10 @@ from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component
 from k8s_core.model.encryption import configuration
-from k8s_core.node.clients import etcdctl, neighbours, readiness
-from k8s_core.node.cluster import stored
+from k8s_core.node.clients import apiserver, etcdctl, neighbours
+from k8s_core.node.clients.apiserver import ApiError, Client
+from k8s_core.node.cluster import inventory, stored
+from k8s_core.node.generation import live
 from k8s_core.node.probe import checks
 from k8s_core.system import https, processes
 
@@ -43,17 +42,7 @@ OTHER_CAUSE = re.compile(rf"conversion webhook|rpc error|decrypt DEK|deadline ex
 FETCHED = re.compile(rf"not transformable|not decodable|decrypt DEK|{UNKNOWN_VERSION}")  # so etcd is not the cause
 STORAGE_KEY = re.compile(r'[Kk]ey:? "?(/[^\s",]+)')
 PLAIN_OBJECT = (b"k8s\0", b"{")  # how protobuf and JSON begin
-RECENT_S, SCAN_S, PAGE = 120, 3, 500
-
-
-class Stored(NamedTuple):
-    value: bytes
-    revision: int
-
-
-class Verdict(NamedTuple):
-    finding: Finding | None  # None: this API server reads the object
-    is_doubtful: bool = False  # nothing shows that the object is sound, and nothing that it is lost
+RECENT_S, SCAN_S = 120, 3
 
 
 def findings(api: Component, scan_s: float = SCAN_S) -> list[Finding]:
@@ -75,15 +64,14 @@ def unreadable_object(api: Component) -> Finding | None:
     return next((finding for finding in findings(api) if finding.cause is Cause.UNREADABLE_OBJECT), None)
 
 
-def fetch(api: Component, key: str) -> Stored | None:
-    response = json.loads(etcdctl.ask(api, ["get", "--write-out=json", "--", key], etcdctl.environment(api)))
-    pairs = response.get("kvs", [])
-    return Stored(base64.b64decode(pairs[0].get("value", "")), pairs[0]["mod_revision"]) if pairs else None
+def fetch(api: Component, key: str) -> etcdctl.Pair | None:
+    return next(iter(etcdctl.pairs(etcdctl.query(api, ["get", "--", key], etcdctl.environment(api)))), None)
 
 
-def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> Verdict:
+def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> Finding | None:
     """
-    Ask all API servers for one object, and return why this one cannot read it. ``resource`` is a guess that saves a search.
+    Ask all API servers for one object, and return why this one cannot read it. ``resource`` is a guess that saves a search. The
+    finding is ``uncertain`` if nothing shows that the object is sound, and nothing that it is lost.
 
     Raises FormulaError or OSError if this API server cannot tell.
     """
@@ -91,55 +79,55 @@ def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> 
     lacks_key = not stored.has_key(configuration.flat(stored.configured(api)), resource, value)
     is_encrypted = value.startswith(stored.MARK)
     if lacks_key and stored.has_key(stored.declared(api), resource, value):
-        return Verdict(Finding(Cause.DAMAGED_FILES, f"{schema.API} lacks the key of {key}, which the pillar declares."))
+        return Finding(Cause.DAMAGED_FILES, f"{schema.API} lacks the key of {key}, which the pillar declares.")
     if lacks_key and value.startswith(PLAIN_OBJECT):
-        return Verdict(Finding(Cause.MISSING_KEY, f"{key} is not encrypted: add the provider `identity` for {resource}, last."))
+        return Finding(Cause.MISSING_KEY, f"{key} is not encrypted: add the provider `identity` for {resource}, last.")
     if not paths:
         if not lacks_key:
             raise FormulaError(f"{key} belongs to no resource that the API server lists")
-        return Verdict(Finding(Cause.MISSING_KEY, f"It cannot decrypt {key}, and lists no such resource."), is_doubtful=True)
+        return Finding(Cause.MISSING_KEY, f"It cannot decrypt {key}, and lists no such resource.", uncertain=True)
     path = paths[0]
     if not lacks_key:
-        responses = ((path, readiness.api(api, path, accept=readiness.HEAD, probe=True)) for path in paths)
+        responses = ((path, apiserver.request(api, path, accept=apiserver.HEAD, probe=True)) for path in paths)
         path, response = next(((path, response) for path, response in responses if response["status"] != 200), ("", None))
         if not response:
-            return Verdict(None)
-        error = readiness.error_of(response)
+            return None
+        error = apiserver.error_of(response)
         if CONVERSION.search(error):
-            return Verdict(_conversion([resource], error))
+            return _conversion([resource], error)
         if not _blames_bytes(response):
             is_fetched = bool(FETCHED.search(error)) and not _is_plugin_down(api, value)
-            return Verdict(Finding(Cause.READ_FAILS, f"{key}: {_innermost(error)}", schema.API), is_fetched)
+            return Finding(Cause.READ_FAILS, f"{key}: {_innermost(error)}", schema.API, uncertain=is_fetched)
     others = neighbours.read(api, path)
     if readers := [node for node, response in others.items() if response and response["status"] == 200]:
         detail = f"The API server of {', '.join(readers)} can read {key}. Compare their keys and releases."
-        return Verdict(Finding(Cause.MISSING_KEY, detail) if is_encrypted else Finding(Cause.READ_FAILS, detail, schema.API))
+        return Finding(Cause.MISSING_KEY, detail) if is_encrypted else Finding(Cause.READ_FAILS, detail, schema.API)
     silent = [node for node, response in others.items() if not response or not _blames_bytes(response)]
     if silent and is_encrypted:
         detail = f"It cannot decrypt {key}. The API server of {', '.join(silent)} may have the key, but does not tell."
-        return Verdict(Finding(Cause.MISSING_KEY, detail), is_doubtful=True)
+        return Finding(Cause.MISSING_KEY, detail, uncertain=True)
     reason = "is encrypted with a key that no API server has" if lacks_key and is_encrypted else "cannot be decrypted or decoded"
-    return Verdict(Finding(Cause.UNREADABLE_OBJECT, f"{key} {reason}.", key))
+    return Finding(Cause.UNREADABLE_OBJECT, f"{key} {reason}.", key)
 
 
 def _paths(api: Component, key: str, guess: str) -> tuple[str, list[str]]:
     """Return the resource of a key in etcd, and the object's path for each version that is served."""
-    discover = functools.partial(readiness.get_json, api)  # an aggregated API that is down stores nothing here
-    located = stored.locate(api, key, [guess]) or stored.locate(api, key, readiness.resources(discover))
+    discover = functools.partial(apiserver.peek, api)  # an aggregated API that is down stores nothing here
+    located = stored.locate(api, key, [guess]) or stored.locate(api, key, inventory.names(discover))
     if not located:
         return "*.*", []
     resource, place = located
-    collections = readiness.collections(resource, functools.partial(readiness.read, api))
-    return resource, [stored.object_path(collection, place) for collection in collections]
+    paths = inventory.collections(resource, functools.partial(Client(api).find, probe=True))
+    return resource, [stored.object_path(collection, place) for collection in paths]
 
 
 def _blames_bytes(response: https.Answer) -> bool:
-    error = readiness.error_of(response)
+    error = apiserver.error_of(response)
     return response["status"] == 500 and bool(BAD_BYTES.search(error)) and not OTHER_CAUSE.search(error)
 
 
 def _is_plugin_down(api: Component, value: bytes) -> bool:
-    return value.startswith(stored.MARK + b"kms:") and readiness.api(api, "/readyz/kms-providers", probe=True)["status"] != 200
+    return value.startswith(stored.MARK + b"kms:") and not apiserver.is_ready(api, "/kms-providers")
 
 
 def _innermost(error: str) -> str:
@@ -148,7 +136,7 @@ def _innermost(error: str) -> str:
 
 def _without_key(api: Component, deadline: float) -> Finding | None:
     for key, value in stored.without_key(api, deadline):
-        if finding := judge(api, key, value).finding:
+        if finding := judge(api, key, value):
             return finding
     return None
 
@@ -172,7 +160,7 @@ def _unlistable(api: Component, errors: dict[str, str], deadline: float) -> Iter
 def _suspects(api: Component, resource: str, error: str, deadline: float) -> Iterator[str]:
     """Before 1.37, the error of a list does not name an object that cannot be decoded."""
     if match := STORAGE_KEY.search(error):
-        root = schema.prefix(readiness.live_flags(api))
+        root = schema.prefix(live.flags(api))
         yield match[1] if match[1].startswith(f"{root}/") else root + match[1]
         return
     for key in stored.keys(api, resource):
@@ -183,7 +171,7 @@ def _suspects(api: Component, resource: str, error: str, deadline: float) -> Ite
 
 def _failing(api: Component, resource: str, keys: Iterable[str]) -> Iterator[Finding]:
     for key in keys:
-        if (entry := fetch(api, key)) and (finding := judge(api, key, entry.value, resource).finding):
+        if (entry := fetch(api, key)) and (finding := judge(api, key, entry.value, resource)):
             yield finding
     if _list_error(api, resource):
         raise FormulaError(f"{resource} cannot be listed, and no object was found that causes it")
@@ -219,16 +207,11 @@ def _stuck_caches() -> dict[str, str]:
 
 def _list_error(api: Component, resource: str, if_silent: str = "") -> str:
     """Return why a version of a resource cannot be listed; "" if all can. A webhook that hangs keeps the API server silent."""
-    for collection in readiness.collections(resource, functools.partial(readiness.read, api)):
-        query = {"limit": str(PAGE)}
-        while query.get("continue") != "":
-            try:
-                response = readiness.api(api, f"{collection}?{urllib.parse.urlencode(query)}", accept=readiness.HEADS, probe=True)
-            except https.NoAnswer:
-                if if_silent:
-                    return if_silent
+    for collection in inventory.collections(resource, functools.partial(Client(api).find, probe=True)):
+        try:
+            collections.deque(Client(api).items(collection, accept=apiserver.HEADS, probe=True), maxlen=0)
+        except ApiError as exc:
+            if exc.status == apiserver.NO_ANSWER and not if_silent:
                 raise
-            if response["status"] != 200:
-                return readiness.error_of(response)
-            query["continue"] = json.loads(response["body"])["metadata"].get("continue", "")
+            return exc.reason if exc.status else if_silent
     return ""

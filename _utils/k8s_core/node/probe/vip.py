@@ -1,4 +1,4 @@
-"""The address that the controllers share (``endpoint:managed``): does it answer, and who may have it."""
+"""The address that the controllers share (``endpoint:managed``): does it result, and who may have it."""
 
 import os
 import time
@@ -6,14 +6,14 @@ from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
 from k8s_core.model import bootstrap, messages, net
+from k8s_core.model.causes import Cause, Check, failed
 from k8s_core.model.config.types import Component
-from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.generation import cluster_mark
-from k8s_core.system import files, https, link, processes
+from k8s_core.system import files, https, link, observations, processes
 
 UNITS = ("kubernetes-haproxy", "kubernetes-keepalived")
 FACTS = "endpoint.json"  # in each generation of HAProxy and keepalived
-WAITING = Answer(True, "waits until the other controllers know this one: `salt-run k8s_rollout.deploy` on the master")
+WAITING = Check("waits until the other controllers know this one: `salt-run k8s_rollout.deploy` on the master")
 HERE = "this node"
 VRRP = 112  # its IP protocol number
 HANDOVER_S = 5  # while the address moves, it may have no holder or two; keepalived needs less than 2 s
@@ -27,7 +27,7 @@ class Address(TypedDict):
 
 
 def home(api: Component) -> str:
-    """Return the directory with the generations of HAProxy and keepalived; ``api`` is the row of this node's API server."""
+    """Return the directory with the generations of HAProxy and keepalived."""
     return os.path.join(api["home"], "endpoint")
 
 
@@ -41,12 +41,10 @@ def live_address(api: Component) -> Address:
     return {"address": facts["address"], "port": facts["port"]}
 
 
-def probe(shared: Address, api: Component, others: bool = True) -> Answer:
+def probe(shared: Address, api: Component, others: bool = True) -> Check:
     """
     Ask for the API servers at the address that the controllers share, and at this node's own load balancer.
 
-    api
-        The row of this node's API server, whose CA counts.
     others
         False: the address is not asked if another node has it.
 
@@ -57,30 +55,30 @@ def probe(shared: Address, api: Component, others: bool = True) -> Answer:
         return WAITING
     if idle := [name for name, unit in units.items() if not unit.pid]:
         states = "; ".join(f"{name} does not run (unit is {units[name].state})" for name in idle)
-        return Answer(False, f"{states}: see journalctl -u {idle[0]}")
+        return failed(f"{states}: see journalctl -u {idle[0]}", Cause.ENDPOINT)
     authority = os.path.join(api["home"], "live", "ca.crt")
     here = is_here(shared["address"])
     places = ["127.0.0.1", shared["address"]]  # this node's load balancer, and that of the node which has the address
     for address in places if here or others and "api-port" not in api["ignore"] else places[:1]:
         where = net.url(address, shared["port"])
         try:
-            answer = https.request(address, shared["port"], "/readyz", authority)
+            result = https.request(address, shared["port"], "/readyz", authority)
         except https.NoAnswer as exc:
-            return Answer(False, f"{where}: {exc}")
-        if answer["status"] not in (200, 401, 403):  # 401: anonymous requests are off; 403: they may not ask this
-            return Answer(False, f"{where}: /readyz said {answer['status']}")
-    return Answer(True, where + "  this node has it" * here)
+            return failed(f"{where}: {exc}", Cause.ENDPOINT)
+        if result["status"] not in (200, 401, 403):  # 401: anonymous requests are off; 403: they may not ask this
+            return failed(f"{where}: /readyz said {result['status']}", Cause.ENDPOINT)
+    return Check(where + "  this node has it" * here)
 
 
-def wait(shared: Address, api: Component, timeout_s: float, others: bool = True) -> Answer:
+def wait(shared: Address, api: Component, timeout_s: float, others: bool = True) -> Check:
     """Ask until the address answers, or until so many seconds passed; see ``probe``."""
     deadline = time.monotonic() + timeout_s
-    while not (answer := probe(shared, api, others)).ok and time.monotonic() < deadline:
-        time.sleep(0.5)
-    return answer
+    while not (result := probe(shared, api, others)).ok and time.monotonic() < deadline:
+        observations.pause(0.5)
+    return result
 
 
-def check(shared: Address, api: Component, timeout_s: float = 0) -> Answer:
+def check(shared: Address, api: Component, timeout_s: float = 0) -> Check:
     """
     Wait until the address answers and has exactly one holder; see ``probe``. A handover may always finish first.
 
@@ -88,22 +86,22 @@ def check(shared: Address, api: Component, timeout_s: float = 0) -> Answer:
     """
     first_failure = first_conflict = None
     while True:
-        answer, names = probe(shared, api), []
-        if answer is not WAITING and "holders" not in api["ignore"]:
+        result, names = probe(shared, api), []
+        if result is not WAITING and "holders" not in api["ignore"]:
             try:
                 names = holders(shared["address"], api)
                 error = _holder_error(shared["address"], names, api["neighbours"])
             except OSError as exc:
                 error = f"Cannot count the holders of {shared['address']}: {exc}."
             if error:
-                answer = Answer(False, error if answer.ok else f"{answer.message}. {error}")
-        if answer.ok:
-            return answer
+                result = failed(error if result.ok else f"{result.message}. {error}", Cause.ENDPOINT)
+        if result.ok:
+            return result
         now = time.monotonic()
         first_failure, first_conflict = first_failure or now, (first_conflict or now) if len(names) > 1 else None
         if now - first_failure > max(timeout_s, HANDOVER_S) or now - (first_conflict or now) > HANDOVER_S:
-            return answer
-        time.sleep(0.5)
+            return result
+        observations.pause(0.5)
 
 
 def holders(address: str, api: Component) -> list[str]:

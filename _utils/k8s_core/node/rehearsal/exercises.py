@@ -1,12 +1,16 @@
-"""What each component must do in a rehearsal: a piece of the work that it exists for."""
+"""
+What each component must do in a rehearsal: a piece of the work that it exists for.
+
+``api`` is the API server in the sandbox; see ``sandbox.adapt``.
+"""
 
 import base64
+import collections
+import contextlib
 import functools
-import json
 import time
-import urllib.parse
 import uuid
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from cryptography import x509
@@ -18,12 +22,12 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model.config.schema import MANAGER, SCHEDULER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.encryption import configuration
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients.apiserver import HEADS, NO_ANSWER, ApiError, Client
+from k8s_core.node.cluster import inventory
 from k8s_core.node.generation import disk
-from k8s_core.node.rehearsal import sandbox
-from k8s_core.system import https, processes
+from k8s_core.system import observations, processes
 
-PAGE, PAGES = 500, 40  # objects of a page, at least; and as many pages, as etcd counts all that is left for each
+PAGES = 40  # see ``Client.items``
 ACCOUNT = "/api/v1/namespaces/kube-system/serviceaccounts/default"
 REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
 TOKEN_S = 600  # the least that Kubernetes takes
@@ -49,10 +53,10 @@ Check = tuple[str, str, Callable[[], Any]]  # who has to do it, what to say if i
 
 
 class Failed(FormulaError):
-    """A generation did not pass, by its own fault; ``component`` is its name."""
+    """A generation did not pass. ``status`` and ``reason`` are those of a request that failed."""
 
-    def __init__(self, component: str, message: str) -> None:
-        self.component = component
+    def __init__(self, component: str, message: str, status: int | None = None, reason: str = "") -> None:
+        self.component, self.status, self.reason = component, status, reason
         super().__init__(message)
 
 
@@ -60,8 +64,6 @@ def apiserver(api: Component, resources: list[str], revision: int) -> None:
     """
     Let the API server read every stored object of some resources, and let an operator write and read.
 
-    api
-        The row that stands for kube-apiserver (see ``sandbox.adapt``).
     resources
         Resources as an EncryptionConfiguration names them, for instance ``secrets`` or ``deployments.apps``. A wrong encryption
         key shows here and nowhere else.
@@ -93,18 +95,15 @@ def unreadable(api: Component, resources: list[str], revision: int) -> str | Non
             _read_all(api, resource, revision)
         except Failed as exc:
             log_ignored(exc)
-            if "StorageError" in str(exc):
+            if "StorageError" in exc.reason:
                 return str(exc)
     return None
 
 
 def wildcards(api: Component, patterns: list[str], revision: int) -> None:
     """Read all objects of the resources that patterns such as ``*.apps`` cover. Raises Failed if one cannot be decrypted."""
-    covered = (
-        [name for name in readiness.resources(functools.partial(_found, api)) if configuration.is_among(patterns, name)]
-        if patterns
-        else []
-    )
+    names = inventory.names(functools.partial(_found, api)) if patterns else []
+    covered = [name for name in names if configuration.is_among(patterns, name)]
     if reason := unreadable(api, covered, revision):
         raise Failed(api["name"], reason)
 
@@ -117,23 +116,20 @@ def kms(api: Component) -> None:
     that may not ask it.
     """
     try:
-        answer = _request(api, "/readyz/kms-providers")
-    except Failed as exc:
-        log_ignored(exc)
-        return
-    if answer["status"] == 500:
-        error = f"its KMS does not answer: {answer['body'].strip()[:500]}"
-        if "permission denied" in error:
-            raise Failed(api["name"], f"{error.rstrip('.')}. {CLOSED_KMS.format(api['user'])}")
-        raise FormulaError(f"{api['name']}: {error.rstrip('.')}. {START_KMS}")
+        Client(api).send("/readyz/kms-providers")
+    except ApiError as exc:
+        if exc.status != 500:
+            return
+        error = f"its KMS does not answer: {exc.reason[:500]}"
+        if "permission denied" in exc.reason:
+            raise Failed(api["name"], f"{error.rstrip('.')}. {CLOSED_KMS.format(api['user'])}") from exc
+        raise FormulaError(f"{api['name']}: {error.rstrip('.')}. {START_KMS}") from exc
 
 
 def tokens(api: Component, component: Component) -> None:
     """
     Let the API server judge a token that the live one signs now, as clients hold them.
 
-    api
-        The row that stands for kube-apiserver (see ``sandbox.adapt``).
     component
         That of the live one. If it gives no token, or tokens are to be lost (``rollout:ignore``), nothing is asked.
 
@@ -142,13 +138,10 @@ def tokens(api: Component, component: Component) -> None:
     if LOSES_TOKENS & set(component["ignore"]):
         return
     try:
-        answer = readiness.api(component, f"{ACCOUNT}/token", "POST", json.dumps({"spec": {"expirationSeconds": TOKEN_S}}))
-    except (OSError, CommandExecutionError) as exc:
+        token = Client(component).call(f"{ACCOUNT}/token", "POST", {"spec": {"expirationSeconds": TOKEN_S}})["status"]["token"]
+    except CommandExecutionError as exc:
         log_ignored(exc)
         return
-    if answer["status"] != 201:
-        return
-    token = json.loads(answer["body"])["status"]["token"]
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
     status = _ask(api, "POST", REVIEWS, body, "a token cannot be judged")["status"]
     if not status.get("authenticated"):
@@ -178,7 +171,7 @@ def controllers(api: Component, components: Components, timeout_s: float) -> Non
             component, error, _ = checks[0]
             complaint = processes.complaint(components[component]["unit_name"], since=components[component]["since"])
             raise Failed(component, f"{error}: {complaint}" if complaint else error)
-        time.sleep(0.2)
+        observations.pause(0.2)
 
 
 def _checks(api: Component, components: Components, name: str, deadline: float) -> list[Check]:
@@ -259,10 +252,10 @@ def _create_pod(api: Component, name: str, profile: str, account: str | None, de
             return _ask(api, "POST", f"/api/v1/namespaces/{name}/pods", pod, "a Pod cannot be created")
         except Failed as exc:
             log_ignored(exc)
-            told_late = "serviceaccount" in str(exc) or "PriorityClass" in str(exc)  # admission learns of both a bit later
+            told_late = "serviceaccount" in exc.reason or "PriorityClass" in exc.reason  # admission learns of both a bit later
             if not told_late or time.monotonic() > deadline:
                 raise
-        time.sleep(0.2)
+        observations.pause(0.2)
 
 
 def _is_judged(api: Component, name: str) -> bool:
@@ -279,19 +272,13 @@ def _profile(component: Component) -> str:
 
 
 def _read_all(api: Component, resource: str, revision: int) -> None:
-    path, limit = readiness.collection(resource, functools.partial(_found, api)), PAGE
-    place = {"resourceVersion": str(revision), "resourceVersionMatch": "Exact"}
-    while path:
-        query, why = urllib.parse.urlencode({"limit": str(limit), **place}), f"stored {resource} cannot be read"
-        try:
-            metadata = _ask(api, "GET", f"{path}?{query}", None, why, accept=readiness.HEADS)["metadata"]
-        except Failed as exc:
-            if "conversion webhook for" in str(exc):  # it was decrypted, and the sandbox reaches no webhook
-                return
-            raise
-        if not metadata.get("continue"):
-            return
-        limit, place = max(limit, metadata.get("remainingItemCount", 0) // PAGES), {"continue": metadata["continue"]}
+    if path := inventory.collection(resource, functools.partial(_found, api)):
+        with _failing(api, f"stored {resource} cannot be read"):
+            try:
+                collections.deque(Client(api).items(path, revision=revision, pages=PAGES, accept=HEADS), maxlen=0)
+            except ApiError as exc:
+                if "conversion webhook for" not in exc.reason:  # it was decrypted, and the sandbox reaches no webhook
+                    raise
 
 
 def _name() -> str:
@@ -299,24 +286,23 @@ def _name() -> str:
 
 
 def _found(api: Component, path: str) -> dict[str, Any] | None:
-    answer = _request(api, path)
-    return json.loads(answer["body"]) if answer["status"] == 200 else None
-
-
-def _ask(api: Component, method: str, path: str, body: dict[str, Any] | None, why: str, **words: Any) -> dict[str, Any]:
-    answer = _request(api, path, method=method, body=None if body is None else json.dumps(body), **words)
-    if answer["status"] in (200, 201, 202):
-        return dict(json.loads(answer["body"]))
     try:
-        message = json.loads(answer["body"]).get("message", "")
-    except ValueError as exc:
-        log_ignored(exc)
-        message = answer["body"].strip()
-    raise Failed(api["name"], f"{why}: {answer['status']} {message[:300]}")
+        return Client(api).call(path)
+    except ApiError as exc:
+        if exc.status == NO_ANSWER:
+            raise Failed(api["name"], str(exc), exc.status, exc.reason) from exc
+        return None
 
 
-def _request(api: Component, path: str, **words: Any) -> https.Answer:
+def _ask(api: Component, method: str, path: str, body: dict[str, Any] | None, failure: str) -> dict[str, Any]:
+    with _failing(api, failure):
+        return Client(api).call(path, method, body)
+
+
+@contextlib.contextmanager
+def _failing(api: Component, failure: str) -> Iterator[None]:
     try:
-        return sandbox.inside(readiness.api, api, path, **words)
-    except OSError as exc:
-        raise Failed(api["name"], f"{path}: {exc}") from exc
+        yield
+    except ApiError as exc:
+        message = f"{failure}: {exc.status} {exc.reason[:300]}" if exc.status else str(exc)
+        raise Failed(api["name"], message, exc.status, exc.reason) from exc

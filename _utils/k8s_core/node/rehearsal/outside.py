@@ -19,8 +19,7 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.paths import holds
-from k8s_core.node.clients import readiness
-from k8s_core.node.generation import disk
+from k8s_core.node.generation import disk, live
 from k8s_core.system import files, https
 
 EGRESS, AUTHORIZATION, AUDIT = "egress-selector-config-file", "authorization-config", "audit-webhook-mode"
@@ -44,7 +43,7 @@ def shut(api: Component) -> Component:
     sockets by which an egress selector leads to the cluster's network are hidden; it leads directly to the etcd on the sandbox.
     The socket of a KMS plugin stays: without it nobody could read the data.
     """
-    flags = readiness.live_flags(api)
+    flags = live.flags(api)
     authorization = _document(flags.get(AUTHORIZATION, ""))
     webhooks = _webhooks(authorization)
     for webhook in webhooks:

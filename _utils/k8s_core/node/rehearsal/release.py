@@ -8,14 +8,14 @@ from k8s_core.model import messages
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.types import Component
 from k8s_core.model.resources import Resource
-from k8s_core.node.clients import readiness
-from k8s_core.node.cluster.inventory import Refused, Server
+from k8s_core.node.clients import apiserver, readiness
+from k8s_core.node.clients.apiserver import ApiError, Client
+from k8s_core.node.cluster import inventory
 from k8s_core.node.generation import disk
 from k8s_core.node.rehearsal import sandbox
 from k8s_core.node.rehearsal.exercises import Failed
-from k8s_core.system import https
 
-PAGE, NAMED = 500, 10
+TRIES, NAMED = 5, 10
 EXPIRED = 410  # the revision was compacted meanwhile
 AGGREGATED = "aggregated APIs store their objects elsewhere"
 WEBHOOK = "the sandbox cannot reach their conversion webhooks"
@@ -25,7 +25,7 @@ NO_LIVE = "the live API server does not answer"
 
 
 def changes(api: Component, live: Component) -> bool:
-    """``api`` is the row of the API server in the sandbox."""
+    """``api`` is the API server in the sandbox."""
     return disk.release(live["home"]) not in (None, disk.release(api["home"]))
 
 
@@ -36,18 +36,18 @@ def read_all(api: Component, live: Component, revision: int, deadline: float) ->
     Raises Failed if it cannot read what the live one can, and FormulaError if an upgrade would leave objects without an API.
     """
     release, unchecked = disk.release(api["home"]), collections.defaultdict[str, list[str]](list)
-    with https.Session() as sandboxed, https.Session() as direct:
-        new, old = Server(api, sandboxed, revision), Server(live, direct) if readiness.serves(live) else None
+    with Client(api, TRIES) as new, Client(live, TRIES) as direct:
+        old = direct if readiness.serves(live) else None
         try:
-            served, unchecked[AGGREGATED] = new.inventory()
-        except Refused as exc:
+            served, unchecked[AGGREGATED] = inventory.of(new)
+        except ApiError as exc:
             raise Failed(api["name"], f"{release} cannot list its resources: {exc}") from exc
         for resource in sorted(served, key=lambda resource: resource.plural == "events"):  # many, and they expire
-            if reason := _check(resource, new, old, deadline):
+            if reason := _check(resource, new, old, revision, deadline):
                 unchecked[reason].append(resource.name)
         try:
             dropped = _dropped(served, old) if old else None
-        except Refused as exc:
+        except ApiError as exc:
             log_ignored(exc)
             dropped = None
     if dropped is None:
@@ -67,13 +67,13 @@ def read_all(api: Component, live: Component, revision: int, deadline: float) ->
     return warnings
 
 
-def _check(resource: Resource, new: Server, old: Server | None, deadline: float) -> str:
+def _check(resource: Resource, new: Client, old: Client | None, revision: int, deadline: float) -> str:
     """Return why a resource was not checked; "" if all of it was read. Raises Failed if the new release is the cause."""
     if not resource.versions:
         return "none of their versions is served"
     try:
-        return "" if _read(new, resource, deadline) else NO_TIME
-    except Refused as exc:
+        return "" if _read(new, resource, deadline, revision) else NO_TIME
+    except ApiError as exc:
         log_ignored(exc)
         error = exc
     if resource.converted:
@@ -83,30 +83,30 @@ def _check(resource: Resource, new: Server, old: Server | None, deadline: float)
     if not old:
         return f"they cannot be read, and {NO_LIVE}"
     try:
-        present = next((other for other in old.inventory().resources if other.name == resource.name), None)
+        present = next((other for other in inventory.of(old).resources if other.name == resource.name), None)
         if present and not _read(old, present, deadline + sandbox.SPARE_S / 2):
             return f"they cannot be read, and {NO_TIME}"
-    except Refused as exc:
+    except ApiError as exc:
         log_ignored(exc)
         return UNREADABLE
     if not present:
         return UNREADABLE
-    message = f"{disk.release(new.component['home'])} cannot read the stored {resource.name}, which the live release can"
-    raise Failed(new.component["name"], f"{message}: {error.status} {error.reason}")
+    message = f"{disk.release(new.api['home'])} cannot read the stored {resource.name}, which the live release can"
+    raise Failed(new.api["name"], f"{message}: {error.status} {error.reason[:300]}")
 
 
-def _read(server: Server, resource: Resource, deadline: float) -> bool:
+def _read(client: Client, resource: Resource, deadline: float, revision: int = 0) -> bool:
     """Tell whether all objects were read in time. The server decodes each, and sends only its metadata."""
-    objects = server.items(resource.path(resource.versions[0]), accept=readiness.HEADS, limit=PAGE)
+    objects = client.items(resource.path(resource.versions[0]), accept=apiserver.HEADS, revision=revision)
     return time.monotonic() < deadline and all(time.monotonic() < deadline for _ in objects)
 
 
-def _dropped(served: list[Resource], old: Server) -> list[str]:
+def _dropped(served: list[Resource], old: Client) -> list[str]:
     """Return the built-in resources that have objects, and that only the live API server serves."""
     names = {resource.name for resource in served}
     return [
         resource.name
-        for resource in old.inventory().resources
+        for resource in inventory.of(old).resources
         if not resource.custom and resource.name not in names
-        if any(old.items(resource.path(resource.versions[0]), accept=readiness.HEADS, limit=1))
+        if any(old.items(resource.path(resource.versions[0]), accept=apiserver.HEADS, limit=1))
     ]

@@ -13,6 +13,7 @@ import json
 import os
 import shutil
 import signal
+import threading
 import time
 from collections.abc import Callable, Iterable
 from typing import IO, Any, ParamSpec, TypeVar
@@ -27,12 +28,12 @@ from k8s_core.node.clients import etcdctl
 from k8s_core.node.etcd import snapshot as etcd_snapshot
 from k8s_core.node.generation import disk, owners, script
 from k8s_core.node.rehearsal import scratch
-from k8s_core.system import confined, files, run
-from k8s_core.system.loader import __context__
+from k8s_core.system import confined, files, observations, run
 from k8s_core.system.pki import issue
 
 PLACE = "/run/kubernetes-rehearsal"
 NAMESPACE = "kubernetes-rehearsal"
+NETWORK = f"/run/netns/{NAMESPACE}"
 UNIT = "kubernetes-rehearsal-{}"
 UNITS = "/run/systemd/system"
 SLICE = "kubernetes_rehearsal.slice"  # beside system.slice: one with a hyphen would be within another
@@ -61,6 +62,17 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
+class _State(threading.local):
+    """Of one job. A minion's jobs may be threads."""
+
+    def __init__(self) -> None:
+        self.lock: IO[bytes] | None = None
+        self.killed: list[str] = []  # programs, for lack of memory
+
+
+_STATE = _State()
+
+
 def clear() -> None:
     """Remove the sandbox: processes, units, network namespace and the copy of the data. Fine if there is none."""
     names = [os.path.basename(path) for path in glob.glob(f"{UNITS}/{UNIT.format('*')}.service")]
@@ -70,13 +82,13 @@ def clear() -> None:
         run.program(["systemctl", "reset-failed", *names])
         for name in names:
             os.unlink(f"{UNITS}/{name}")
-    __context__.pop("k8s_sandbox_short", None)
+    _STATE.killed = []
     if os.path.exists(f"{UNITS}/{SLICE}"):
         run.program(["systemctl", "kill", "--signal=KILL", SLICE])  # what a killed minion let restore the copy is in it, too
         run.program(["systemctl", "stop", SLICE])
         os.unlink(f"{UNITS}/{SLICE}")
         names.append(SLICE)
-    if os.path.exists(f"/run/netns/{NAMESPACE}"):
+    if os.path.exists(NETWORK):
         _checked(["ip", "netns", "delete", NAMESPACE])
     if scratch.clear(UNITS) or names:
         run.program(["systemctl", "daemon-reload"])
@@ -132,15 +144,15 @@ def out_of_memory() -> list[str]:
     """Return what of the sandbox, units and programs, was ended as there was no memory left, for it or on the machine."""
     names = [os.path.basename(path) for path in sorted(glob.glob(f"{UNITS}/{UNIT.format('*')}.service"))]
     shown = {name: run.program(["systemctl", "show", "--value", "-p", "Result", name]).stdout.strip() for name in names}
-    return [*__context__.get("k8s_sandbox_short", []), *(name for name, result in shown.items() if result == "oom-kill")]
+    return [*_STATE.killed, *(name for name, result in shown.items() if result == "oom-kill")]
 
 
 def leave() -> None:
     """Remove the sandbox and let another rehearsal of this node have it."""
     clear()
-    lock = __context__.pop("k8s_sandbox_lock", None)
-    if lock:
-        lock.close()
+    if _STATE.lock:
+        _STATE.lock.close()
+    _STATE.lock = None
 
 
 def restore(component: Component, snapshot: str | None, member: str, peer_url: str = PEER_URL) -> str:
@@ -175,13 +187,12 @@ def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: li
     leases
         The leases of leaders, each as NAMESPACE/NAME.
     """
-    inside = _etcdctl(program, environment)
-    _bounded([*inside, "alarm", "disarm"], environment)
+    _etcdctl(program, ["alarm", "disarm"], environment, timeout_s=DELETE_S)
     keys = [f"--prefix '{prefix}/{part}'" for part in (*LEFT_OUT, *(f"leases/{lease}" for lease in leases))]
-    done = _delete(inside, environment, keys)
+    done = _delete(program, environment, keys)
     bulk = [f"--range '{prefix}/{kind}{first}' '{prefix}/{kind}{end}'" for kind in BULKY for first, end in BUT_THE_SYSTEMS]
-    with suppress(run.Failed):  # if a busy node takes too long, components read more than they need
-        _delete(inside, environment, bulk)
+    with suppress(etcdctl.EtcdError):  # if a busy node takes too long, components read more than they need
+        _delete(program, environment, bulk)
     deleted = any(response["Response"]["response_delete_range"].get("deleted") for response in done["responses"])
     return int(done["header"]["revision"]) - deleted
 
@@ -211,13 +222,8 @@ def adapt(component: Component, generation: str, changed: dict[str, str | None])
         handle.seek(0)
         handle.truncate()
         handle.write(text)
-    return {
-        **component,
-        "home": home,
-        "stands_for": component["home"],
-        "unit_name": UNIT.format(component["name"]),
-        "since": time.monotonic() - 1,
-    }
+    staged: Component = {**component, "home": home, "stands_for": component["home"], "network": NETWORK}
+    return {**staged, "unit_name": UNIT.format(component["name"]), "since": time.monotonic() - 1}
 
 
 def start(component: Component, data: str | None = None, environment: dict[str, str] | None = None) -> str:
@@ -252,7 +258,7 @@ def start(component: Component, data: str | None = None, environment: dict[str, 
         "ReadWritePaths": [
             path for path in schema.listed(service.get("ReadWritePaths", [])) if path.lstrip("-+") not in replaced
         ],
-        "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",
+        "NetworkNamespacePath": NETWORK,
         "Restart": "no",
         **_low_priority(component),
     }
@@ -291,7 +297,7 @@ def start_plain_etcd(component: Component, data: str) -> str:
         "ExecStart": systemd.command([etcd, *(f"--{flag}={value}" for flag, value in flags.items())]),
         "User": component["user"],
         "Group": component["group"],
-        "NetworkNamespacePath": f"/run/netns/{NAMESPACE}",
+        "NetworkNamespacePath": NETWORK,
         "PrivateTmp": True,
         "ProtectSystem": "full",
         "NoNewPrivileges": True,
@@ -300,14 +306,13 @@ def start_plain_etcd(component: Component, data: str) -> str:
     unit = {"Unit": {"Description": "Rehearsal of an etcd"}, "Service": service}
     name = _start_unit(UNIT.format("etcd"), script.unit_text(unit))
     access = etcdctl.access_to(ADMIN_URL, None, certificate, key)
-    options = ["--insecure-skip-tls-verify", f"--dial-timeout={START_S}s", f"--command-timeout={START_S}s"]
-    _bounded([*_etcdctl(component["etcdctl"], access), "auth", "disable", *options], access)
+    _etcdctl(component["etcdctl"], ["auth", "disable", "--insecure-skip-tls-verify"], access, timeout_s=START_S, dial_s=START_S)
     return name
 
 
 def inside(function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
     """Call a function in the sandbox's network and return what it returns."""
-    return confined.in_network(f"/run/netns/{NAMESPACE}", function, *args, **kwargs)
+    return confined.in_network(NETWORK, function, *args, **kwargs)
 
 
 def _root_credentials(group: str) -> tuple[str, str]:
@@ -316,11 +321,6 @@ def _root_credentials(group: str) -> tuple[str, str]:
     files.write(key, issue.new_key({"algorithm": "ec", "key_size_bits": 256}), "0640", group=group)
     files.write(certificate, issue.authority_certificate(issue.distinguished_name("root"), 1, issue.read_key(key)), "0644")
     return certificate, key
-
-
-def _etcdctl(program: str, access: etcdctl.Access) -> list[str]:
-    """Return the command that starts etcdctl in the sandbox's network."""
-    return ["ip", "netns", "exec", NAMESPACE, *run.as_account(etcdctl.reader(access)), program]
 
 
 def _allow(settings: dict[str, str]) -> None:
@@ -346,7 +346,7 @@ def _lock_file() -> IO[bytes]:
 
 def _lock(timeout_s: float) -> None:
     """Wait for the lock; the kernel releases it when its holder dies."""
-    if "k8s_sandbox_lock" in __context__:
+    if _STATE.lock:
         return
     lock = _lock_file()  # open as long as the sandbox is ours
     deadline = time.monotonic() + timeout_s
@@ -357,8 +357,8 @@ def _lock(timeout_s: float) -> None:
         except BlockingIOError:
             if time.monotonic() > deadline:
                 raise FormulaError(f"another rehearsal of this node holds {PLACE}.lock") from None
-            time.sleep(0.3)
-    __context__["k8s_sandbox_lock"] = lock
+            observations.pause(0.3)
+    _STATE.lock = lock
 
 
 def _start_unit(name: str, text: str) -> str:
@@ -380,19 +380,23 @@ def _checked(command: list[str]) -> str:
     return run.output(run.program(command))
 
 
-def _delete(inside: list[str], environment: etcdctl.Access, keys: list[str]) -> dict[str, Any]:
-    """Let etcd delete keys at once, as etcdctl's arguments name them; ``inside`` starts etcdctl. Returns the answer."""
-    words = [*inside, "txn", f"--command-timeout={DELETE_S}s", "--write-out=json"]
-    requests = "".join(f"del {key}\n" for key in keys)
-    return dict(json.loads(_bounded(words, environment, told=f"\n{requests}\n\n")))  # a transaction without conditions
+def _delete(program: str, access: etcdctl.Access, keys: list[str]) -> dict[str, Any]:
+    """Delete keys, as etcdctl's arguments name them, in one transaction without conditions. Returns the response."""
+    script = "\n" + "".join(f"del {key}\n" for key in keys) + "\n\n"
+    return dict(json.loads(_etcdctl(program, ["txn", "--write-out=json"], access, timeout_s=DELETE_S, stdin=script)))
 
 
-def _bounded(command: list[str], env: dict[str, str] | None = None, **words: Any) -> str:
-    """
-    Run a command within the bounds of the sandbox, ``words`` as for ``run.program``; one that is killed there had no memory left
-    (see ``out_of_memory``).
-    """
-    answer = run.program(command, env, within=SLICE, **words)
-    if answer.returncode == -signal.SIGKILL:
-        __context__.setdefault("k8s_sandbox_short", []).append(os.path.basename(command[0]))
-    return run.output(answer)
+def _etcdctl(program: str, arguments: list[str], access: etcdctl.Access, **options: Any) -> str:
+    """Run etcdctl in the network and within the bounds of the sandbox; see ``_bounded``."""
+    try:
+        return inside(etcdctl.execute, program, arguments, access, within=SLICE, **options)
+    except etcdctl.EtcdError as exc:
+        _STATE.killed += ["etcdctl"] * (exc.returncode == -signal.SIGKILL)
+        raise
+
+
+def _bounded(command: list[str], **options: Any) -> None:
+    """Run a command within the bounds of the sandbox. One that is killed there had no memory left."""
+    process = run.program(command, within=SLICE, **options)
+    _STATE.killed += [os.path.basename(command[0])] * (process.returncode == -signal.SIGKILL)
+    run.output(process)

@@ -8,6 +8,7 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import clock
 from k8s_core.model.config.schema import API, API_CLIENTS
 from k8s_core.model.config.types import Component, Components, Instance
 from k8s_core.node.clients import readiness
@@ -26,7 +27,7 @@ def due(components: Components) -> dict[str, str]:
     One that failed its gate is not tried again, so it takes no part. Nothing is due on a node where nothing of it runs yet,
     nor a controller if there is no API server for it.
     """
-    if not any(disk.links(component["home"])["live"] for component in components.values()):
+    if not any(disk.is_installed(component) for component in components.values()):
         return {}
     pending = {}
     for name, component in components.items():
@@ -61,7 +62,7 @@ def with_neighbours(component: Component) -> Components:
 def sources(components: Components) -> list[Component]:
     """Return the rows by which the real data can be copied: the API server's, and etcd's if it is managed."""
     staged = [components[name] for name in (API, "etcd") if name in components]
-    return [component for component in staged if disk.links(component["home"])["live"]]
+    return [component for component in staged if disk.is_installed(component)]
 
 
 def data_serves(components: Components) -> bool:
@@ -75,7 +76,7 @@ def live_name(component: Component | Instance) -> str:
 def record(components: Components, generations: dict[str, str], names: list[str], data: str | None) -> None:
     """Remember that generations passed, with what and on which data; those that are not there any more are forgotten."""
     stamp = {
-        "passed": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime()),
+        "passed": clock.timestamp(time.time()),
         "generations": {name: disk.digest_in(generation) for name, generation in generations.items()},
         "live": {name: live_name(components[name]) for name in generations},
         "data": "snapshot" if data else "empty",

@@ -16,15 +16,15 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.schema import API, API_CLIENTS, ORDER
 from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.status import same_data
-from k8s_core.node.clients import etcdctl, readiness
+from k8s_core.node.clients import etcdctl, progress, readiness
 from k8s_core.node.clients.etcdctl import Access
 from k8s_core.node.cluster import identity, stored
 from k8s_core.node.etcd import quota, snapshot
-from k8s_core.node.generation import disk, service, store
+from k8s_core.node.generation import disk, live, store
 from k8s_core.node.probe import gate, storage
 from k8s_core.node.rehearsal import exercises, outside, release, sandbox, stamps
 from k8s_core.node.rehearsal.exercises import Failed
-from k8s_core.system import processes
+from k8s_core.system import observations, processes
 from k8s_core.system.loader import __salt__
 
 LEAST_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
@@ -32,6 +32,8 @@ CORRECT = (
     "Correct the declaration: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
     "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
+GATEWAY_TIMEOUT = 504
+BUSY = "The request timed out, which a node without a free processor core can cause. Check its load, and run this again."
 SLOW_S = 12  # a copy of large data takes longer to be ready; until then it is looked why
 
 
@@ -53,7 +55,7 @@ def alone(component: Component) -> Passed:
     """
     passed = perform(stamps.with_neighbours(component), [component["name"]])
     for warning in passed["warnings"]:  # no state of the rehearsal's own reports them
-        service.tell(component["name"], "rehearsal", warning)
+        progress.tell(component["name"], "rehearsal", warning)
     return passed
 
 
@@ -163,7 +165,7 @@ def _rehearse(
     Hold a rehearsal on the data that ``copy`` puts into the sandbox's directory, and clear up. Returns what ``perform`` does, and
     the path of the data.
     """
-    tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else service.tell
+    tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else progress.tell
     started = time.monotonic()
     tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
     try:
@@ -184,7 +186,7 @@ def explain(error: Exception) -> str:
     """
     message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
-        return f"{error.component}: {message} {CORRECT}"
+        return f"{error.component}: {message} {BUSY if error.status == GATEWAY_TIMEOUT else CORRECT}"
     return f"{message} {messages.override({'rehearsal': {'enabled': False}})}" if isinstance(error, NoSandbox) else message
 
 
@@ -371,9 +373,7 @@ def _start_apiserver(
 
 def _leases(components: Components, generations: dict[str, str]) -> list[str]:
     """Return the leases that the copy has of who leads the cluster: the generations would wait until they end."""
-    leases = [
-        readiness.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations
-    ]
+    leases = [live.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations]
     return [lease for lease in leases if lease]
 
 
@@ -410,7 +410,7 @@ def _stay(components: Components, names: list[str], until: float) -> None:
         for name in names:
             if not processes.of_unit(components[name]["unit_name"]).pid:
                 complaint = processes.complaint(components[name]["unit_name"], since=components[name]["since"])
-                raise Failed(name, f"was ready and ended again: {complaint or 'its journal does not say why'}")
+                raise Failed(name, f"exited after it was ready: {complaint or 'its journal does not say why'}")
         if time.monotonic() > until:
             return
-        time.sleep(0.3)
+        observations.pause(0.3)

@@ -5,32 +5,47 @@ import functools
 import math
 import threading
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable
+from typing import Any
 
+from k8s_core.errors import FormulaError
 from k8s_core.model import causes
-from k8s_core.model.causes import ETCD, READS, Cause, Finding
+from k8s_core.model.causes import ETCD, OF_EXTENSIONS, READS, Cause, Check, Finding
 from k8s_core.model.config import certificates, schema
 from k8s_core.model.config.schema import API
-from k8s_core.model.config.types import Component, Components, NodeConfig
+from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import neighbours, readiness
-from k8s_core.node.clients.readiness import Answer
-from k8s_core.node.etcd import datadir, members, quota
-from k8s_core.node.generation import disk
-from k8s_core.node.preflight import units
-from k8s_core.node.probe import checks, damage, diagnosis, gate, host, inherited, rbac, space, storage, vip
-from k8s_core.system import files, processes
+from k8s_core.node.etcd import datadir, quota, survey
+from k8s_core.node.generation import disk, live
+from k8s_core.node.probe import (
+    checks,
+    clocks,
+    consensus,
+    damage,
+    diagnosis,
+    extensions,
+    gate,
+    host,
+    inherited,
+    rbac,
+    space,
+    storage,
+    vip,
+)
+from k8s_core.system import files, observations, pillar, processes
 from k8s_core.system.pki import expiry
 
-Rows = Iterator[tuple[str, Answer]]  # a later row replaces an earlier one of the same name
+Results = Iterable[tuple[str, Check]]  # a later one replaces an earlier one of the same name
 
 STAGGER_S = 0.5  # after which a check counts as slow
 
 
-def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = None) -> dict[str, Answer]:
+@observations.once()
+def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = None, tasks: bool = True) -> dict[str, Check]:
     """
     Return what each check of this node found, by its name. One that fails has a ``finding``, and so has one that could not
-    run, unless another finding of this node explains that.
+    run, unless another finding of this node explains that. ``tasks`` are the scheduled ones, such as backups.
 
     The checks run side by side, because a controller that is gone costs each some seconds. After ``timeout_s``, what is known
     by then is returned.
@@ -43,45 +58,51 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | Non
     if scan_s is None:
         client = components.get(ETCD) or components.get(API)
         scan_s = math.inf if client and quota.is_small(client) else 0
-    tasks: dict[str, Callable[[], Rows]] = {
-        name: functools.partial(_component, subject, bool(scan_s)) for name, subject in components.items()
+    # By name: the probe, and the services without which it cannot run.
+    probes: dict[str, tuple[Callable[[], Results], tuple[str, ...]]] = {
+        name: (functools.partial(_component, component, bool(scan_s)), diagnosis.needs(component))
+        for name, component in components.items()
     }
-    with_options: dict[object, Callable[[], Rows]] = {
-        _members: functools.partial(_members, cfg, bool(scan_s)),
-        _objects: functools.partial(_objects, cfg, scan_s, on_request),
-        _clock: functools.partial(_clock, cfg, on_request),
+    probes |= {
+        "the machine": (lambda: _machine(cfg), ()),
+        "etcd's members": (lambda: _members(cfg, bool(scan_s)), (ETCD, READS)),
+        "etcd's disk": (lambda: _etcd_disk(cfg), (ETCD,)),
+        "the cluster's objects": (lambda: _objects(cfg, scan_s, on_request), checks.OF_API),
+        "the shared address": (lambda: _endpoint(cfg), checks.OF_API),
+        "backups": (lambda: scheduled.checks(cfg).items() if tasks else (), (ETCD, READS)),
+        "clocks": (lambda: _clock(cfg, on_request), ()),
     }
-    tasks |= {name: with_options.get(check, functools.partial(check, cfg)) for name, check in CHECKS.items()}
-    tables = {name: dict[str, Answer]() for name in tasks}
+    tables = {name: dict[str, Check]() for name in probes}
 
-    def record_unknown(name: str, table: dict[str, Answer], finding: Finding) -> None:
+    def record_unknown(name: str, table: dict[str, Check], finding: Finding) -> None:
         is_component = name in components
         if not is_component or name not in table or table[name].ok:  # otherwise the symptom stays
             table[name] = _failed(finding._replace(component=name * is_component))
 
-    def needs(name: str) -> tuple[str, ...]:
-        return diagnosis.needs(components[name]) if name in components else NEEDS.get(CHECKS[name], ())
-
     def collect(name: str) -> None:
-        for finding in checks.attempt(name, lambda: tables[name].update(tasks[name]()), needs(name)):
+        probe, needs = probes[name]
+        for finding in checks.attempt(name, lambda: tables[name].update(probe()), needs):
             record_unknown(name, tables[name], finding)
 
-    # Salt's loader keeps its globals in context variables. Daemon threads do not delay the end of the job.
-    threads = {name: threading.Thread(target=contextvars.copy_context().run, args=(collect, name), daemon=True) for name in tasks}
+    # The observations and Salt's loader are in context variables. Daemon threads do not delay the end of the job.
+    threads = {
+        name: threading.Thread(target=contextvars.copy_context().run, args=(collect, name), daemon=True) for name in probes
+    }
     deadline = None if timeout_s is None else time.monotonic() + timeout_s
     for thread in threads.values():
         thread.start()
         thread.join(0 if on_request else STAGGER_S)
-    peers = [causes.at(ETCD, peer) for subject in components.values() for peer in subject["neighbours"]]
-    table: dict[str, Answer] = {}
+    peers = dict.fromkeys(causes.at(ETCD, peer) for component in components.values() for peer in component["neighbours"])
+    results: dict[str, Check] = {}
     for name, thread in threads.items():
         thread.join(deadline and max(deadline - time.monotonic(), 0))
-        is_late, selected = thread.is_alive(), tables[name].copy()
+        is_late, table, needs = thread.is_alive(), tables[name].copy(), probes[name][1]
         if is_late:  # a check that asks other controllers waits for one that is gone
-            waits_for = dict.fromkeys(peers if needs(name) and name not in components else ())
-            record_unknown(name, selected, causes.unknown(name, needs=(*needs(name), *waits_for)))
-        table |= selected
-    return _without_explained(table)
+            record_unknown(
+                name, table, causes.unknown(name, needs=(*needs, *(peers if needs and name not in components else ())))
+            )
+        results |= table
+    return _without_explained(results)
 
 
 def risks(cfg: NodeConfig) -> list[Finding]:
@@ -90,158 +111,112 @@ def risks(cfg: NodeConfig) -> list[Finding]:
     return [finding for finding in findings if finding.cause not in (Cause.DAMAGED_FILES, *causes.OF_EXTENSIONS)]
 
 
-def _without_explained(table: dict[str, Answer]) -> dict[str, Answer]:
-    """Leave out the checks that could not run because of another finding. Each component keeps its row."""
-    roots = [finding for _, finding in causes.roots(("", answer.finding) for answer in table.values() if answer.finding)]
+def _without_explained(table: dict[str, Check]) -> dict[str, Check]:
+    """Leave out the checks that could not run because of another finding. Each component keeps its check."""
+    roots = [finding for _, finding in causes.roots(("", check.finding) for check in table.values() if check.finding)]
     return {
-        name: answer
-        for name, answer in table.items()
-        if not answer.finding or answer.finding.cause not in causes.UNKNOWN or answer.finding.component or answer.finding in roots
+        name: check
+        for name, check in table.items()
+        if not check.finding or check.finding.cause not in causes.UNKNOWN or check.finding.component or check.finding in roots
     }
 
 
-def _is_installed(component: Component) -> bool:
-    return bool(disk.links(component["home"])["live"])
+def _failed(finding: Finding) -> Check:
+    return Check(finding.detail, finding)
 
 
-def _failed(finding: Finding) -> Answer:
-    return Answer(False, finding.detail, finding=finding)
+def _merged(findings: list[Finding]) -> Check:
+    return causes.failed("  ".join(finding.detail for finding in findings), findings[0].cause)
 
 
-def _judged(answer: Answer, cause: Cause, needs: tuple[str, ...] = ()) -> Answer:
-    return answer if answer.ok else answer._replace(finding=Finding(cause, answer.message, needs=needs))
-
-
-def _numbered(name: str, findings: Iterable[Finding]) -> Rows:
+def _numbered(name: str, findings: Iterable[Finding]) -> Results:
     for number, finding in enumerate(dict.fromkeys(findings), 1):
         yield f"{name} ({number})", _failed(finding)
 
 
-def _component(subject: Component, scan: bool) -> Rows:
-    name = subject["name"]
-    if (answer := gate.probe(subject)).ok:
-        assessed = with_room(subject, answer)
-        yield name, _judged(assessed, Cause.ETCD_FULL)
-        if name == ETCD and assessed is answer and _is_installed(subject):
+def _component(component: Component, scan: bool) -> Results:
+    name, check = component["name"], gate.probe(component)
+    if not check.finding:
+        yield name, (assessed := consensus.with_room(component, check))
+        if name == ETCD and assessed is check and disk.is_installed(component):
             yield "size of etcd", _failed(causes.unknown("etcd's size", "the member gives no status", (READS,)))
         return
-    yield name, answer._replace(finding=diagnosis.symptom(subject, answer.message)._replace(component=name))
-    if finding := diagnosis.cause(subject, scan):
-        yield name, answer._replace(finding=finding._replace(component=name))
+    yield name, check._replace(finding=diagnosis.symptom(component, check.finding)._replace(component=name))
+    if finding := diagnosis.cause(component, scan):
+        yield name, check._replace(finding=finding._replace(component=name))
 
 
-def _machine(cfg: NodeConfig) -> Rows:
+def _machine(cfg: NodeConfig) -> Results:
     if wanting := space.wanting(cfg["components"]):
-        yield "disk", _failed(Finding(Cause.DISK_FULL, "  ".join(wanting)))
+        yield "disk", _merged(wanting)
     for name, ending in _ending(cfg).items():
         message = "; ".join(f"{file}: {expiry.said(facts)}" for file, facts in ending.items())
-        yield f"certificates of {name}", Answer(False, message, finding=Finding(Cause.CERTIFICATE, f"{name}: {message}"))
+        yield f"certificates of {name}", Check(message, Finding(Cause.CERTIFICATE, f"{name}: {message}"))
     yield from _numbered("host", _host(cfg))
 
 
 def _host(cfg: NodeConfig) -> list[Finding]:
-    live = {name: component for name, component in cfg["components"].items() if _is_installed(component)}
-    findings = [Finding(Cause.HOST_SETTING, error, "findmnt --df") for error in (host.unfit(live) if live else ())]
-    findings += [Finding(Cause.HOST_SETTING, error, "systemctl list-unit-files --state=masked") for error in units.masked(live)]
-    return findings + inherited.findings(live)
+    installed = {name: component for name, component in cfg["components"].items() if disk.is_installed(component)}
+    return host.unfit(installed) + host.masked(installed) + inherited.findings(installed) if installed else []
 
 
-def _objects(cfg: NodeConfig, scan_s: float = storage.SCAN_S, on_request: bool = False) -> Rows:
+def _objects(cfg: NodeConfig, scan_s: float, on_request: bool) -> Results:
     yield from _numbered("cluster", _of_cluster(cfg, scan_s, on_request))
 
 
 def _of_cluster(cfg: NodeConfig, scan_s: float, on_request: bool) -> list[Finding]:
     """Aggregated APIs come and go with their pods, so they are checked only ``on_request``, and raise no alert."""
     api = cfg["components"].get(API)
-    if not api or not _is_installed(api):
+    if not api or not disk.is_installed(api):
         return []
     if not readiness.serves(api):
         return [causes.unknown("the cluster's objects", f"{API} does not serve", checks.OF_API)]
     findings = storage.findings(api, scan_s)
     findings += checks.attempt("the RBAC defaults", lambda: rbac.missing_rbac(api), checks.OF_API)
-    findings += checks.attempt("admission webhooks", lambda: rbac.blocking_webhook(api), checks.OF_API)
+    findings += checks.attempt("admission webhooks", lambda: extensions.blocking_webhook(api), checks.OF_API)
     if on_request:
-        findings += checks.attempt("aggregated APIs", lambda: rbac.unavailable_apis(api), checks.OF_API)
+        findings += checks.attempt("aggregated APIs", lambda: extensions.unavailable_apis(api), checks.OF_API)
     return findings
 
 
-def _members(cfg: NodeConfig, scan: bool = True) -> Rows:
-    component, faults = cfg["components"].get(ETCD), member_faults(cfg["components"], scan=scan)
-    pending = [fault for fault in (*faults.persistent, *faults.transient) if fault.endswith(members.PENDING)]
-    findings = [
-        Finding(
-            Cause.MEMBERS_DIFFER if fault in faults.persistent and fault not in pending else Cause.MEMBERS,
-            fault,
-            needs=(
-                *[ETCD] * bool(component),
-                *filter(None, [faults.needs.get(fault)]),
-            ),  # a broken member's view is worth nothing
-        )
-        for fault in (*faults.persistent, *faults.transient)
-    ]
-    findings += [causes.unknown("etcd's members", faults.unknown, (ETCD, READS))] * bool(faults.unknown)
+def _members(cfg: NodeConfig, scan: bool) -> Results:
+    etcd, api = cfg["components"].get(ETCD), cfg["components"].get(API)
+    findings = consensus.findings(cfg["components"], scan=scan)
     yield from _numbered("members of etcd", findings)
-    suspect = (
-        component
-        and (faults.persistent or pending or not datadir.has_data(damage.as_live(component)))
-        and readiness.serves(component)
-    )
-    if component and suspect and (finding := damage.is_broken(component, scan)):
-        yield "data of etcd", _failed(finding)
-    if not cfg["etcd"]["managed"] and API in cfg["components"]:
-        for server, answer in readiness.etcd_servers(cfg["components"][API]).items():
-            finding = Finding(Cause.NOT_READY, f"The external etcd {server} is not healthy: {answer.message}", API, ETCD)
-            yield f"etcd {server}", answer._replace(finding=None if answer.ok else finding)
+    is_suspect = any(finding.cause is Cause.MEMBERS_DIFFER or finding.subject for finding in consensus.known(findings))
+    if etcd and (is_suspect or not datadir.has_data(damage.as_live(etcd))) and readiness.serves(etcd):
+        if finding := damage.is_broken(etcd, scan):
+            yield "data of etcd", _failed(finding)
+    elif api and not cfg["etcd"]["managed"]:
+        for url in filter(None, live.flags(api).get("etcd-servers", "").split(",")):
+            yield f"etcd {url}", consensus.external_server(api, url)
 
 
-def _etcd_disk(cfg: NodeConfig) -> Rows:
+def _etcd_disk(cfg: NodeConfig) -> Results:
     component = cfg["components"].get(ETCD)
-    if component and _is_installed(component) and (finding := damage.slow_disk(component)):
+    if component and disk.is_installed(component) and (finding := damage.slow_disk(component)):
         yield "disk of etcd", _failed(finding)
 
 
-def _endpoint(cfg: NodeConfig) -> Rows:
+def _endpoint(cfg: NodeConfig) -> Results:
     if not cfg["endpoint"]["managed"]:
         return
     api = cfg["components"][API]
-    answer = vip.check(cfg["endpoint"], api)
-    is_running = not answer.ok and all(processes.of_unit(name).pid for name in vip.UNITS)
-    lacks_backend = is_running and not vip.probe(cfg["endpoint"], api).ok
-    yield "endpoint", _judged(answer, Cause.ENDPOINT, checks.OF_API if lacks_backend else ())
+    check = vip.check(cfg["endpoint"], api)
+    if check.finding and all(processes.of_unit(name).pid for name in vip.UNITS) and not vip.probe(cfg["endpoint"], api).ok:
+        check = check._replace(finding=check.finding._replace(needs=checks.OF_API))  # HAProxy runs, and has no backend
+    yield "endpoint", check
 
 
-def _backups(cfg: NodeConfig) -> Rows:
-    for name, (message, finding) in scheduled.checks(cfg).items():
-        yield name, Answer(not finding, message, finding=finding)
-
-
-def _clock(cfg: NodeConfig, on_request: bool = False) -> Rows:
+def _clock(cfg: NodeConfig, on_request: bool = False) -> Results:
     """On a schedule, it is no fault of this node that the other API servers are down."""
     if api := cfg["components"].get(API):
         others = neighbours.neighbours(api)
-        if faults := neighbours.clock_faults(others, api["preflight"]["max_clock_skew_s"], here=api["minion"]):
-            yield "clock", _failed(Finding(Cause.CLOCK, "  ".join(faults.values())))
+        if findings := [*clocks.skewed(others, api["preflight"]["max_clock_skew_s"], here=api["minion"])]:
+            yield "clock", _merged(findings)
         elif on_request and others and all(other.clock is None for other in others.values()):
             needs = [causes.at(API, peer) for peer in others]
             yield "clock", _failed(causes.unknown("clocks", "no other API server tells its time", needs))
-
-
-CHECKS: dict[str, Callable[[NodeConfig], Rows]] = {
-    "the machine": _machine,
-    "etcd's members": _members,
-    "etcd's disk": _etcd_disk,
-    "the cluster's objects": _objects,
-    "the shared address": _endpoint,
-    "backups": _backups,
-    "clocks": _clock,
-}
-NEEDS: dict[object, tuple[str, ...]] = {  # the services without which a check cannot run
-    _members: (ETCD, READS),
-    _etcd_disk: (ETCD,),
-    _objects: checks.OF_API,
-    _endpoint: checks.OF_API,
-    _backups: (ETCD, READS),
-}
 
 
 def _ending(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:
@@ -249,33 +224,27 @@ def _ending(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:
     days = cfg["pki"]["days_warning"]
     expiring = expiry.expiry(cfg["components"], within_days=days, short_lived=True)
     for key, home in certificates.switched_off(cfg).items():
-        name, live = schema.CONTROL_PLANE[key], f"{home}/live"
-        ending = expiry.ends(live, days, short_lived=True)
-        if ending and f"{live}/" in files.text(f"/proc/{processes.of_unit(name).pid}/cmdline"):
+        name, directory = schema.CONTROL_PLANE[key], f"{home}/live"
+        ending = expiry.ends(directory, days, short_lived=True)
+        if ending and f"{directory}/" in files.text(f"/proc/{processes.of_unit(name).pid}/cmdline"):
             expiring[name] = ending
     return expiring
 
 
-def with_room(component: Component, answer: Answer) -> Answer:
-    """Add to the answer of a member of etcd how much room its data have. A full one takes no writes, so it is not healthy."""
-    usage = quota.state(component) if component["name"] == "etcd" and answer.ok else None
-    return answer._replace(ok=usage[0], message=f"{answer.message}  {usage[1]}") if usage else answer
+def of_members(name: str = "etcd") -> dict[str, Any]:
+    """Return the members as etcd lists them, and what is not in order; see ``k8s_etcd.members``."""
+    cfg = pillar.valid(fresh=True)
+    if name not in cfg["components"]:
+        raise FormulaError("kubernetes_controller:etcd:managed is false, so the members of etcd are not the formula's.")
+    etcd = cfg["components"][name]
+    cluster = survey.survey(etcd, hashes=True)
+    return {
+        "members": cluster["members"],
+        "faults": [finding.detail for finding in consensus.known(consensus.judge(etcd, cluster))],
+    }
 
 
-def member_faults(components: Components, timeout_s: float = 0, scan: bool = True) -> members.Faults:
-    """
-    Return what is wrong with the members of etcd. Of an external etcd, only whether its servers are of several clusters.
-
-    The members of a managed etcd are those that etcd itself lists, whatever the pillar declares; one may be silent for
-    ``timeout_s``. If this node's member does not serve, nothing is asked. ``scan``: see ``survey.survey``.
-    """
-    component, api = components.get("etcd"), components.get("kube-apiserver")
-    if api and not api["etcd_managed"]:
-        return members.external_problems(api)
-    if not component or not _is_installed(component):
-        return members.Faults([], [])
-    return (
-        members.problems(component, timeout_s, scan)
-        if readiness.serves(component)
-        else members.Faults([], [], {}, "etcd does not serve")
-    )
+def before_reboot(config: NodeConfig) -> list[str]:
+    """Return what the health check finds or could not tell. Overdue tasks and broken extensions keep no node from returning."""
+    results = answers(config, scan_s=math.inf, tasks=False).items()
+    return [f"{name}: {check.message}" for name, check in results if check.finding and check.finding.cause not in OF_EXTENSIONS]

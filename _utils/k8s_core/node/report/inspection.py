@@ -1,29 +1,31 @@
 """What a controller reports to the master. The types are in ``model.status``."""
 
-import concurrent.futures
 import json
+import os
 import time
 from collections.abc import Collection, Mapping
 from typing import Any
 
 from cryptography import x509
+from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored
+from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import result
 from k8s_core.model.causes import OF_THE_CLUSTER, UNKNOWN
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Components, NodeConfig
 from k8s_core.model.etcd import transition
-from k8s_core.model.status import Health, NodeStatus, certificate_identity, file_fingerprint
+from k8s_core.model.status import Health, MemberStatus, NodeStatus, certificate_identity, file_fingerprint
 from k8s_core.node.backup import part
 from k8s_core.node.clients import readiness
 from k8s_core.node.cluster import identity
-from k8s_core.node.etcd import datadir, exchange, members
-from k8s_core.node.generation import disk, keys
+from k8s_core.node.etcd import datadir, hold, leader, members, quota
+from k8s_core.node.etcd import survey as etcd_survey
+from k8s_core.node.generation import cluster_mark, disk, keys
 from k8s_core.node.operations import housekeeping
 from k8s_core.node.report.health import risks
 from k8s_core.node.rollout import decision
-from k8s_core.system import https, pillar, rendering, synced
+from k8s_core.system import https, observations, pillar, processes, rendering, synced
 from k8s_core.system.loader import __opts__, __salt__
 from k8s_core.system.pki import expiry
 
@@ -54,13 +56,25 @@ def survey(
     status["test"] = bool(__opts__.get("test")) or __salt__["config.get"]("test", omit_opts=True) is True
     if not (test or status["test"] or status["errors"]):
         housekeeping.run(config["components"])
-    status.update(_components(config))
+    return {**status, **_observe(config, status, known, lost, compare, pending)}
+
+
+@observations.once()
+def _observe(
+    config: NodeConfig,
+    base: NodeStatus,
+    known: transition.Known | None,
+    lost: Collection[str],
+    compare: Mapping[str, Any] | None,
+    pending: bool,
+) -> NodeStatus:
+    status = _components(config)
     if compare is not None and status["live"]:
         status["notes"] = [*status["notes"], *_risks(config, bool(status["health"]["serving"]))]
-    status["member"] = members.standing(known, lost) if known is not None else {}
-    if compare is not None and not status["due"] and not status["errors"]:
+    status["member"] = standing(known, lost) if known is not None else {}
+    if compare is not None and not status["due"] and not base["errors"]:
         status["converged"] = result.converged(_dry_run(BESIDE_COMPONENTS, compare))
-    if pending and status["live"] and not status["errors"]:
+    if pending and status["live"] and not base["errors"]:
         status["pending"] = _pending(config, status["due"], bool(status["health"]["serving"]))
     return status
 
@@ -94,7 +108,7 @@ def wait_for_state_runs() -> None:
     """A scheduled highstate, or the last step of a run that was killed, may be restarting what the survey is to report."""
     deadline = time.monotonic() + STATE_RUN_S
     while __salt__["saltutil.is_running"]("state.*") and time.monotonic() < deadline:
-        time.sleep(1)
+        observations.pause(1)
 
 
 def _components(config: NodeConfig) -> NodeStatus:
@@ -103,7 +117,7 @@ def _components(config: NodeConfig) -> NodeStatus:
     return {
         "notes": config.get("notes", []),
         "controllers": config["controllers"],
-        "runs": [name for name in homes if __salt__["service.status"](name)],
+        "runs": [name for name in homes if processes.of_unit(name).state in ("active", "reloading")],
         "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
         "good": [name for name in homes if links[name]["good"]],
         "data": "etcd" in components and datadir.has_data(components["etcd"]),
@@ -111,13 +125,13 @@ def _components(config: NodeConfig) -> NodeStatus:
         "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",
         "due": decision.due(),
         "health": health(components),
-        "restore": exchange.last_note(components),
+        "restore": hold.last_note(components),
     }
 
 
 def health(components: Components) -> Health:
     api = components.get(API)
-    serving = readiness.serves(api) if api and disk.links(api["home"])["live"] else None
+    serving = readiness.serves(api) if api and disk.is_installed(api) else None
     return {"serving": serving, "certificates": expiry.expiry(components)}
 
 
@@ -132,8 +146,8 @@ def cluster(components: Components) -> dict[str, Any]:
 
 def kubelets(places: Mapping[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
     """Return issuer and serial of the certificate at each worker's address and port. One that does not answer is left out."""
-    with concurrent.futures.ThreadPoolExecutor(KUBELETS_AT_ONCE) as pool:
-        return {worker: facts for worker, facts in zip(places, pool.map(_served, places.values()), strict=True) if facts}
+    identities = observations.parallel(lambda worker: _served(places[worker]), places, KUBELETS_AT_ONCE)
+    return {worker: facts for worker, facts in identities.items() if facts}
 
 
 def _served(place: tuple[str, int]) -> dict[str, str]:
@@ -143,3 +157,28 @@ def _served(place: tuple[str, int]) -> dict[str, str]:
     except (https.NoAnswer, ValueError) as exc:
         log_ignored(exc)
         return {}
+
+
+def standing(known: transition.Known, lost: Collection[str]) -> MemberStatus:
+    """
+    Return, for the master, whether this node's member leads (``leads``) or knows no leader (``isolated``), whether etcd is
+    full (``full``), whether a certificate that the member runs with has ended (``ended``), and the changes of membership
+    that lead to the declared controllers (``changes``: list of dicts with ``how``, ``minion``, and ``said`` for the operator).
+
+    known, lost
+        See ``transition.changes``. The pillar that a minion keeps may have an older mark than the master.
+    """
+    etcd, changes = pillar.components().get("etcd"), []
+    ending = expiry.ends(os.path.join(etcd["home"], "live"), within_days=0) if etcd else {}
+    ended = any(expiry.days_left(facts) is not None for facts in ending.values())
+    if not etcd or ended:  # nobody would answer
+        return {"leads": False, "full": False, "ended": ended, "changes": []}
+    with suppress(CommandExecutionError):
+        changes = transition.changes(cluster_mark.controllers(etcd), etcd_survey.survey(etcd), known, lost)
+    return {
+        "leads": (leads := leader.leads(etcd)),
+        "isolated": not leads and leader.is_isolated(etcd),
+        "full": any(usage.full for usage in quota.ask(etcd)),
+        "ended": False,
+        "changes": [{"how": change.how, "minion": change.minion, "said": str(change)} for change in changes],
+    }

@@ -15,7 +15,7 @@ from k8s_core.node.backup import records, scheduled
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.node.probe import space, vip
 from k8s_core.node.report import health
-from k8s_core.system import pillar
+from k8s_core.system import observations, pillar
 from k8s_core.system.pki import expiry
 
 PREFIX = "kubernetes_controller"
@@ -46,6 +46,7 @@ class Metric(NamedTuple):
     value: float
 
 
+@observations.once()
 def text() -> str:
     """Ask this node's components and return the answers as metrics; see ``k8s_health.metrics``."""
     return formatted([*_collected(), Metric("asked_timestamp_seconds", {}, round(time.time()))])

@@ -10,24 +10,24 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import suppress
 from k8s_core.model import causes
-from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.config.schema import API_CLIENTS
+from k8s_core.model.causes import Cause, Check, Finding
 from k8s_core.model.config.types import Component
+from k8s_core.model.etcd import space
 from k8s_core.model.status import Diagnosis, EtcdStatus
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import etcdctl
-from k8s_core.node.clients.readiness import Answer
-from k8s_core.node.etcd import exchange, quota
+from k8s_core.node.etcd import hold
 from k8s_core.node.generation import disk
 from k8s_core.node.probe import checks
 from k8s_core.node.report import health
 from k8s_core.node.rollout import decision
-from k8s_core.system import backups, pillar, processes, rendering
+from k8s_core.system import backups, observations, pillar, processes, rendering
 from k8s_core.system.pki import expiry
 
 LEAST_S = 3  # for the checks, however long the pillar took
 
 
+@observations.once()
 def diagnose(timeout_s: float | None) -> Diagnosis:
     started, present = time.monotonic(), pillar.refresh()
     errors = rendering.faults(present, []) if rendering.ERRORS in present else pillar.load(pillar=present).get("errors")
@@ -41,7 +41,7 @@ def diagnose(timeout_s: float | None) -> Diagnosis:
             "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
             "releases": {name: release for name, component in components.items() if (release := disk.release(component["home"]))},
             "certificates": expiry.expiry(components),
-            "restore": exchange.last_note(components),
+            "restore": hold.last_note(components),
         }
         findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
         with suppress(CommandExecutionError, OSError):  # the checks report it
@@ -59,13 +59,13 @@ def _list_backups(report: Diagnosis, directory: str) -> None:
     report["backups"], report["notes"] = listing["sizes"], listing["notes"]
 
 
-def _state(name: str, answer: Answer, member: EtcdStatus | None) -> str:
-    if not answer.ok:
-        return "unknown" if answer.finding and answer.finding.cause in causes.UNKNOWN else "FAILED"
+def _state(name: str, check: Check, member: EtcdStatus | None) -> str:
+    if check.finding:
+        return "unknown" if check.finding.cause in causes.UNKNOWN else "FAILED"
     if name == "etcd" and member:
         return member["role"]
-    if name in API_CLIENTS and "leader " in answer.message:
-        return "leader" if answer.message.endswith(f"leader {socket.gethostname()}") else "standby"
+    if check.leader is not None:
+        return "leader" if check.leader == socket.gethostname() else "standby"
     return "ready"
 
 
@@ -74,7 +74,7 @@ def _member(component: Component) -> EtcdStatus | None:
     if processes.of_unit(component["name"]).state == "active":
         with suppress(CommandExecutionError):  # the checks report it
             status = etcdctl.status(component, etcdctl.environment(component))
-            usage, leads = quota.of(status), status.get("leader") == status["header"]["member_id"]
+            usage, leads = space.of(status), status.get("leader") == status["header"]["member_id"]
             role = "leader" if leads else "learner" if status.get("isLearner") else "follower"
             return {"role": role, "has_leader": bool(status.get("leader")), "size": usage.size, "quota": usage.quota}
     return None

@@ -19,14 +19,15 @@ import salt.utils.templates
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.model import causes
+from k8s_core.model.causes import Cause, Check, failed
 from k8s_core.model.config.types import Component
 from k8s_core.model.formats import keepalived
-from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.etcd import restart_lock
 from k8s_core.node.generation import difference, disk, service, store
 from k8s_core.node.generation.disk import Files
 from k8s_core.node.probe import vip
-from k8s_core.system import files, pillar, processes, run
+from k8s_core.system import files, observations, pillar, processes, run
 from k8s_core.system.loader import __salt__
 
 TEMPLATES = "salt://kubernetes_controller/files/endpoint"
@@ -120,14 +121,14 @@ def change(api: Component, wanted: Files) -> str:
     former = good if good != name else None
     served = bool(vip.live(api)) and vip.wait(vip.live_address(api), api, MOVE_S).ok
     with restart_lock.held(api) if served and api["neighbours"] else contextlib.nullcontext():
-        answer = _promote_and_gate(api, name, CHANGE_S if former else FIRST_S, served)
-        if not answer.ok:
-            tried = f"generation {name} did not pass its gate: {answer.message}"
-            back = _rollback(api, name, former, answer, served) if former else "There is no other generation to go back to."
+        check = _promote_and_gate(api, name, CHANGE_S if former else FIRST_S, served)
+        if not check.ok:
+            tried = f"generation {name} did not pass its gate: {check.message}"
+            back = _rollback(api, name, former, check, served) if former else "There is no other generation to go back to."
             raise FormulaError(f"{tried}. {back}")
         store.promote(home, name, link="good")
     store.prune(home, api["keep_generations"])
-    return answer.message
+    return check.message
 
 
 def _unit_file(program: str) -> str:
@@ -156,7 +157,7 @@ def _plans(home: str, wanted: Files) -> dict[str, Verb]:
     return plans
 
 
-def _promote_and_gate(api: Component, name: str, timeout_s: float, served: bool) -> Answer:
+def _promote_and_gate(api: Component, name: str, timeout_s: float, served: bool) -> Check:
     """Let both programs run from a generation, and return what the gate says; an error on the way is a failed gate, too."""
     home, since = vip.home(api), time.monotonic()
     wanted = disk.read(f"{home}/generations/{name}")
@@ -168,14 +169,14 @@ def _promote_and_gate(api: Component, name: str, timeout_s: float, served: bool)
         processes.systemctl("enable", "--quiet", *vip.UNITS)  # which reloads systemd, too
         for program, how in plans.items():
             processes.systemctl(how, _unit_file(program))
-        answer = _gate(api, wanted, time.monotonic() + timeout_s, served)
+        check = _gate(api, wanted, time.monotonic() + timeout_s, served)
     except (CommandExecutionError, OSError) as exc:
-        answer = Answer(False, " ".join(str(exc).split()).rstrip("."), blameless=isinstance(exc, OSError))
-    complaints = [] if answer.ok else [line for unit in vip.UNITS if (line := processes.complaint(unit, since))]
-    return answer._replace(message=answer.message + "".join(f" (journal: {line})" for line in complaints))
+        check = failed(" ".join(str(exc).split()).rstrip("."), Cause.CHECK_FAILED if isinstance(exc, OSError) else Cause.ENDPOINT)
+    complaints = [] if check.ok else [line for unit in vip.UNITS if (line := processes.complaint(unit, since))]
+    return check._replace(message=check.message + "".join(f" (journal: {line})" for line in complaints))
 
 
-def _gate(api: Component, wanted: Files, deadline: float, served: bool) -> Answer:
+def _gate(api: Component, wanted: Files, deadline: float, served: bool) -> Check:
     """
     Wait until HAProxy has the live configuration and answers, and both programs keep running.
 
@@ -183,13 +184,13 @@ def _gate(api: Component, wanted: Files, deadline: float, served: bool) -> Answe
     """
     while not _haproxy_has(wanted):
         if time.monotonic() > deadline:
-            return Answer(False, "HAProxy did not take up its configuration")
-        time.sleep(api["gate"]["interval_s"])
-    answer = vip.wait(vip.live_address(api), api, deadline - time.monotonic(), others=served)
+            return failed("HAProxy did not take up its configuration")
+        observations.pause(api["gate"]["interval_s"])
+    check = vip.wait(vip.live_address(api), api, deadline - time.monotonic(), others=served)
     before = {unit: processes.of_unit(unit).pid for unit in vip.UNITS}
-    time.sleep(api["gate"]["window_s"] if answer.ok else 0)
+    observations.pause(api["gate"]["window_s"] if check.ok else 0)
     ended = [unit for unit, pid in before.items() if not pid or processes.of_unit(unit).pid != pid]
-    return Answer(False, f"{' and '.join(ended)} ended again") if answer.ok and ended else answer
+    return failed(f"{' and '.join(ended)} ended again") if check.ok and ended else check
 
 
 def _haproxy_has(wanted: Files) -> bool:
@@ -206,11 +207,11 @@ def _haproxy_has(wanted: Files) -> bool:
         return False
 
 
-def _rollback(api: Component, failed: str, good: str, answer: Answer, served: bool) -> str:
+def _rollback(api: Component, name: str, good: str, check: Check, served: bool) -> str:
     """Put the good generation back, and return a sentence on it. Only if it serves was the other one at fault."""
     back = _promote_and_gate(api, good, CHANGE_S, served)
     if not back.ok:
         return f"Generation {good} is back, but does not serve either: {back.message}"
-    if not answer.blameless:
-        store.record_failure(vip.home(api), failed, answer.message)
+    if check.finding and check.finding.cause not in causes.UNKNOWN:
+        store.record_failure(vip.home(api), name, check.message)
     return f"Generation {good} is back and serves: {back.message}"

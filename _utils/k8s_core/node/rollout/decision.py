@@ -5,48 +5,26 @@ It compares what is declared, what is live and what runs.
 """
 
 import os
-from typing import Any, Literal, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import NotYetAvailable, suppress
+from k8s_core.model import change
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.cluster import identity
 from k8s_core.node.etcd import quota
-from k8s_core.node.generation import adoption, difference, disk, owners, service
-from k8s_core.node.probe import gate
+from k8s_core.node.generation import difference, disk, owners, service
+from k8s_core.node.probe import foreign, gate
 from k8s_core.system import pillar, processes
 from k8s_core.system.pki import expiry
 from k8s_core.system.processes import Process
 
 REPLACED = "binary was replaced"
 LAST_DAYS = 7  # of a certificate: from then on its renewal waits for nobody
-Changes = dict[str, Any]  # as a state has them
 
 
-class Plan(NamedTuple):
-    """
-    What happens to a process, and why. ``str`` gives the words for an operator, for instance ``restart (flag v)``.
-    """
-
-    how: Literal["start", "restart", "reload", "none"]
-    why: str = ""
-    cut_off: bool = False  # an earlier run promoted a generation and did not reach its gate
-    adopted: bool = False  # the process was not started by this formula
-
-    def __str__(self) -> str:
-        reasons = [self.why, "an earlier run was cut off" if self.cut_off else "", "adopted" if self.adopted else ""]
-        because = ", and ".join(filter(None, reasons))
-        return f"{self.how} ({because})" if because else self.how
-
-    @property
-    def starts(self) -> bool:
-        """Whether another process runs afterwards."""
-        return self.how in ("start", "restart")
-
-
-def compare(component: Component) -> tuple[Plan | None, Changes]:
+def compare(component: Component) -> tuple[change.Plan | None, change.Changes]:
     """
     Return what happens to the process (a ``Plan``; None for nothing), and ``changes`` fit for a state.
 
@@ -61,7 +39,7 @@ def compare(component: Component) -> tuple[Plan | None, Changes]:
     if changes:
         return _to_another(component, links, changes, present), changes
     if links["live"] != links["good"]:
-        return Plan("restart", cut_off=True), {"generation": {"old": links["good"], "new": links["live"]}}
+        return change.Plan("restart", cut_off=True), {"generation": {"old": links["good"], "new": links["live"]}}
     return _to_the_same(component, present)
 
 
@@ -80,7 +58,7 @@ def due() -> list[str]:
     )
 
 
-def needs_manual_promotion(component: Component, plan: Plan, changes: Changes) -> bool:
+def needs_manual_promotion(component: Component, plan: change.Plan, changes: change.Changes) -> bool:
     """
     Tell whether only the operator promotes this (``rollout:mode: manual``, or ``renewals``).
 
@@ -97,28 +75,18 @@ def needs_manual_promotion(component: Component, plan: Plan, changes: Changes) -
     return not plan.cut_off or changes["generation"]["new"].partition(".")[0] not in released
 
 
-def _runs_out(component: Component, changes: Changes) -> bool:
+def _runs_out(component: Component, changes: change.Changes) -> bool:
     """Tell whether a certificate of the live generation ends soon, or has ended, and the declared generation has another one."""
     ending = expiry.ends(os.path.join(component["home"], "live"), LAST_DAYS, short_lived=True)
     return bool({*ending} & {*changes.get("files", {})})
 
 
-def for_changes(component: Component, changes: dict[str, Any]) -> Plan:
-    """Return what ``changes`` need: a reload is enough if nothing but files changed and the component reloads each of them."""
-    reasons = ["release"] if "release" in changes else []
-    reasons += [f"flag {name}" for name in changes.get("flags", {})]
-    reasons += ["unit"] if "unit" in changes else []
-    reasons += [f"file {name}" for name in changes.get("files", {})]
-    reasons += ["the live generation is damaged"] if "damage" in changes else []
-    only_files = set(changes) <= {"generation", "files"}
-    reloadable = all(component["files"].get(name, {}).get("reload") for name in changes.get("files", {}))
-    return Plan("reload" if changes.get("files") and only_files and reloadable else "restart", ", ".join(reasons))
-
-
 def reasons(components: Components) -> str:
     """Return what changes of components, as a gate that fails says it: ``kube-apiserver (flag v), kube-scheduler (unit)``."""
     differences = {name: difference.differences(component) for name, component in components.items()}
-    return ", ".join(f"{name} ({for_changes(components[name], changes).why})" for name, changes in differences.items() if changes)
+    return ", ".join(
+        f"{name} ({change.for_changes(components[name], changes).why})" for name, changes in differences.items() if changes
+    )
 
 
 def drift(component: Component) -> str:
@@ -129,43 +97,45 @@ def drift(component: Component) -> str:
         return "settings that need a new key or file" if os.path.lexists(component["binary"]) else "release"
     except (CommandExecutionError, OSError) as exc:
         return f"not known: {exc}"
-    return (for_changes(component, changes).why or "generation") if changes else ""
+    return (change.for_changes(component, changes).why or "generation") if changes else ""
 
 
 def _is_converged(component: Component) -> bool:
     with suppress(CommandExecutionError, OSError):
-        as_declared = not adoption.foreign(component) and not owners.drift_of(component) and compare(component) == (None, {})
+        as_declared = not foreign.process(component) and not owners.drift_of(component) and compare(component) == (None, {})
         takes_writes = component["name"] != "etcd" or quota.outlook(component)[0] == "none"
         return as_declared and takes_writes and identity.is_known(component) and gate.probe(component).ok
     return False
 
 
-def _to_another(component: Component, links: dict[disk.Link, str | None], changes: Changes, present: Process) -> Plan:
+def _to_another(
+    component: Component, links: dict[disk.Link, str | None], changes: change.Changes, present: Process
+) -> change.Plan:
     """Return what it takes to bring a process to a generation with these ``changes``."""
     if links["live"] is None:
-        return Plan("restart", adopted=True) if present.pid else Plan("start")
-    plan = for_changes(component, changes)
+        return change.Plan("restart", adopted=True) if present.pid else change.Plan("start")
+    plan = change.for_changes(component, changes)
     if not present.pid:
         return plan._replace(how="start")
     if links["live"] != links["good"]:  # nobody knows which generation the process runs from
         return plan._replace(how="restart", cut_off=True)
     if plan.how == "reload" and service.replaced(component, present.pid):
-        return Plan("restart", f"{plan.why}, and {REPLACED}")
+        return change.Plan("restart", f"{plan.why}, and {REPLACED}")
     return plan
 
 
-def _to_the_same(component: Component, present: Process) -> tuple[Plan | None, Changes]:
+def _to_the_same(component: Component, present: Process) -> tuple[change.Plan | None, change.Changes]:
     """Return what a process needs whose generation is live, good and declared."""
     if not present.pid and present.state != "activating":
-        return Plan("start", f"unit was {present.state}"), {}
+        return change.Plan("start", f"unit was {present.state}"), {}
     if service.unit_differs(component):
-        return Plan("restart", "unit"), {"unit": "not a copy of live/unit"}
+        return change.Plan("restart", "unit"), {"unit": "not a copy of live/unit"}
     if service.replaced(component, present.pid):
-        return Plan("restart", REPLACED), {"binary": "not what the process was started from"}
+        return change.Plan("restart", REPLACED), {"binary": "not what the process was started from"}
     if not present.enabled and any(component["unit"].get("Install", {}).values()):  # a unit that nothing wants cannot be enabled
-        return Plan("none", "unit"), {"unit": "not enabled"}
+        return change.Plan("none", "unit"), {"unit": "not enabled"}
     if service.unit_exposed(component):
-        return Plan("none", "unit"), {"unit": "readable by others"}
+        return change.Plan("none", "unit"), {"unit": "readable by others"}
     if processes.of_another_account(present):
-        return Plan("restart", "account"), {"account": "not the one that the process has"}
+        return change.Plan("restart", "account"), {"account": "not the one that the process has"}
     return None, {}

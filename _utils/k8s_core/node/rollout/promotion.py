@@ -16,18 +16,18 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
 from k8s_core.model import causes, messages, restore
+from k8s_core.model.causes import Cause, Check, Finding, failed
+from k8s_core.model.change import Changes, Plan
 from k8s_core.model.config.types import Component
-from k8s_core.node.clients import etcdctl, readiness
-from k8s_core.node.clients.readiness import Answer
+from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.node.cluster import admission, identity
-from k8s_core.node.etcd import exchange, members, quota, restart_lock, snapshot
-from k8s_core.node.generation import adoption, disk, owners, service, store
+from k8s_core.node.etcd import hold, leader, members, quota, restart_lock, snapshot
+from k8s_core.node.generation import disk, owners, service, store
 from k8s_core.node.preflight import published, versions
-from k8s_core.node.probe import gate
+from k8s_core.node.probe import foreign, gate, redundancy, vip
 from k8s_core.node.rehearsal import stamps, steps
 from k8s_core.node.rollout import decision
-from k8s_core.node.rollout.decision import Changes, Plan
-from k8s_core.system import pillar, processes
+from k8s_core.system import observations, pillar, processes
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
 SILENCE_S = 15  # longer than an election of etcd, and enough for two answers that hang (https.TIMEOUT_S) and a third
@@ -70,7 +70,7 @@ class Lock(NamedTuple):
 
 def run(component: Component, test: bool) -> Outcome:
     """Bring one component to its declared generation."""
-    if error := restore.refusal(exchange.last_note({component["name"]: component})) or adoption.foreign(component):
+    if error := restore.refusal(hold.last_note({component["name"]: component})) or foreign.process(component):
         return {"result": False, "comment": error}
     owned, fault = _fix_owners(component, test)
     if fault:
@@ -87,13 +87,13 @@ def restart(component: Component) -> str:
     with _lock(component, plan, disk.links(component["home"])["live"] or "") as lock:
         before, since = _facts(component), time.monotonic()
         _activate(component, plan, since, lock)
-        answer = _gate(component, plan, since)
-        if not answer.ok:
-            _report(component, plan, answer, before, "not serving", answer.message)
-            raise FormulaError(answer.message)
+        check = _gate(component, plan, since)
+        if not check.ok:
+            _report(component, plan, check, before, "not serving", check.message)
+            raise FormulaError(check.message)
         _settle(component, plan, lock)
-    _report(component, plan, answer, before, "new serving", answer.message)
-    return answer.message
+    _report(component, plan, check, before, "new serving", check.message)
+    return check.message
 
 
 def _fix_owners(component: Component, test: bool) -> tuple[Changes, str]:
@@ -150,30 +150,30 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
         return _await_manual_promotion(component, plan, changes, test=False)
     _snapshot(component, changes)
     with _lock(component, plan, generation) as lock, _join(component, generation):
-        answer = _promote_and_gate(component, plan, generation, lock)
-        if not answer.ok:
-            raise FormulaError(_rollback(component, generation, plan, answer, before, lock))
+        check = _promote_and_gate(component, plan, generation, lock)
+        if not check.ok:
+            raise FormulaError(_rollback(component, generation, plan, check, before, lock))
         _mark_good(component, generation)
         _settle(component, plan, lock)
-    _report(component, plan, answer, before, "new serving", answer.message)
-    return {"changes": changes, "comment": f"{component['name']} serves after {answer.seconds} s: {answer.message}"}
+    _report(component, plan, check, before, "new serving", check.message)
+    return {"changes": changes, "comment": f"{component['name']} serves after {check.seconds} s: {check.message}"}
 
 
-def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: Lock | None) -> Answer:
+def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: Lock | None) -> Check:
     """Let the process run from the generation, and return what the gate says; an error on the way is a failed gate, too."""
     try:
         since = _promote(component, generation)
         _activate(component, plan, since, lock)
-        answer = _gate(component, plan, since)
-        if answer.ok and component["name"] == "etcd":
+        check = _gate(component, plan, since)
+        if check.ok and component["name"] == "etcd":
             members.complete(component, functools.partial(_begin, component, Step.JOIN))
-        return answer
+        return check
     except restart_lock.LockLost:
         raise  # a rollback would restart it, too; the next run completes the promotion
     except Exception as exc:  # noqa: BLE001 (whatever it is, what did not pass its gate must not stay)
         if disk.links(component["home"])["live"] != generation:
             raise  # nothing was promoted, and the former process runs
-        return Answer(False, str(exc), blameless=True)
+        return failed(str(exc), Cause.CHECK_FAILED)
 
 
 def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> None:
@@ -194,7 +194,7 @@ def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> N
         )
 
 
-def _revive(component: Component) -> Answer | None:
+def _revive(component: Component) -> Check | None:
     """Start the good generation if nothing runs, whatever is declared; return what its gate says, or None if it runs."""
     present, links = processes.of_unit(component["name"]), disk.links(component["home"])
     good = links["good"] or links["live"]
@@ -203,24 +203,24 @@ def _revive(component: Component) -> Answer | None:
     plan = Plan("start", f"unit was {present.state}")
     since = _promote(component, good)
     _activate(component, plan, since)
-    answer = _gate(component, plan, since)
-    serves = "serves" if answer.ok else "does not serve"
-    return answer._replace(message=f"The component was down: generation {good} was started and {serves}: {answer.message}")
+    check = _gate(component, plan, since)
+    serves = "serves" if check.ok else "does not serve"
+    return check._replace(message=f"The component was down: generation {good} was started and {serves}: {check.message}")
 
 
 def _still_serves(component: Component, test: bool) -> Outcome:
     """Answer for a component that is as declared: it must also pass a short gate. A test run only waits out a stall."""
     timeout_s = SILENCE_S if test else CATCH_UP_S
-    answer = gate.wait(component, timeout_s=timeout_s, consecutive=1)
-    if answer.ok:
+    check = gate.wait(component, timeout_s=timeout_s, consecutive=1)
+    if check.ok:
         if not test:
             identity.learn(component)
             if component["name"] == "kube-apiserver":
                 _publish()
-        return {"comment": f"{component['name']} runs as declared: {answer.message}"}
-    reason = answer.message if answer.finding else f"{answer.message}. Next: `salt-run k8s_rollout.status`"
+        return {"comment": f"{component['name']} runs as declared: {check.message}"}
+    reason = check.message + ". Next: `salt-run k8s_rollout.status`" * check.blames_generation
     message = f"{component['name']} is as declared but does not serve: {reason}"
-    if test and not (answer.finding and causes.TABLE[answer.finding.cause].final) and _dependency_is_down(component):
+    if test and not (check.finding and causes.TABLE[check.finding.cause].final) and _dependency_is_down(component):
         return {
             "result": None,
             "comment": f"{message}. Nor does a component that it needs; a real run would start that one first.",
@@ -235,7 +235,7 @@ def _dependency_is_down(component: Component) -> bool:
             return any(map(etcdctl.closed, etcdctl.neighbours(component)))
         if component["name"] == "kube-apiserver":
             return component["etcd_managed"] and any(error is not None for error in etcdctl.complaints(component).values())
-        return component["api"] is not None and readiness.api(component["api"], "/readyz", probe=True)["status"] != 200
+        return component["api"] is not None and not apiserver.is_ready(component["api"])
     except Exception as exc:  # noqa: BLE001 (whatever it is, what it needs does not answer)
         log_ignored(exc)
         return True
@@ -243,20 +243,18 @@ def _dependency_is_down(component: Component) -> bool:
 
 def _begin(component: Component, step: Step, message: str = "") -> None:
     """Tell the master at once that a step begins; the return of a run comes only at its end."""
-    service.tell(component["name"], step.value, message)
+    progress.tell(component["name"], step.value, message)
 
 
 def _facts(component: Component) -> dict[str, str | None]:
     return {"generation": disk.links(component["home"])["live"], "release": disk.release(component["home"])}
 
 
-def _report(
-    component: Component, plan: Plan, answer: Answer, before: dict[str, str | None], result: Result, message: str
-) -> None:
+def _report(component: Component, plan: Plan, check: Check, before: dict[str, str | None], result: Result, message: str) -> None:
     """Tell the master how it ended: what from, what to, how long, and how long without serving."""
     facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(component)}
-    facts |= {"seconds": answer.seconds, "away_s": answer.downtime_s}
-    service.tell(component["name"], "done" if result == "new serving" else "failed", message, **facts)
+    facts |= {"seconds": check.seconds, "away_s": check.downtime_s}
+    progress.tell(component["name"], "done" if result == "new serving" else "failed", message, **facts)
 
 
 def _prepare(component: Component, plan: Plan) -> str:
@@ -337,13 +335,13 @@ def _lock(component: Component, plan: Plan, generation: str) -> Iterator[Lock | 
         yield None
         return
     if not change and not component["neighbours"]:
-        restart_lock.neighbours_ready(component, staged)
+        redundancy.wait(component, staged)
         yield None
         return
     _begin(component, Step.LOCK)
     with restart_lock.held(component, staged) as holder:
         if change in (None, "move"):
-            restart_lock.neighbours_ready(component, staged)
+            redundancy.wait(component, staged)
         if holder:
             holder.confirm()
         yield Lock(holder)
@@ -384,13 +382,13 @@ def _activate(component: Component, plan: Plan, since: float, lock: Lock | None 
         if plan == Plan("restart", cut_off=True) and (present.started or 0) > since:
             return
         if plan.how == "restart" and component["name"] == "etcd":
-            etcdctl.hand_over(component)
+            leader.hand_over(component)
         if plan.how == "restart" and lock and lock.holder:
             lock.holder.confirm()
         processes.restart(component["name"])
 
 
-def _gate(component: Component, plan: Plan, since: float) -> Answer:
+def _gate(component: Component, plan: Plan, since: float) -> Check:
     """Wait until the component serves as declared; after a start or restart, by a process that started after ``since``."""
     _begin(component, Step.GATE)
     # A first start has nothing to protect: it need not prove that it is steady.
@@ -398,26 +396,26 @@ def _gate(component: Component, plan: Plan, since: float) -> Answer:
     tell = functools.partial(_begin, component, Step.GATE)
     wait = functools.partial(gate.wait, since=since if plan.starts else None, tell=tell)
     # Without a quorum of complete controllers, a restore leaves the first start on its data to the rollout.
-    if restored := component["name"] == "etcd" and exchange.may_have_alarms(component):
-        if not (answer := wait(quota.with_its_alarms(component), consecutive=1)).ok:
-            return answer
+    if restored := component["name"] == "etcd" and hold.may_have_alarms(component):
+        if not (check := wait(quota.with_its_alarms(component), consecutive=1)).ok:
+            return check
         with suppress(CommandExecutionError):  # the gate reports an alarm that is left
-            exchange.disarm(component)
-    answer = wait(component, consecutive=consecutive)
-    if restored and answer.ok:
-        exchange.note_served(component)
-    other = identity.differs(component) if answer.ok and plan.starts else None
-    return answer._replace(ok=False, message=other) if other else answer
+            hold.disarm(component)
+    check = wait(component, consecutive=consecutive)
+    if restored and check.ok:
+        hold.note_served(component)
+    other = identity.differs(component) if check.ok and plan.starts else None
+    return check._replace(message=other, finding=Finding(Cause.NOT_READY, other)) if other else check
 
 
 def _rollback(
-    component: Component, generation: str, plan: Plan, answer: Answer, before: dict[str, str | None], lock: Lock | None
+    component: Component, generation: str, plan: Plan, check: Check, before: dict[str, str | None], lock: Lock | None
 ) -> str:
     """Put the good generation back and prove that it serves. Returns what was tried, why it failed, and what runs now."""
     home = component["home"]
-    _begin(component, Step.ROLLBACK, answer.message)
+    _begin(component, Step.ROLLBACK, check.message)
     good = disk.links(home)["good"]
-    tried = f"generation {generation} ({plan}) did not pass its gate in {answer.seconds} s: {answer.message}"
+    tried = f"generation {generation} ({plan}) did not pass its gate in {check.seconds} s: {check.message}"
     if good in (None, generation):
         _publish()  # it may serve later, and the next run of the others has to know what it accepts
         return f"{tried}. There is no other generation to go back to."
@@ -426,18 +424,16 @@ def _rollback(
         _restore_good(component, good, since)
     except (CommandExecutionError, OSError) as exc:
         message = f"{tried}. Generation {good} could not be put back: {exc}. Repair that and run this again, which puts it back"
-        _report(component, plan, answer, before, "not serving", message)
+        _report(component, plan, check, before, "not serving", message)
         return message
     back = gate.wait(component, since=since)
-    both = back._replace(
-        seconds=round(answer.seconds + back.seconds, 1), downtime_s=round(answer.downtime_s + back.downtime_s, 1)
-    )
+    both = back._replace(seconds=round(check.seconds + back.seconds, 1), downtime_s=round(check.downtime_s + back.downtime_s, 1))
     if not back.ok:
         message = f"{tried}. Generation {good} is back, but does not serve either: {back.message}"
         _report(component, plan, both, before, "not serving", message)
         return message
     message = f"{tried}. Generation {good} is back and serves: {back.message}"
-    if answer.blameless:
+    if not check.blames_generation:
         message += ". It was not the generation's own fault, so the next run tries it again"
     elif lock and lock.holder and not lock.holder.runs():
         message += (
@@ -445,7 +441,7 @@ def _rollback(
         )
     else:
         try:
-            store.record_failure(home, generation, answer.message)
+            store.record_failure(home, generation, check.message)
         except OSError as exc:
             message += f". The next run tries the failed one again, as its failure could not be recorded: {exc}"
     _settle(component, plan, lock)
@@ -464,7 +460,7 @@ def _restore_good(component: Component, good: str, since: float | None) -> None:
             store.touch(component["home"])
         else:
             if component["name"] == "etcd":
-                etcdctl.hand_over(component)
+                leader.hand_over(component)
             processes.restart(component["name"])
 
 
@@ -488,4 +484,15 @@ def _settle(component: Component, plan: Plan, lock: Lock | None) -> None:
     restarted = lock and component["name"] == "kube-apiserver" and plan.starts
     if restarted and (settle_s := max(component["turn"]["settle_s"], admission.delay_s(component))):
         _begin(component, Step.SETTLE, f"{settle_s} s")
-        time.sleep(settle_s)
+        observations.pause(settle_s)
+
+
+def retry(name: str) -> list[str]:
+    """Let the next run try a generation again that failed its gate; see ``k8s_component.retry``."""
+    cfg = pillar.valid(fresh=True)
+    homes = {component: subject["home"] for component, subject in cfg["components"].items()}
+    if cfg["endpoint"]["managed"]:
+        homes["endpoint"] = vip.home(cfg["components"]["kube-apiserver"])
+    if name not in homes:
+        raise FormulaError(f"{name}: expected one of {', '.join(homes)}")
+    return store.forget_failures(homes[name])

@@ -1,7 +1,7 @@
 """A change that all controllers make together: each stands still with its next generation until all do, and then all start."""
 
 from k8s_core.model.config.types import Component, Components
-from k8s_core.node.etcd import exchange
+from k8s_core.node.etcd import hold
 from k8s_core.node.generation import disk, owners, service, store
 from k8s_core.system import processes
 
@@ -13,7 +13,7 @@ def stop_and_promote(component: Component) -> str:
     ``good`` stays where it is, so the next run gates what was started meanwhile, and knows the way back.
     """
     generation = store.prepare(component)
-    if disk.links(component["home"])["live"]:
+    if disk.is_installed(component):
         processes.systemctl("stop", f"{component['name']}.service")
     store.promote(component["home"], generation)
     service.install_unit(component)
@@ -23,8 +23,6 @@ def stop_and_promote(component: Component) -> str:
 
 def start(components: Components) -> list[str]:
     """Start all components of this node, in systemd's own order, and wait for none. Returns their names."""
-    exchange.refuse_if_held(components)
-    units = [f"{name}.service" for name in components]
-    processes.systemctl("reset-failed", *units, check=False)
-    processes.systemctl("start", "--no-block", *units)
+    hold.refuse_if_held(components)
+    processes.start(*components)
     return list(components)

@@ -9,3 +9,8 @@ def timestamp(seconds: float) -> str:
 
 def epoch(text: str) -> float:
     return datetime.datetime.fromisoformat(text.replace("Z", "+00:00")).timestamp()
+
+
+def compact(seconds: float) -> str:
+    """Return the form for names of files: ``20261217T200000Z``."""
+    return timestamp(seconds).replace("-", "").replace(":", "")

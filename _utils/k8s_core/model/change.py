@@ -1,0 +1,40 @@
+"""What a component needs after a change of its generation: a reload, a restart, a start, or nothing."""
+
+from typing import Any, Literal, NamedTuple
+
+from k8s_core.model.config.types import Component
+
+Changes = dict[str, Any]  # as a state has them
+
+
+class Plan(NamedTuple):
+    """
+    What happens to a process, and why. ``str`` gives the words for an operator, for instance ``restart (flag v)``.
+    """
+
+    how: Literal["start", "restart", "reload", "none"]
+    why: str = ""
+    cut_off: bool = False  # an earlier run promoted a generation and did not reach its gate
+    adopted: bool = False  # the process was not started by this formula
+
+    def __str__(self) -> str:
+        reasons = [self.why, "an earlier run was cut off" if self.cut_off else "", "adopted" if self.adopted else ""]
+        because = ", and ".join(filter(None, reasons))
+        return f"{self.how} ({because})" if because else self.how
+
+    @property
+    def starts(self) -> bool:
+        """Whether another process runs afterwards."""
+        return self.how in ("start", "restart")
+
+
+def for_changes(component: Component, changes: dict[str, Any]) -> Plan:
+    """Return what ``changes`` need: a reload is enough if nothing but files changed and the component reloads each of them."""
+    reasons = ["release"] if "release" in changes else []
+    reasons += [f"flag {name}" for name in changes.get("flags", {})]
+    reasons += ["unit"] if "unit" in changes else []
+    reasons += [f"file {name}" for name in changes.get("files", {})]
+    reasons += ["the live generation is damaged"] if "damage" in changes else []
+    only_files = set(changes) <= {"generation", "files"}
+    reloadable = all(component["files"].get(name, {}).get("reload") for name in changes.get("files", {}))
+    return Plan("reload" if changes.get("files") and only_files and reloadable else "restart", ", ".join(reasons))

@@ -1,0 +1,42 @@
+"""Progress events, by which the master learns of a change before its job returns."""
+
+import os
+from typing import Any
+
+import salt.payload
+
+from k8s_core.errors import suppress
+from k8s_core.model.status import PROGRESS
+from k8s_core.system.loader import __opts__, __salt__
+
+
+def tell(name: str, step: str, said: str, **facts: Any) -> bool:
+    """
+    Tell the master at once how far a component's change is; the return of a run comes only at its end.
+
+    step
+        The step of ``k8s_component.running`` or ``k8s_rehearsal.passed`` that ended: prepare, rehearse, turn, promote,
+        go_back, done ...
+    said
+        A line for the operator, without secrets.
+    facts
+        Other facts for listeners: ``result``, ``process``, ``seconds`` ...
+
+    Sends the event ``kubernetes_controller/progress``, with the ``job`` that this is. It does not fail if no master listens.
+    """
+    return bool(__salt__["event.send"](PROGRESS, {"component": name, "step": step, "said": said, "job": _job(), **facts}))
+
+
+def _job() -> str:
+    """
+    Return the id of the job that this process does; "" if that is not clear, as on a minion whose jobs are threads.
+
+    Salt hands it to no state, but keeps a file of this name for each job, with its process. A state with ``parallel`` runs in a
+    child of that.
+    """
+    place, jobs = os.path.join(__opts__["cachedir"], "proc"), []
+    for name in os.listdir(place) if os.path.isdir(place) else ():
+        with suppress(Exception), open(os.path.join(place, name), "rb") as handle:  # jobs end and begin meanwhile
+            noted = handle.read()
+            jobs += [name] if noted and salt.payload.loads(noted)["pid"] in (os.getpid(), os.getppid()) else []
+    return jobs[0] if len(jobs) == 1 else ""

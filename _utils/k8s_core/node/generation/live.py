@@ -1,0 +1,87 @@
+"""What the live generation of a component says of it: its flags, address, unit and leader lease."""
+
+import os
+import urllib.parse
+
+from k8s_core.errors import suppress
+from k8s_core.model import net
+from k8s_core.model.config import election, schema
+from k8s_core.model.config.types import Component, Instance, Settings
+from k8s_core.node.generation import disk
+
+
+def own_urls(etcd: Instance, flags: Settings) -> list[str]:
+    """Return the URLs at which this node's member can be asked: for one of all addresses, the node's own."""
+    urls = []
+    for url in filter(None, flags.get("listen-client-urls", "").split(",")):
+        where = urllib.parse.urlsplit(url)
+        everywhere = (where.hostname or "") in net.WILDCARDS
+        urls.append(net.url(etcd["address"], where.port or etcd["port"], where.scheme) if everywhere else url)
+    return list(dict.fromkeys(urls))
+
+
+def lease(component: Component, link: str = "live") -> str:
+    """
+    Return the lease by which a component elects its leader, as NAMESPACE/NAME; "" if it elects none.
+
+    link
+        The generation, as seen from the row's home: another one than the declared may name another lease, unless the
+        operator named it (``probe:lease``).
+    """
+    taken = component["probe"].get("lease", "")
+    if component["probe"].get("by_flags"):
+        flags, config = disk.flags(component["home"], link=link), None
+        file = flags.get("config", "")
+        if file.startswith(f"{component.get('stands_for', component['home'])}/live/"):
+            file = os.path.join(component["home"], link, os.path.basename(file))
+        with suppress(OSError, ValueError), open(file, encoding="utf-8") as handle:
+            config = handle.read()
+        taken = election.lease(component["name"], flags, config)
+    return taken if "/" in taken or not taken else f"kube-system/{taken}"
+
+
+def unit_name(component: Instance) -> str:
+    return component.get("unit_name", component["name"])
+
+
+def flags(component: Instance) -> Settings:
+    """Return the live flags. For a row of another home (in a rehearsal), paths are those of the copies."""
+    flags = disk.flags(component["home"])
+    if "stands_for" in component:
+        flags = disk.staged_flags({"home": component["stands_for"], "settings": flags}, os.path.join(component["home"], "live"))
+    return flags
+
+
+def address(component: Instance, flags: Settings) -> tuple[str, int]:
+    """Return the address and port that the live flags bind."""
+    if flags.get("listen-client-urls"):
+        where = urllib.parse.urlsplit(own_urls(component, flags)[0])
+        return where.hostname or component["address"], where.port or component["port"]
+    address = flags.get("bind-address", "")
+    return component["address"] if address in net.WILDCARDS else address, int(flags.get("secure-port", component["port"]))
+
+
+def client_pair(flags: Settings) -> tuple[str, str] | None:
+    """Return the files of the client certificate and key that an API server with these ``flags`` has, or None."""
+    certificate, key = flags.get("kubelet-client-certificate"), flags.get("kubelet-client-key")
+    return (certificate, key) if certificate and key else None
+
+
+def authority(component: Instance, flags: Settings) -> str | None:
+    """
+    Return the CA file to verify the component against; None if it makes its own certificate, and for controller manager and
+    scheduler: theirs is valid for no name of the node, so the gate compares it with the live one.
+    """
+    if component["name"] == "etcd":
+        return str(flags["trusted-ca-file"])
+    return (
+        os.path.join(component["home"], "live", "ca.crt")
+        if component["name"] == schema.API and "tls-cert-file" in flags
+        else None
+    )
+
+
+def proxy_pair(flags: Settings) -> tuple[str, str] | None:
+    """Return the files of an API server's front proxy certificate and key, or None."""
+    certificate, key = flags.get("proxy-client-cert-file"), flags.get("proxy-client-key-file")
+    return (certificate, key) if certificate and key else None

@@ -1,0 +1,18 @@
+"""Whether this node's clock agrees with those of the other controllers."""
+
+from collections.abc import Iterator, Mapping
+
+from k8s_core.model.causes import Cause, Finding
+from k8s_core.node.clients.neighbours import Neighbour
+
+
+def skewed(others: Mapping[str, Neighbour], limit_s: float, here: str) -> Iterator[Finding]:
+    """Yield a finding for each neighbour, which is its subject, whose clock differs by more than the limit."""
+    for minion, neighbour in others.items():
+        if abs(neighbour.behind_s) > limit_s + 0.5:
+            detail = (
+                f"the clock of {here} is {abs(neighbour.behind_s):.0f} s {'ahead of' if neighbour.behind_s > 0 else 'behind'} "
+                f"that of {minion} (at most {limit_s} s, kubernetes_controller:rollout:preflight:max_clock_skew_s): "
+                "certificates, tokens and leases would be judged differently. Correct the wrong clock, and let both run NTP."
+            )
+            yield Finding(Cause.CLOCK, detail, minion)

@@ -1,0 +1,92 @@
+"""Whether the other controllers are ready, so that a component of this one may be interrupted."""
+
+import itertools
+import os
+import time
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import bootstrap, messages
+from k8s_core.model.config.types import Component, Instance
+from k8s_core.model.etcd import transition
+from k8s_core.node.clients import readiness
+from k8s_core.node.etcd import survey
+from k8s_core.node.generation import cluster_mark, disk, live
+from k8s_core.system import https, observations
+
+
+def refusals(component: Component, directory: str | None = None) -> list[str]:
+    """
+    Return a sentence for each neighbour that is not ready, so that nothing may be interrupted here now. Neighbours are API
+    servers, or for etcd its members.
+    """
+    flags = disk.staged_flags(component, directory) if directory else disk.flags(component["home"])
+    if component["name"] == "etcd":
+        peer = (flags["peer-cert-file"], flags["peer-key-file"])
+        errors = _not_ready(component, component["probe"]["path"], [component["port"]], flags["trusted-ca-file"], peer)
+        return errors + quorum_refusals(component, directory)
+    if not (api := component["api"]):
+        return []  # no API server is the formula's here
+    pair = live.client_pair(flags if directory and component["name"] == "kube-apiserver" else disk.flags(api["home"]))
+    return _not_ready(component, "/readyz", _ports(api), os.path.join(directory or f"{component['home']}/live", "ca.crt"), pair)
+
+
+def _not_ready(component: Component, path: str, ports: list[int], authority: str, pair: tuple[str, str] | None) -> list[str]:
+    """Return a sentence for each neighbour that the cluster had before and that does not answer ``path`` with 200."""
+    errors, newcomers = [], cluster_mark.newcomers(component)
+    for minion, address in component["neighbours"].items():
+        if minion in newcomers:
+            continue
+        faults = []
+        places = dict.fromkeys([address, cluster_mark.former_address(component, minion) or address])  # one may have yet to move
+        for place, port in itertools.product(places, ports):
+            try:
+                answer = readiness.request(place, port, path, authority, pair, anonymous=component["name"] != "etcd")
+            except https.NoAnswer as exc:
+                faults.append(str(exc))
+                continue
+            if answer["status"] == 200:
+                break
+            faults.append(f"{path} said {answer['status']}")
+        else:
+            errors.append(f"{minion} is not ready ({'; '.join(dict.fromkeys(faults))})")
+    return errors
+
+
+def wait(component: Component, directory: str | None = None) -> None:
+    """
+    Wait until every neighbour is ready; raise FormulaError naming those that are not, and the override. If the operator
+    gave that already, nobody is asked.
+    """
+    if "neighbours" in component["ignore"]:
+        return
+    timeout_s = component["turn"]["neighbours_timeout_s"]
+    deadline = time.monotonic() + timeout_s
+    while errors := refusals(component, directory):
+        if time.monotonic() > deadline:
+            what = "A second etcd member would be down" if component["name"] == "etcd" else "A second API server would be down"
+            raise FormulaError(
+                f"{'; '.join(errors)}. {what}. Nothing was changed. Waited {timeout_s} s "
+                f"(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt 'controller-*' "
+                f"k8s_health.status` says what is wrong. {messages.override('neighbours')}"
+            )
+        observations.pause(1)
+
+
+def _ports(api: Instance) -> list[int]:
+    """
+    Return where a neighbour's API server listens: at the declared port, or, before its own turn, at the one that was live here.
+    """
+    return list(dict.fromkeys([api["port"], int(disk.flags(api["home"]).get("secure-port", api["port"]))]))
+
+
+def quorum_refusals(etcd: Component, directory: str | None = None) -> list[str]:
+    """
+    Return why this node's member must not be interrupted now (list of sentences): etcd would lose its quorum, by the members
+    that it really has.
+    """
+    cluster = survey.survey(etcd, directory)
+    if cluster["members"] is None:
+        return []  # the neighbours say why
+    controllers, known = cluster_mark.controllers(etcd), bootstrap.traces(cluster_mark.mark(etcd))
+    mine = [member["id"] for member in cluster["members"] if transition.whose(member, controllers, known) == etcd["minion"]]
+    return transition.interruption_risks(cluster, mine)
