@@ -8,8 +8,9 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.node.operations import orders
+from k8s_core.system.loader import JOB
 
 
 def step(what: str, order: dict[str, Any]) -> dict[str, Any]:
     """One step of a backup or restore; see ``k8s_core.node.operations.orders.step``."""
-    return orders.step(what, order)
+    return orders.step(JOB, what, order)

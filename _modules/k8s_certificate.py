@@ -11,6 +11,7 @@ k8s_core.renew(__file__)
 from k8s_core.model.pki import pem
 from k8s_core.node.compat import functions
 from k8s_core.system import pillar
+from k8s_core.system.loader import JOB
 from k8s_core.system.pki import expiry as certificates
 
 
@@ -32,7 +33,7 @@ def expiry(within_days: float | None = None, short_lived: bool = False) -> dict[
         salt 'controller-*' k8s_certificate.expiry
         salt 'controller-*' k8s_certificate.expiry within_days=30
     """
-    return certificates.expiry(pillar.valid(fresh=True)["components"], within_days, short_lived)
+    return certificates.expiry(pillar.valid(JOB, fresh=True)["components"], within_days, short_lived)
 
 
 # Aliases that keep callers of release 0.1.0 working.

@@ -12,6 +12,7 @@ from k8s_core.node.compat import functions
 from k8s_core.node.etcd import hold
 from k8s_core.node.rollout import promotion, together
 from k8s_core.system import pillar, processes
+from k8s_core.system.loader import JOB
 
 
 def retry(name: str) -> list[str]:
@@ -27,7 +28,7 @@ def retry(name: str) -> list[str]:
 
         salt 'controller-1' k8s_component.retry kube-apiserver
     """
-    return promotion.retry(name)
+    return promotion.retry(JOB, name)
 
 
 def start() -> list[str]:
@@ -42,7 +43,7 @@ def start() -> list[str]:
 
         salt 'controller-*' k8s_component.start
     """
-    return together.start(pillar.valid()["components"])
+    return together.start(pillar.valid(JOB)["components"])
 
 
 # Aliases that keep callers of release 0.1.0 working.
@@ -87,7 +88,7 @@ def restart(name: str) -> bool:
 
         salt 'controller-1' k8s_component.restart kube-scheduler
     """
-    if name in (components := pillar.components()):
+    if name in (components := pillar.components(JOB)):
         hold.refuse_if_held(components)
     processes.restart(name)
     return True
@@ -103,7 +104,7 @@ def tell(name: str, step: str, said: str, **facts: Any) -> bool:
 
         salt 'controller-1' k8s_component.tell kube-scheduler done 'by hand'
     """
-    return progress.tell(name, step, said, **functions.own_keywords(facts))
+    return progress.tell(JOB, name, step, said, **functions.own_keywords(facts))
 
 
 def complaint(name: str, since: float | None = None) -> str:

@@ -13,7 +13,7 @@ from k8s_core.model.config import resolve as resolver
 from k8s_core.model.config.types import Config, NodeConfig
 from k8s_core.node.probe import vip
 from k8s_core.system import pillar
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, __opts__
 
 
 def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> dict[str, Any]:
@@ -34,8 +34,8 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
         salt 'controller-1' k8s_config.load fresh=True
     """
     if isinstance(defaults, bool):
-        return pillar.load(fresh=defaults)
-    return pillar.load(defaults, fresh)
+        return pillar.load(JOB, fresh=defaults)
+    return pillar.load(JOB, defaults, fresh)
 
 
 def leaving() -> dict[str, Any]:
@@ -50,7 +50,7 @@ def leaving() -> dict[str, Any]:
 
         salt 'controller-3' k8s_config.leaving
     """
-    return pillar.leaving()
+    return pillar.leaving(JOB)
 
 
 def masterless() -> dict[str, Any]:
@@ -65,7 +65,7 @@ def masterless() -> dict[str, Any]:
 
         salt-call --local k8s_config.masterless
     """
-    return pillar.masterless()
+    return pillar.masterless(JOB)
 
 
 def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
@@ -84,7 +84,7 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
 
         salt 'controller-1' k8s_config.endpoint
     """
-    row = pillar.api_server()
+    row = pillar.api_server(JOB)
     return {"peers": vip.peers(row, left), "unknown": vip.is_unknown(row), "port": vip.live(row).get("port")}
 
 

@@ -17,7 +17,7 @@ from k8s_core.node.preflight import trust as trusted
 from k8s_core.node.report import inspection
 from k8s_core.node.report import status as diagnosis
 from k8s_core.system import pillar
-from k8s_core.system.loader import __salt__
+from k8s_core.system.loader import JOB, __salt__
 
 # What ``call`` calls: those that the master needs, and no other, as a site may restrict who calls what.
 CALLABLE = (
@@ -57,8 +57,8 @@ def survey(
         salt 'controller-1' k8s_controller.survey compare='{}'
     """
     if wait and not test:
-        inspection.wait_for_state_runs()
-    return inspection.survey(known, lost, compare, test, pending)
+        inspection.wait_for_state_runs(JOB)
+    return inspection.survey(JOB, known, lost, compare, test, pending)
 
 
 def call(
@@ -78,7 +78,7 @@ def call(
     """
     if not function.startswith(CALLABLE):
         raise FormulaError(f"function: expected one of {', '.join(CALLABLE)}")
-    with pillar.environment(saltenv, pillarenv):
+    with pillar.environment(JOB, saltenv, pillarenv):
         return __salt__[function](*args, **kwargs)
 
 
@@ -89,28 +89,28 @@ def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -
 
 def report() -> dict[str, Any]:
     """The ids of etcd's members and cluster, and the UID of kube-system."""
-    return inspection.cluster(pillar.components(fresh=True))
+    return inspection.cluster(pillar.components(JOB, fresh=True))
 
 
 def health() -> Health:
     """Whether the API server is ready, and how long the certificates last."""
-    return inspection.health(pillar.components(fresh=True))
+    return inspection.health(pillar.components(JOB, fresh=True))
 
 
 def diagnose(timeout_s: float | None = None) -> Diagnosis:
     """This controller's part of ``k8s_rollout.status``. Checks that take longer than ``timeout_s`` are reported as such."""
-    return diagnosis.diagnose(timeout_s)
+    return diagnosis.diagnose(JOB, timeout_s)
 
 
 def trust() -> TrustReport:
     """The CAs and keys that this controller accepts and signs with, as fingerprints."""
-    return trusted.report(pillar.valid(fresh=True)["components"])
+    return trusted.report(pillar.valid(JOB, fresh=True)["components"])
 
 
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
     """The pods that depend on a former CA or key. ``signed`` tells for each rotation since when the new one signs."""
-    pillar.refresh()
-    return running.survey(pillar.api_server(), signed)
+    pillar.refresh(JOB)
+    return running.survey(pillar.api_server(JOB), signed)
 
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:

@@ -9,6 +9,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.node.cluster import csr
 from k8s_core.system import pillar
+from k8s_core.system.loader import JOB
 
 
 def waiting() -> list[Any]:
@@ -23,9 +24,9 @@ def waiting() -> list[Any]:
 
         salt controller-1 k8s_csr.waiting
     """
-    return csr.waiting(pillar.api_server())
+    return csr.waiting(pillar.api_server(JOB))
 
 
 def answer(name: str, certificate: str, refusal: str) -> None:
     """Store the certificate of a request, or why it gets none; see ``k8s_core.node.cluster.csr.answer``."""
-    csr.answer(pillar.api_server(), name, certificate, refusal)
+    csr.answer(pillar.api_server(JOB), name, certificate, refusal)

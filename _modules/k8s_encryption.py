@@ -12,7 +12,7 @@ from k8s_core.model.config.types import Component, Config
 from k8s_core.model.encryption import configuration
 from k8s_core.node.cluster import stored
 from k8s_core.node.compat import functions
-from k8s_core.system.loader import __salt__
+from k8s_core.system.loader import JOB, __salt__
 
 
 def live() -> dict[str, Any]:
@@ -29,7 +29,7 @@ def live() -> dict[str, Any]:
 
         salt 'controller-*' k8s_encryption.live
     """
-    return stored.live()
+    return stored.live(JOB)
 
 
 def left(row: Component | None = None) -> dict[str, int]:
@@ -47,7 +47,7 @@ def left(row: Component | None = None) -> dict[str, int]:
 
         salt 'controller-1' k8s_encryption.left
     """
-    return stored.left(row)
+    return stored.left(functions.component(JOB, row or "kube-apiserver"))
 
 
 def plan(
@@ -86,7 +86,7 @@ def resources(row: Component | None = None) -> list[str]:
 
         salt 'controller-1' k8s_encryption.resources
     """
-    return stored.resources(functions.component(row or "kube-apiserver"))
+    return stored.resources(functions.component(JOB, row or "kube-apiserver"))
 
 
 def rewrite(row: Component | None = None) -> dict[str, int]:
@@ -99,4 +99,4 @@ def rewrite(row: Component | None = None) -> dict[str, int]:
 
         salt 'controller-1' k8s_encryption.rewrite
     """
-    return stored.rewrite(row)
+    return stored.rewrite(functions.component(JOB, row or "kube-apiserver"))

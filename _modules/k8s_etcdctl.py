@@ -6,6 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.node.compat import functions
+from k8s_core.system.loader import JOB
 
 
 def leads() -> bool:
@@ -18,4 +19,4 @@ def leads() -> bool:
 
         salt 'controller-*' k8s_etcdctl.leads
     """
-    return functions.is_etcd_leader()
+    return functions.is_etcd_leader(JOB)

@@ -11,7 +11,7 @@ from k8s_core.errors import ConfigError
 from k8s_core.node.report import health
 from k8s_core.node.report import metrics as as_metrics
 from k8s_core.system import files, https, pillar
-from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.loader import JOB, __context__, __opts__
 
 
 def status() -> dict[str, Any]:
@@ -33,7 +33,7 @@ def status() -> dict[str, Any]:
         salt '*' k8s_health.status
     """
     try:
-        answers = health.answers(pillar.valid(fresh=True))
+        answers = health.answers(pillar.valid(JOB, fresh=True))
     except ConfigError as exc:
         __context__["retcode"] = 1
         return {"pillar": exc.errors}
@@ -60,7 +60,7 @@ def metrics(path: str | None = None) -> str:
         salt-call k8s_health.metrics
         salt-call k8s_health.metrics /var/lib/prometheus/node-exporter/kubernetes_controller.prom
     """
-    text = as_metrics.text()
+    text = as_metrics.text(JOB)
     __context__["retcode"] = 0  # the questions were answered, even if something is not healthy
     if path is None:
         return text

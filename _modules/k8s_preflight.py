@@ -7,6 +7,8 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.types import Components
 from k8s_core.node.preflight import published
+from k8s_core.system import pillar
+from k8s_core.system.loader import JOB
 
 
 def publish(components: Components | None = None) -> bool:
@@ -27,4 +29,4 @@ def publish(components: Components | None = None) -> bool:
 
         salt 'controller-1' k8s_preflight.publish
     """
-    return published.publish(components)
+    return published.publish(JOB.bind(components) if components else pillar.valid(JOB)["components"], force=components is None)

@@ -13,6 +13,7 @@ from k8s_core.node.cluster import admission
 from k8s_core.node.operations import reboot
 from k8s_core.node.report import health
 from k8s_core.system import pillar
+from k8s_core.system.loader import JOB
 
 
 def status() -> BootStatus:
@@ -27,23 +28,23 @@ def required() -> bool:
 
 def problems() -> list[str]:
     """What the health check finds, apart from backups."""
-    return health.before_reboot(pillar.valid(fresh=True))
+    return health.before_reboot(pillar.valid(JOB, fresh=True))
 
 
 def begin(boot_id: str, overrides: dict[str, Any]) -> bool:
     """Drain this controller and reboot it, if it is still in the boot ``boot_id``. ``overrides`` is the pillar of this run."""
-    reboot.reboot(boot_id, overrides)
+    reboot.reboot(JOB, boot_id, overrides)
     return True
 
 
 def start() -> bool:
     """Start what ``begin`` has stopped."""
-    reboot.start(pillar.valid(fresh=True))
+    reboot.start(pillar.valid(JOB, fresh=True))
     return True
 
 
 def settle() -> bool:
     """Wait until an API server that has just started admits what the others do."""
-    if api := pillar.components(fresh=True).get(API):
+    if api := pillar.components(JOB, fresh=True).get(API):
         admission.wait(api)
     return True

@@ -8,6 +8,7 @@ k8s_core.renew(__file__)
 from k8s_core.model import arguments
 from k8s_core.node.cluster import review
 from k8s_core.system import pillar
+from k8s_core.system.loader import JOB
 
 
 def listed(since: str = "") -> dict[str, list[str]]:
@@ -32,4 +33,4 @@ def listed(since: str = "") -> dict[str, list[str]]:
         salt controller-1 k8s_review.listed since=2026-12-17
     """
     since = arguments.parse({"since": arguments.past_time}, {"since": since})["since"] if since else ""
-    return review.listed(pillar.api_server(), since)
+    return review.listed(pillar.api_server(JOB), since)

@@ -8,6 +8,7 @@ k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component
 from k8s_core.node.compat import functions
 from k8s_core.node.etcd import snapshot
+from k8s_core.system.loader import JOB
 
 
 def save(row: Component | str, target: str, max_mib: int | None = None) -> str:
@@ -21,7 +22,7 @@ def save(row: Component | str, target: str, max_mib: int | None = None) -> str:
 
         salt 'controller-1' k8s_snapshot.save kube-apiserver /root/etcd.db
     """
-    return snapshot.save(functions.component(row), target, max_mib)
+    return snapshot.save(functions.component(JOB, row), target, max_mib)
 
 
 def keep(row: Component | str, label: str) -> str | None:
@@ -35,4 +36,4 @@ def keep(row: Component | str, label: str) -> str | None:
 
         salt 'controller-1' k8s_snapshot.keep kube-apiserver maintenance
     """
-    return snapshot.keep(functions.component(row), label)
+    return snapshot.keep(functions.component(JOB, row), label)

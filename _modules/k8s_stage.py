@@ -11,7 +11,7 @@ k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component
 from k8s_core.node.compat import functions, stage
 from k8s_core.node.rehearsal import sandbox
-from k8s_core.system.loader import __salt__
+from k8s_core.system.loader import JOB, __salt__
 
 
 def build(addresses: list[str]) -> str:
@@ -38,7 +38,7 @@ def restore(row: Component | str, snapshot: str | None, member: str, peer_url: s
 
         salt 'controller-1' k8s_stage.restore kube-apiserver /run/kubernetes-rehearsal/snapshot.db default
     """
-    return stage.restore(functions.component(row), snapshot, member, peer_url)
+    return stage.restore(functions.component(JOB, row), snapshot, member, peer_url)
 
 
 def start_plain_etcd(row: Component | str, data: str) -> str:
@@ -51,7 +51,7 @@ def start_plain_etcd(row: Component | str, data: str) -> str:
 
         salt 'controller-1' k8s_stage.start_plain_etcd kube-apiserver "$DATA"
     """
-    return stage.start_plain_etcd(functions.component(row), data)
+    return stage.start_plain_etcd(functions.component(JOB, row), data)
 
 
 def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: list[str]) -> bool:
@@ -79,7 +79,9 @@ def dress(row: Component | str, generation: str, exchanged: dict[str, str | None
 
         salt 'controller-1' k8s_stage.dress kube-scheduler 3f9c0d1e2b3a4c5d '{}'
     """
-    return sandbox.adapt(functions.component(row), generation, exchanged)
+    staged = sandbox.adapt(functions.component(JOB, row), generation, exchanged)
+    del staged["job"]
+    return staged
 
 
 def start(row: Component, data: str | None = None) -> str:

@@ -8,8 +8,9 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.node.report import support
+from k8s_core.system.loader import JOB
 
 
 def collect(homes: dict[str, str]) -> dict[str, Any]:
     """Versions, recent journals without secrets, and what is missing. ``homes`` has the directory of each component."""
-    return support.collect(homes)
+    return support.collect(JOB, homes)

@@ -10,15 +10,16 @@ from k8s_core.model.upgrade import Migration, Usage
 from k8s_core.node.cluster import migration
 from k8s_core.node.cluster import usage as clients
 from k8s_core.system import pillar
+from k8s_core.system.loader import JOB
 
 
 def usage() -> Usage:
     """The deprecated APIs that this node's API server was asked for, and the releases of the kubelets."""
-    pillar.refresh()
-    return clients.collect(pillar.api_server())
+    pillar.refresh(JOB)
+    return clients.collect(pillar.api_server(JOB))
 
 
 def migrate(test: bool = True) -> Migration:
     """Migrate all stored objects to their storage version, through this node's API server. With ``test``, only list them."""
-    pillar.refresh()
-    return migration.migrate(pillar.api_server(), test)
+    pillar.refresh(JOB)
+    return migration.migrate(pillar.api_server(JOB), test)

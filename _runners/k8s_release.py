@@ -27,7 +27,7 @@ from k8s_core.model.config import schema, values
 from k8s_core.model.config.types import Config
 from k8s_core.model.record import Record
 from k8s_core.system import files
-from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.loader import JOB, __context__, __opts__
 
 RUNNER = Runner("k8s_release", __opts__, __context__)
 
@@ -80,7 +80,7 @@ def pin(
         salt-run k8s_release.pin 1.37.2 path=/srv/pillar/kubernetes_release.sls
     """
     cfg, entries = _cluster(RUNNER.declaration(**environments), cluster, release, etcd), []
-    for entry in pins.collect(cfg, _architectures(cfg), shutil.which("cosign") if verify else None, trust_http=not verify):
+    for entry in pins.collect(JOB, cfg, _architectures(cfg), shutil.which("cosign") if verify else None, trust_http=not verify):
         RUNNER.show(f"{entry.file} {entry.arch}: {entry.proof}", aside=True)
         entries.append(entry)
     if not entries:

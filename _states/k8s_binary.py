@@ -2,21 +2,20 @@
 Install released binaries by checksum.
 """
 
-from typing import Any
-
 from salt.exceptions import CommandExecutionError
 
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.errors import log_ignored
+from k8s_core.errors import suppress
 from k8s_core.model.config.types import Download, Releases
 from k8s_core.node.generation import binaries
 from k8s_core.system import mirror
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, Outcome, state
 
 
-def reachable(name: str, rows: list[Download]) -> dict[str, Any]:
+@state()
+def reachable(name: str, rows: list[Download]) -> Outcome:
     """
     Ensure that a mirror answers if a file of it is missing, and that the formula is made for the release. So each of these faults
     is reported once, not for each file.
@@ -24,7 +23,7 @@ def reachable(name: str, rows: list[Download]) -> dict[str, Any]:
     name
         The pillar key of the mirror, for people.
     rows
-        The rows of the configuration's ``downloads`` that come from it.
+        The entries of the configuration's ``downloads`` that come from it.
 
     Nothing is asked when all files are in place, nor in test mode.
 
@@ -35,33 +34,25 @@ def reachable(name: str, rows: list[Download]) -> dict[str, Any]:
             - name: kubernetes_controller:binaries:mirror
             - rows: [{name: kubectl, source: https://dl.k8s.io/…}]
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": f"{name}: nothing to download."}
-    try:
-        wanted = next((row for row in rows if binaries.missing(row, not __opts__["test"]) and not mirror.at_hand(row)), None)
-    except CommandExecutionError as exc:  # each row's own state tells
-        log_ignored(exc)
-        wanted = None
+    wanted = None
+    with suppress(CommandExecutionError):  # the state of each download reports it
+        wanted = next((entry for entry in rows if binaries.missing(entry, not JOB.test) and not mirror.at_hand(entry)), None)
     if wanted is None:
-        return ret
-    if wanted["unsupported"]:
-        return ret | {"result": False, "comment": wanted["unsupported"]}
-    if __opts__["test"]:
-        return ret | {"comment": f"{name}: not asked in test mode."}
-    try:
-        reason = mirror.unreachable(wanted)
-    except CommandExecutionError as exc:
-        reason = str(exc)
-    return ret | ({"result": False, "comment": reason} if reason else {"comment": f"{name} answers."})
+        return {"comment": f"{name}: nothing to download."}
+    if error := wanted["unsupported"] or not JOB.test and mirror.unreachable(wanted):
+        return {"result": False, "comment": error}
+    return {"comment": f"{name}: not asked in test mode." if JOB.test else f"{name} answers."}
 
 
-def installed(name: str, row: Download) -> dict[str, Any]:
+@state()
+def installed(name: str, row: Download) -> Outcome:
     """
     Ensure that the files of one download are in place, and are what was published or pinned.
 
     name
         The file in the directory, for people; what is done stands in ``row``.
     row
-        A row of the configuration's ``downloads`` (see ``binaries.install``).
+        An entry of the configuration's ``downloads`` (see ``binaries.install``).
 
     Nothing is fetched when the files are in place. A test run asks the mirror for the checksum only. What was closed to others
     than root, as by a umask, is opened again. Links for people are moved later, by ``linked``; but a file where one of them is
@@ -74,40 +65,36 @@ def installed(name: str, row: Download) -> dict[str, Any]:
             - name: /opt/kubernetes/1.37.2/bin/kubectl
             - row: {name: kubectl, directory: /opt/kubernetes/1.37.2/bin, source: https://dl.k8s.io/…}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    try:
-        hindrance = binaries.link_conflict(row)
-        if hindrance:
-            return ret | {"result": False, "comment": hindrance}
-        reasons, closed = binaries.missing(row, not __opts__["test"]), binaries.closed(row)
-        if not reasons and not closed:
-            return ret | {"comment": f"{row['directory']} has what {row['source']} published."}
-        if reasons and (refused := mirror.untrusted(row)):
-            return ret | {"result": False, "comment": refused}
-        changes = {path: {"old": mode, "new": "open to all"} for path, mode in closed.items()}
-        changes |= {file: {"old": reason, "new": row["source"]} for file, reason in reasons.items()}
-        if __opts__["test"]:
-            if reasons and not row["checksum"]:
-                mirror.published(row)  # it fails if the mirror has no such release
-            message = f"{row['source']} would be fetched." if reasons else f"{', '.join(closed)} would be opened to all."
-            return ret | {"result": None, "changes": changes, "comment": message}
-        binaries.open_up(row)
-        if not reasons:
-            return ret | {"changes": changes, "comment": f"{', '.join(closed)} are accessible to all users again."}
-        binaries.install(row)
-    except CommandExecutionError as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    return ret | {"changes": changes, "comment": f"{row['source']} was fetched and its checksum is right."}
+    if conflict := binaries.link_conflict(row):
+        return {"result": False, "comment": conflict}
+    reasons, closed = binaries.missing(row, not JOB.test), binaries.closed(row)
+    if not reasons and not closed:
+        return {"comment": f"{row['directory']} has what {row['source']} published."}
+    if reasons and (refused := mirror.untrusted(row)):
+        return {"result": False, "comment": refused}
+    changes = {path: {"old": mode, "new": "open to all"} for path, mode in closed.items()}
+    changes |= {file: {"old": reason, "new": row["source"]} for file, reason in reasons.items()}
+    if JOB.test:
+        if reasons and not row["checksum"]:
+            mirror.published(row)  # it fails if the mirror has no such release
+        message = f"{row['source']} would be fetched." if reasons else f"{', '.join(closed)} would be opened to all."
+        return {"changes": changes, "comment": message}
+    binaries.open_up(row)
+    if not reasons:
+        return {"changes": changes, "comment": f"{', '.join(closed)} are accessible to all users again."}
+    binaries.install(row)
+    return {"changes": changes, "comment": f"{row['source']} was fetched and its checksum is right."}
 
 
-def linked(name: str, row: Download) -> dict[str, Any]:
+@state()
+def linked(name: str, row: Download) -> Outcome:
     """
     Ensure that the links for people lead to the declared release as soon as it runs on this node.
 
     name
         The directory of the release, for people; what is done stands in ``row``.
     row
-        A row of the configuration's ``downloads`` (see ``binaries.links`` and ``binaries.awaited``).
+        An entry of the configuration's ``downloads`` (see ``binaries.links`` and ``binaries.awaited``).
 
     A release that was refused, taken back, or in ``rollout:mode: manual`` not promoted, leaves the links as they are.
 
@@ -118,32 +105,27 @@ def linked(name: str, row: Download) -> dict[str, Any]:
             - name: /opt/kubernetes/1.37.2/bin
             - row: {links: {/usr/local/bin/kubectl: /opt/kubernetes/1.37.2/bin/kubectl}, runs: null, adopt: false}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    moved = binaries.links(row)
-    if not moved:
-        return ret | {"comment": f"{', '.join(row['links'])}: as declared."}
-    awaited = binaries.awaited(row)
+    if not (moved := binaries.links(row)):
+        return {"comment": f"{', '.join(row['links'])}: as declared."}
     # In test mode the component, which comes first in a whole run, is still the old one.
-    if awaited and not (__opts__["test"] and row["mode"] == "automatic"):
-        return ret | {"comment": awaited}
+    if (awaited := binaries.awaited(row)) and not (JOB.test and row["mode"] == "automatic"):
+        return {"comment": awaited}
     changes = {link: {"old": present, "new": row["links"][link]} for link, present in moved.items()}
-    if __opts__["test"]:
-        return ret | {"result": None, "changes": changes, "comment": f"{', '.join(moved)} would be linked."}
-    try:
-        binaries.link(row)
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    return ret | {"changes": changes, "comment": f"{', '.join(moved)} {'was' if len(moved) == 1 else 'were'} linked."}
+    if JOB.test:
+        return {"changes": changes, "comment": f"{', '.join(moved)} would be linked."}
+    binaries.link(row)
+    return {"changes": changes, "comment": f"{', '.join(moved)} {'was' if len(moved) == 1 else 'were'} linked."}
 
 
-def pruned(name: str, row: Releases) -> dict[str, Any]:
+@state()
+def pruned(name: str, row: Releases) -> Outcome:
     """
     Remove the oldest releases beyond the number that the pillar keeps, and the remains of killed downloads.
 
     name
         The directory of the releases, for people; what is done stands in ``row``.
     row
-        A row of the configuration's ``releases`` (see ``binaries.stale``). What runs or may be gone back to stays.
+        An entry of the configuration's ``releases`` (see ``binaries.stale``). What runs or may be gone back to stays.
 
     .. code-block:: yaml
 
@@ -152,21 +134,15 @@ def pruned(name: str, row: Releases) -> dict[str, Any]:
             - name: /opt/kubernetes
             - row: {directory: /opt/kubernetes, declared: 1.37.2, homes: [/var/lib/kubernetes], keep: 3}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    gone = binaries.stale(row)
-    if not gone:
-        return ret | {"comment": f"{name} has no release to remove."}
-    changes = {"removed": gone}
-    if __opts__["test"]:
-        return ret | {"result": None, "changes": changes, "comment": f"{', '.join(gone)} would be removed."}
-    try:
-        binaries.remove(gone)
-    except OSError as exc:
-        return ret | {"result": False, "comment": f"{exc.filename}: {exc.strerror}"}
-    return ret | {"changes": changes, "comment": f"{', '.join(gone)}: removed."}
+    if not (paths := binaries.stale(row)):
+        return {"comment": f"{name} has no release to remove."}
+    if not JOB.test:
+        binaries.remove(paths)
+    return _removal(paths)
 
 
-def removed(name: str, rows: list[Download]) -> dict[str, Any]:
+@state()
+def removed(name: str, rows: list[Download]) -> Outcome:
     """
     Ensure that all releases that the formula fetched are removed from this node, with the links to them.
 
@@ -181,14 +157,12 @@ def removed(name: str, rows: list[Download]) -> dict[str, Any]:
           k8s_binary.removed:
             - rows: {{ cfg.downloads | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "Nothing that the formula fetched is here."}
-    gone = binaries.traces(rows)
-    if not gone:
-        return ret
-    if __opts__["test"]:
-        return ret | {"result": None, "changes": {"removed": gone}, "comment": f"{', '.join(gone)} would be removed."}
-    try:
+    if not (paths := binaries.traces(rows)):
+        return {"comment": "Nothing that the formula fetched is here."}
+    if not JOB.test:
         binaries.uninstall(rows)
-    except OSError as exc:
-        return ret | {"result": False, "comment": f"{exc.filename}: {exc.strerror}"}
-    return ret | {"changes": {"removed": gone}, "comment": f"{', '.join(gone)}: removed."}
+    return _removal(paths)
+
+
+def _removal(paths: list[str]) -> Outcome:
+    return {"changes": {"removed": paths}, "comment": ", ".join(paths) + (" would be removed." if JOB.test else ": removed.")}

@@ -4,24 +4,23 @@ Run HAProxy and keepalived for the address that the controllers share. The steps
 
 from typing import Any
 
-from salt.exceptions import CommandExecutionError
-
 import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component
 from k8s_core.node.rollout import balancer
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, Outcome, state
 
 
-def running(name: str, api: Component, words: dict[str, Any]) -> dict[str, Any]:
+@state("endpoint")
+def running(name: str, api: Component, words: dict[str, Any]) -> Outcome:
     """
     Ensure that HAProxy and keepalived run the generation that the pillar declares.
 
     name
         A sentence.
     api
-        The row of this node's API server.
+        This node's API server.
     words
         The values (dict) for the templates in ``files/endpoint``.
 
@@ -35,16 +34,11 @@ def running(name: str, api: Component, words: dict[str, Any]) -> dict[str, Any]:
             - api: {{ cfg.components["kube-apiserver"] | json }}
             - words: {{ words | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "HAProxy and keepalived run as declared."}
-    try:
-        wanted = balancer.contents(api, words)
-        changes = balancer.compare(api, wanted)
-        if not changes:
-            return ret
-        balancer.refuse(api, wanted, __opts__["test"])
-        how = changes.get("process", "only its files")
-        if __opts__["test"]:
-            return ret | {"result": None, "changes": changes, "comment": f"The endpoint would change: {how}."}
-        return ret | {"changes": changes, "comment": f"The endpoint changed ({how}) and serves: {balancer.change(api, wanted)}"}
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": f"endpoint: {exc}"}
+    wanted = balancer.contents(api, words)
+    if not (changes := balancer.compare(api, wanted)):
+        return {"comment": "HAProxy and keepalived run as declared."}
+    balancer.refuse(api, wanted, JOB.test)
+    how = changes.get("process", "only its files")
+    if JOB.test:
+        return {"changes": changes, "comment": f"The endpoint would change: {how}."}
+    return {"changes": changes, "comment": f"The endpoint changed ({how}) and serves: {balancer.change(api, wanted)}"}

@@ -3,10 +3,6 @@ The members of etcd follow the declared controllers. ``k8s_component.running`` l
 on schedule.
 """
 
-from typing import Any
-
-from salt.exceptions import CommandExecutionError
-
 import k8s_core
 
 k8s_core.renew(__file__)
@@ -17,17 +13,18 @@ from k8s_core.node.clients import progress
 from k8s_core.node.etcd import quota
 from k8s_core.node.operations import defragmentation, departure
 from k8s_core.system import pillar, processes
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, Outcome, state
 
 
-def settled(name: str, component: Component, release: bool = False) -> dict[str, Any]:
+@state()
+def settled(name: str, component: Component, release: bool = False) -> Outcome:
     """
     Ensure that no controller that left, or lost its data, is a member of etcd.
 
     name
         A sentence.
     component
-        etcd's row of the configuration's ``components``.
+        etcd's entry in the configuration's ``components``.
     release
         Remove members that still answer, too: no API server names them any more (default False: those that are gone).
 
@@ -41,25 +38,19 @@ def settled(name: str, component: Component, release: bool = False) -> dict[str,
             - component: {{ cfg.components["etcd"] | json }}
             - release: True
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "No member of etcd has to leave."}
-    try:
-        changes = (departure.due if __opts__["test"] else departure.settle)(component, release)
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    if not changes:
-        return ret
-    lines = {change.member: str(change) for change in changes}
-    return ret | {"result": None if __opts__["test"] else True, "changes": lines, "comment": "; ".join(lines.values())}
+    changes = {change.member: str(change) for change in (departure.due if JOB.test else departure.settle)(component, release)}
+    return {"changes": changes, "comment": "; ".join(changes.values()) or "No member of etcd has to leave."}
 
 
-def writable(name: str, component: Component) -> dict[str, Any]:
+@state("etcd accepts no writes")
+def writable(name: str, component: Component) -> Outcome:
     """
     Ensure that etcd accepts writes. A full etcd takes them again as soon as all its members have room.
 
     name
         A sentence.
     component
-        etcd's row of the configuration's ``components``.
+        etcd's entry in the configuration's ``components``.
 
     While members have yet to get a greater quota that is declared, nothing is done. If that is not enough it is an error.
 
@@ -69,30 +60,26 @@ def writable(name: str, component: Component) -> dict[str, Any]:
           k8s_etcd.writable:
             - component: {{ cfg.components["etcd"] | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}}
-    way, message = quota.outlook(component)
-    if way in ("none", "full"):
-        return ret | {"result": way == "none", "comment": message}
-    if way == "disarm":
-        ret["changes"] = {"alarm": {"old": "NOSPACE", "new": None}}
-    if __opts__["test"]:
-        return ret | {"result": None, "comment": message}
-    if way == "wait":
-        progress.tell(component["name"], "room", message)
-    try:
-        return ret | {"comment": defragmentation.relieve(component) or message}
-    except CommandExecutionError as exc:
-        return ret | {"result": False, "changes": {}, "comment": f"etcd accepts no writes: {exc}"}
+    remedy, message = quota.outlook(component)
+    if remedy in ("none", "full"):
+        return {"result": remedy == "none", "comment": message}
+    changes = {"alarm": {"old": "NOSPACE", "new": None}} if remedy == "disarm" else {}
+    if JOB.test:
+        return {"result": None, "changes": changes, "comment": message}
+    if remedy == "wait":
+        progress.tell(JOB, component["name"], "room", message)
+    return {"changes": changes, "comment": defragmentation.relieve(component) or message}
 
 
-def defragmented(name: str, component: Component) -> dict[str, Any]:
+@state("etcd")
+def defragmented(name: str, component: Component) -> Outcome:
     """
     Ensure that this node's member of etcd gives back the room that its data do not use.
 
     name
         A sentence.
     component
-        etcd's row of the configuration's ``components``.
+        etcd's entry in the configuration's ``components``.
 
     The member answers nobody meanwhile, so it holds the restart lock, and another one leads. If etcd is full former versions are
     given up first, and it takes writes again when the last member has room.
@@ -103,27 +90,23 @@ def defragmented(name: str, component: Component) -> dict[str, Any]:
           k8s_etcd.defragmented:
             - component: {{ cfg.components["etcd"] | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}}
-    try:
-        before = defragmentation.due(component)
-        if before is None:
-            return ret | {"comment": "There is little or no space to free."}
-        changes = {"etcd": "compacted and defragmented" if before.full else "defragmented"}
-        if __opts__["test"]:
-            return ret | {"result": None, "changes": changes, "comment": f"{before.in_full()}: the member would be defragmented."}
-        return ret | {"changes": changes, "comment": defragmentation.run(component, before)}
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": f"etcd: {exc}"}
+    if (before := defragmentation.due(component)) is None:
+        return {"comment": "There is little or no space to free."}
+    changes = {"etcd": "compacted and defragmented" if before.full else "defragmented"}
+    if JOB.test:
+        return {"changes": changes, "comment": f"{before.in_full()}: the member would be defragmented."}
+    return {"changes": changes, "comment": defragmentation.run(component, before)}
 
 
-def dispensable(name: str, component: Component) -> dict[str, Any]:
+@state()
+def dispensable(name: str, component: Component) -> Outcome:
     """
     Check that the cluster can do without this node's member of etcd, before anything is stopped here.
 
     name
         A sentence.
     component
-        etcd's row of the configuration's ``components``.
+        etcd's entry in the configuration's ``components``.
 
     If its loss would cost the quorum it is an error, unless the operator says ``rollout:ignore: [quorum]``.
 
@@ -133,22 +116,19 @@ def dispensable(name: str, component: Component) -> dict[str, Any]:
           k8s_etcd.dispensable:
             - component: {{ cfg.components["etcd"] | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}}
-    try:
-        change = departure.own_member(component)
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    return ret | {"comment": "The other members have a quorum." if change else "No other node counts on a member here."}
+    is_member = departure.own_member(component)
+    return {"comment": "The other members have a quorum." if is_member else "No other node counts on a member here."}
 
 
-def left(name: str, component: Component) -> dict[str, Any]:
+@state()
+def left(name: str, component: Component) -> Outcome:
     """
     Ensure that this node's member has left etcd, before the node is cleaned.
 
     name
         A sentence.
     component
-        etcd's row of the configuration's ``components``.
+        etcd's entry in the configuration's ``components``.
 
     If its loss would cost the quorum it is an error, unless the operator says ``rollout:ignore: [quorum]``.
 
@@ -158,17 +138,13 @@ def left(name: str, component: Component) -> dict[str, Any]:
           k8s_etcd.left:
             - component: {{ cfg.components["etcd"] | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "This node has no member of etcd that others count on."}
-    try:
-        change = (departure.own_member if __opts__["test"] else departure.leave)(component)
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    if change is None:
-        return ret
-    return ret | {"result": None if __opts__["test"] else True, "changes": {change.member: str(change)}, "comment": str(change)}
+    if not (change := (departure.own_member if JOB.test else departure.leave)(component)):
+        return {"comment": "This node has no member of etcd that others count on."}
+    return {"changes": {change.member: str(change)}, "comment": str(change)}
 
 
-def backup_program(name: str, recipients: list[str], destination: str = "") -> dict[str, Any]:
+@state()
+def backup_program(name: str, recipients: list[str], destination: str = "") -> Outcome:
     """
     Ensure that kubernetes-backup.service has its program. If age or rclone could not do their part, it fails and changes nothing.
 
@@ -184,25 +160,17 @@ def backup_program(name: str, recipients: list[str], destination: str = "") -> d
             - name: /var/lib/kubernetes
             - recipients: {{ cfg.backups.recipients | json }}
     """
-    ret: dict[str, Any] = {"name": name, "result": True, "changes": {}, "comment": "The program of backups is up to date."}
-    try:
-        contents = program.outdated(name, __opts__.get("file_client") == "local")
-        changes = dict.fromkeys(contents, "written")
-        if __opts__["test"]:  # the packages may not be installed yet
-            return (
-                ret | {"result": None, "changes": changes, "comment": "The program of backups would be updated."}
-                if changes
-                else ret
-            )
-        program.check_tools(recipients, destination, rclone.config(pillar.remotes()))
+    contents = program.outdated(name, masterless=not JOB.has_master)
+    if not JOB.test:  # in a test run, the packages may not be installed yet
+        program.check_tools(recipients, destination, rclone.config(pillar.remotes(JOB)))
         if contents:
             program.install(name, contents)
-    except (CommandExecutionError, OSError) as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    return ret | {"changes": changes, "comment": "The program of backups was updated."} if changes else ret
+    outcome = ("would be updated" if JOB.test else "was updated") if contents else "is up to date"
+    return {"changes": dict.fromkeys(contents, "written"), "comment": f"The program of backups {outcome}."}
 
 
-def backup_unit_loaded(name: str) -> dict[str, Any]:
+@state()
+def backup_unit_loaded(name: str) -> Outcome:
     """
     Ensure that systemd has read the present file of a unit. Salt reloads it only for the unit that it starts, which is the timer.
 
@@ -215,13 +183,9 @@ def backup_unit_loaded(name: str) -> dict[str, Any]:
           k8s_etcd.backup_unit_loaded:
             - name: kubernetes-backup.service
     """
-    ret: dict[str, Any] = {"name": name, "result": True, "changes": {}, "comment": f"systemd has read {name}."}
-    try:
-        if processes.systemctl("show", "--property=NeedDaemonReload", "--value", name, check=False).strip() != "yes":
-            return ret
-        if __opts__["test"]:
-            return ret | {"result": None, "changes": {name: "reloaded"}, "comment": "systemd would be reloaded."}
-        processes.systemctl("daemon-reload")
-    except CommandExecutionError as exc:
-        return ret | {"result": False, "comment": str(exc)}
-    return ret | {"changes": {name: "reloaded"}}
+    if processes.systemctl("show", "--property=NeedDaemonReload", "--value", name, check=False).strip() != "yes":
+        return {"comment": f"systemd has read {name}."}
+    if JOB.test:
+        return {"changes": {name: "reloaded"}, "comment": "systemd would be reloaded."}
+    processes.systemctl("daemon-reload")
+    return {"changes": {name: "reloaded"}, "comment": f"systemd has read {name}."}

@@ -2,8 +2,6 @@
 The gate as a state, for orchestration and for anyone's own SLS.
 """
 
-from typing import Any
-
 from salt.exceptions import CommandExecutionError
 
 import k8s_core
@@ -12,24 +10,25 @@ k8s_core.renew(__file__)
 from k8s_core.model.config.sections import Endpoint
 from k8s_core.model.config.types import Components
 from k8s_core.node.probe import consensus, gate, vip
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, Outcome, state
 from k8s_core.system.pki import expiry
 
 
+@state()
 def ready(
     name: str,
     components: Components,
     timeout_s: float = 75,
     mended_before: bool = False,
     endpoint: Endpoint | None = None,
-) -> dict[str, Any]:
+) -> Outcome:
     """
     Check that the components of this node serve. Changes nothing.
 
     name
         A sentence.
     components
-        The configuration's ``components`` (dict of rows).
+        The configuration's ``components``.
     timeout_s
         How long to wait for each, in seconds (default 75: what lost its API server asks it again after at most 60 s; in
         test mode each is asked once).
@@ -52,19 +51,17 @@ def ready(
           k8s_health.ready:
             - components: {{ cfg.components | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    wait_s = 0 if __opts__["test"] else timeout_s
-    unwell = None if __opts__["test"] and mended_before else False
+    wait_s, unwell = 0 if JOB.test else timeout_s, None if JOB.test and mended_before else False
     try:
-        waited = {key: gate.wait(row, timeout_s=wait_s, consecutive=1) for key, row in components.items()}
-        answers = {key: consensus.with_room(components[key], answer) for key, answer in waited.items()}
+        waited = {key: gate.wait(component, timeout_s=wait_s, consecutive=1) for key, component in components.items()}
+        checks = {key: consensus.with_room(components[key], check) for key, check in waited.items()}
         if endpoint and endpoint["managed"]:
-            answers["endpoint"] = vip.check(endpoint, components["kube-apiserver"], wait_s)
+            checks["endpoint"] = vip.check(endpoint, components["kube-apiserver"], wait_s)
         findings = consensus.known(consensus.findings(components, wait_s))
     except CommandExecutionError as exc:
-        return ret | {"result": unwell, "comment": str(exc)}
-    lines = [f"{'ok    ' if answer.ok else 'NOT OK'} {key}  {answer.message}" for key, answer in answers.items()]
+        return {"result": unwell, "comment": str(exc)}
+    lines = [f"{'ok    ' if check.ok else 'NOT OK'} {key}  {check.message}" for key, check in checks.items()]
     lines += [f"NOT OK {finding.detail}" for finding in findings]
-    good = not findings and all(answer.ok for answer in answers.values())
-    report = {"certificates": expiry.expiry(components), "comment": "\n".join(lines)}
-    return ret | report | {"result": good or (False if any(map(consensus.is_persistent, findings)) else unwell)}
+    is_healthy = not findings and all(check.ok for check in checks.values())
+    result = is_healthy or (False if any(map(consensus.is_persistent, findings)) else unwell)
+    return {"result": result, "certificates": expiry.expiry(components), "comment": "\n".join(lines)}

@@ -17,7 +17,7 @@ from k8s_core.model.request import Worker
 from k8s_core.model.result import Result
 from k8s_core.node.generation import keys
 from k8s_core.system import pillar
-from k8s_core.system.loader import __context__, __opts__
+from k8s_core.system.loader import JOB, __context__, __opts__
 
 STANDALONE = Standalone(__opts__, __context__)
 
@@ -63,7 +63,7 @@ def managed(
     with STANDALONE.run({"pki": pki}) as run:
         run.undo.clear()
         if masterless:
-            run.cluster.nodes = {__opts__["id"]: {"keys": keys.in_use(pillar.components())}}
+            run.cluster.nodes = {__opts__["id"]: {"keys": keys.in_use(pillar.components(JOB))}}
         return step.attempt(run).as_state(name)
 
 

@@ -8,25 +8,23 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.model import restore
 from k8s_core.model.causes import Cause
 from k8s_core.model.config.types import Components
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import build
 from k8s_core.node.preflight import address, suite
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, Outcome, state
 
 
-def passed(
-    name: str, components: Components, notes: Sequence[str] = (), shared: Mapping[str, Any] | None = None
-) -> dict[str, Any]:
+@state()
+def passed(name: str, components: Components, notes: Sequence[str] = (), shared: Mapping[str, Any] | None = None) -> Outcome:
     """
     Check that what the pillar declares for this node fits together. Changes nothing.
 
     name
         A sentence.
     components
-        The configuration's ``components`` (dict of rows).
+        The configuration's ``components``.
     notes
         What else the operator is told (list of sentences, default none).
     shared
@@ -43,24 +41,18 @@ def passed(
           k8s_preflight.passed:
             - components: {{ cfg.components | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
-    if error := restore.refusal(hold.last_note(components)):
-        return ret | {"result": False, "comment": error}
-    if not __opts__["test"]:
+    hold.refuse_if_held(components)
+    if not JOB.test:
         build.sweep_drafts()
-    changing, errors, unknowable = suite.compare(components, __opts__["test"])
-    findings = suite.check(changing, components, __opts__["test"]) if changing or errors or unknowable else []
+    changing, errors, unknowable = suite.compare(components, JOB.test)
+    findings = suite.check(changing, components, JOB.test) if changing or errors or unknowable else []
     warnings = [finding.detail for finding in findings if finding.cause is Cause.RISKY]
     errors += [finding.detail for finding in findings if finding.cause is not Cause.RISKY and not finding.uncertain]
     errors += address.refusals(**shared) if shared else []
-    if warnings:
-        ret["warnings"] = warnings
-    unknown = ["Not known yet: " + "; ".join(unknowable)] if unknowable else []
+    outcome, unknown = {"warnings": warnings} if warnings else {}, ["Not known yet: " + "; ".join(unknowable)] * bool(unknowable)
     if errors:
-        return ret | {"result": False, "comment": "\n".join([*dict.fromkeys(errors), *unknown, "Nothing was touched."])}
+        return {**outcome, "result": False, "comment": "\n".join([*dict.fromkeys(errors), *unknown, "Nothing was touched."])}
     if unknown:
-        return ret | {"result": None, "unknown": True, "comment": unknown[0]}
-    message = f"{', '.join(components)}: certificates, files and flags fit together."
-    return ret | {
-        "comment": "\n".join([message, *notes, *warnings, *(finding.detail for finding in findings if finding.uncertain)])
-    }
+        return {**outcome, "result": None, "unknown": True, "comment": unknown[0]}
+    remarks = [*notes, *warnings, *(finding.detail for finding in findings if finding.uncertain)]
+    return {**outcome, "comment": "\n".join([f"{', '.join(components)}: certificates, files and flags fit together.", *remarks])}

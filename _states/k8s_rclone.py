@@ -3,17 +3,17 @@ The remotes to which a controller uploads its scheduled backups.
 """
 
 import os
-from typing import Any
 
 import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model.formats import rclone
 from k8s_core.system import files, pillar
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, Outcome, state
 
 
-def configured(name: str) -> dict[str, Any]:
+@state()
+def configured(name: str) -> Outcome:
     """
     Ensure that a configuration file of rclone has the remotes of ``kubernetes_controller:backups:remotes``, for root alone.
 
@@ -26,15 +26,9 @@ def configured(name: str) -> dict[str, Any]:
           k8s_rclone.configured:
             - name: /var/lib/kubernetes/backup-rclone.conf
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": f"{name} is as declared."}
-    text = rclone.config(pillar.remotes())
+    text = rclone.config(pillar.remotes(JOB))
     if os.path.isfile(name) and files.text(name) == text and not os.stat(name).st_mode & 0o177:
-        return ret
-    ret["changes"] = {name: "as declared"}
-    if __opts__["test"]:
-        return ret | {"result": None, "comment": f"{name} would be written."}
-    try:
+        return {"comment": f"{name} is as declared."}
+    if not JOB.test:
         files.write(name, text)
-    except OSError as exc:
-        return ret | {"result": False, "changes": {}, "comment": f"{name}: {exc.strerror}"}
-    return ret | {"comment": f"{name} was written."}
+    return {"changes": {name: "as declared"}, "comment": f"{name} {'would be' if JOB.test else 'was'} written."}

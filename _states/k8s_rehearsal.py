@@ -2,8 +2,6 @@
 Rehearse the prepared generations of a node before any of them is promoted.
 """
 
-from typing import Any
-
 from salt.exceptions import CommandExecutionError
 
 import k8s_core
@@ -14,17 +12,18 @@ from k8s_core.model.config.types import Components
 from k8s_core.node.rehearsal import sandbox, stamps, steps
 from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.node.rollout import decision
-from k8s_core.system.loader import __opts__
+from k8s_core.system.loader import JOB, Outcome, state
 
 
-def passed(name: str, components: Components) -> dict[str, Any]:
+@state()
+def passed(name: str, components: Components) -> Outcome:
     """
     Ensure that the declared generations of this node passed their rehearsal together; what runs is not touched.
 
     name
         A sentence.
     components
-        The configuration's ``components`` (dict of rows).
+        The configuration's ``components``.
 
     What differs from what is live is prepared and started for seconds in a sandbox: a network namespace with
     the node's addresses and no way out, on a copy of the real data. If nothing of the node is live yet there is
@@ -36,20 +35,18 @@ def passed(name: str, components: Components) -> dict[str, Any]:
           k8s_rehearsal.passed:
             - components: {{ cfg.components | json }}
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": ""}
     try:
-        due = stamps.due(components)
-        if not due:
-            if not __opts__["test"]:
+        if not (due := stamps.due(components)):
+            if not JOB.test:
                 sandbox.sweep()
-            return ret | {"comment": "No rehearsal is needed."}
-        if __opts__["test"]:
-            return ret | {"result": None, "comment": f"{', '.join(due)} would be rehearsed."}
-        answer = steps.perform(components, list(due))
+            return {"comment": "No rehearsal is needed."}
+        if JOB.test:
+            return {"result": None, "comment": f"{', '.join(due)} would be rehearsed."}
+        rehearsal = steps.perform(components, list(due))
     except (CommandExecutionError, OSError) as exc:
-        if __opts__["test"] and isinstance(exc, NotYetAvailable):
-            return ret | {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
+        if JOB.test and isinstance(exc, NotYetAvailable):
+            return {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
         changed = f"\nWhat differs from what runs: {decision.reasons(components)}." if isinstance(exc, Failed) else ""
-        return ret | {"result": False, "comment": f"The rehearsal failed: {steps.explain(exc)}{changed}"}
-    warnings = {"warnings": answer["warnings"]} if answer["warnings"] else {}
-    return ret | {"comment": f"{answer['said']}, in {answer['seconds']} s.", **warnings}
+        return {"result": False, "comment": f"The rehearsal failed: {steps.explain(exc)}{changed}"}
+    warnings = {"warnings": rehearsal["warnings"]} if rehearsal["warnings"] else {}
+    return {"comment": f"{rehearsal['said']}, in {rehearsal['seconds']} s.", **warnings}

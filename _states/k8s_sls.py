@@ -10,7 +10,7 @@ k8s_core.renew(__file__)
 from k8s_core.model import request, result
 from k8s_core.model.result import Tag
 from k8s_core.system import files, mounts
-from k8s_core.system.loader import __opts__, __pillar__, __salt__
+from k8s_core.system.loader import JOB, Outcome, __opts__, __pillar__, __salt__, state
 
 # The keys of the pillar that may have values for this run only. Other keys, with secrets, are not copied.
 HANDED_ON = (
@@ -67,7 +67,8 @@ def applied(name: str, mods: list[str] | None = None, again: bool = False) -> di
     return ret | ({"comment": "\n".join(errors)} if errors else {})
 
 
-def flushed(name: str) -> dict[str, Any]:
+@state("Cannot flush the file system")
+def flushed(name: str) -> Outcome:
     """
     Ensure that what earlier states wrote to this machine's disks survives a power cut. It reports no changes.
 
@@ -80,11 +81,7 @@ def flushed(name: str) -> dict[str, Any]:
           k8s_sls.flushed:
             - order: last
     """
-    ret = {"name": name, "result": True, "changes": {}, "comment": "A test run has nothing to flush."}
-    if __opts__["test"]:
-        return ret
-    try:
-        files.flush(mounts.disks())
-    except OSError as exc:
-        return ret | {"result": False, "comment": f"Cannot flush the file system of {exc.filename}: {exc.strerror}."}
-    return ret | {"comment": "Flushed."}
+    if JOB.test:
+        return {"comment": "A test run has nothing to flush."}
+    files.flush(mounts.disks())
+    return {"comment": "Flushed."}

@@ -11,6 +11,7 @@ import datetime
 import functools
 import http.server
 import importlib
+import inspect
 import ipaddress
 import itertools
 import os
@@ -134,7 +135,7 @@ class Core:
 
     def __getitem__(self, name):
         module, function = in_core(name)
-        return lambda *args, **kw: self._loader.run(getattr(module, function), *args, **kw)
+        return lambda *args, **kw: self._loader.run(in_job, getattr(module, function), *args, **kw)
 
     def problems(self, row):
         """Return what the preflight finds wrong with a component alone."""
@@ -143,14 +144,34 @@ class Core:
         except CommandExecutionError as exc:
             return {"errors": [str(exc)], "warnings": []}
         try:
-            return self["node.preflight.suite.problems"](row, directory)
+            return self.by_severity(self["node.preflight.suite.problems"](row, directory))
         finally:
             shutil.rmtree(directory)
+
+    @staticmethod
+    def by_severity(findings):
+        """Return the details of the preflight's findings: ``errors``, ``warnings`` and, if there are any, ``notes``."""
+        details = {"errors": [], "warnings": []}
+        for finding in findings:
+            severity = "warnings" if finding.cause == "ChangeRisky" else "notes" if finding.uncertain else "errors"
+            details.setdefault(severity, []).append(finding.detail)
+        return details
 
     @staticmethod
     def names(module):
         """Return the namespace of a module of the core (``AREA.MODULE``), to exchange what is in it."""
         return vars(importlib.import_module(f"k8s_core.{module}"))
+
+
+def in_job(function, *args, **kw):
+    """Call a function of the core as an entry point does: the job is its first argument, or is in each component."""
+    job = importlib.import_module("k8s_core.system.loader").JOB
+    for value in (*args, *kw.values()):
+        entries = value.get("components", value).values() if isinstance(value, dict) else value if isinstance(value, list) else ()
+        for entry in (value, *entries):
+            if isinstance(entry, dict) and ("name" in entry and "home" in entry or "mirror_key" in entry):
+                entry["job"] = job
+    return function(*[job] * (next(iter(inspect.signature(function).parameters), "") == "job"), *args, **kw)
 
 
 def in_core(name):

@@ -51,3 +51,10 @@ def suppress(*types: type[BaseException]) -> Iterator[None]:
         yield
     except types as exc:
         log_ignored(exc)
+
+
+def describe(error: Exception) -> str:
+    """Return the message of an error; that of an OSError as ``PATH: reason``, without its number."""
+    if isinstance(error, OSError) and error.strerror:
+        return f"{error.filename}: {error.strerror}" if error.filename else error.strerror
+    return str(error)

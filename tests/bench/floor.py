@@ -37,11 +37,10 @@ from kclab.shell import LabError  # noqa: E402
 
 from k8s_core.model import bootstrap  # noqa: E402
 from k8s_core.model.config import components, resolve  # noqa: E402
+from k8s_core.model.job import Job  # noqa: E402
 from k8s_core.model.pki import pem  # noqa: E402
-from k8s_core.node.clients import (
-    apiserver,  # noqa: E402
-)
-from k8s_core.node.generation import build, forecast, owners, script  # noqa: E402
+from k8s_core.node.clients import apiserver  # noqa: E402
+from k8s_core.node.generation import build, owners, script  # noqa: E402
 from k8s_core.system import checksums  # noqa: E402
 from k8s_core.system.pki import kubeconfig  # noqa: E402
 
@@ -81,13 +80,12 @@ class Formula:
 
     def files(self, row):
         """Return the files of the generation of a component, with marks for what is not known."""
+        job = Job({}, {row["pki"]["pillar"]: Marks()}, {}, {}, {})
         with (
-            mock.patch.object(build, "__pillar__", {row["pki"]["pillar"]: Marks()}),
-            mock.patch.object(forecast, "__opts__", {}),
             mock.patch.object(pem, "fitting", lambda certificates, key: certificates),  # pki.sh makes pairs that fit
             mock.patch.object(checksums, "checksum", lambda path: f"MARK-{os.path.basename(path)}.sha256-MARK"),
         ):
-            return build.contents(row)
+            return build.contents(job.bind(row))
 
 
 # -- the kit: everything that the operator has on disk before the clock starts -----------------------------------------

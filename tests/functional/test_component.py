@@ -11,8 +11,8 @@ import pytest
 import salt.payload
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.causes import Check, failed
 from k8s_core.model.etcd.types import FirstStart
-from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.generation import build, store
 from k8s_core.node.operations import housekeeping
 from k8s_core.node.rehearsal.exercises import Failed
@@ -37,7 +37,7 @@ class Systemd:
         self.wait = minion.fake("node.probe.gate.wait", self.gate)
         minion.fake("node.probe.gate.probe", self.gate)
         minion.fake("node.clients.readiness.serves", return_value=False)
-        self.tell = minion.fake("node.clients.progress.tell", lambda name, step, said, **facts: self.steps.append(step))
+        self.tell = minion.fake("node.clients.progress.tell", lambda job, name, step, said, **facts: self.steps.append(step))
         self.rehearsal = minion.fake("node.rehearsal.steps.alone", return_value={})
         self.published = minion.fake("node.preflight.published.publish", return_value=True)
         self.snapshot = minion.fake("node.etcd.snapshot.keep", return_value="/a/snapshot.db")
@@ -80,10 +80,10 @@ class Systemd:
 
     def gate(self, row, since=None, timeout_s=None, consecutive=None, thorough=None, tell=None):
         if self.sick or not self.pid:
-            return Answer(False, self.sick or "no process", 90.0, 9.0)
+            return failed(self.sick or "no process")._replace(seconds=90.0, downtime_s=9.0)
         if since and self.started < since:
-            return Answer(False, "the former process still runs", 90.0)
-        return Answer(True, "fine", 0.1)
+            return failed("the former process still runs")._replace(seconds=90.0)
+        return Check("fine", seconds=0.1)
 
 
 class Component:
@@ -286,7 +286,9 @@ def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
 def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
     scheduler.run()
     stall_s = 2 * https.TIMEOUT_S
-    scheduler.minion.fake("node.probe.gate.wait", lambda row, timeout_s, **_: Answer(timeout_s > stall_s, "stalled"))
+    scheduler.minion.fake(
+        "node.probe.gate.wait", lambda row, timeout_s, **_: (Check if timeout_s > stall_s else failed)("stalled")
+    )
     scheduler.minion.fake("node.clients.apiserver.request", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (True, {})
@@ -740,7 +742,7 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
             raise OSError(28, "No space left on device", home)
         return real(home, name, *rest, **named)
 
-    answer = Answer(True, "fine", 1.0)
+    answer = Check("fine", seconds=1.0)
     scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     fake = scheduler.minion.fake(f"node.generation.store.{step}", side_effect=full)
     ret = scheduler.run(changed)
@@ -763,7 +765,7 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
     changed = scheduler.declare({"settings": {"v": 4}})
     scheduler.minion.fake("node.clients.readiness.serves", return_value=True)
     scheduler.gets_turn().return_value.runs.return_value = held
-    answer = Answer(True, "fine", 1.0, 0.5)
+    answer = Check("fine", seconds=1.0, downtime_s=0.5)
     scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     ret = scheduler.run(changed)
     assert ret.result is False
@@ -778,7 +780,7 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
     apiserver.run()
     apiserver.minion.fake("node.clients.readiness.serves", return_value=True)
     apiserver.gets_turn().return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
-    answer = Answer(True, "fine", 1.0)
+    answer = Check("fine", seconds=1.0)
     apiserver.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     apiserver.systemd.steps.clear()
@@ -817,7 +819,7 @@ def test_a_failed_gate_after_a_reload_is_a_reload_of_the_good_generation(apiserv
 def test_a_gate_that_breaks_is_no_pass_and_no_reason_to_stay(apiserver):
     apiserver.run()
     good, changed = apiserver.links()["good"], apiserver.rows({"apiserver": {"settings": {"v": 4}}})["kube-apiserver"]
-    answer = Answer(True, "fine", 1.0)
+    answer = Check("fine", seconds=1.0)
     apiserver.minion.fake("node.probe.gate.wait", side_effect=[TypeError("no number"), answer])
     ret = apiserver.run(changed)
     assert ret.result is False
@@ -1016,7 +1018,7 @@ def test_they_go_back_with_a_failed_gate(logging):
 
     def gate(row, since=None, **options):
         given.append(log.owner())
-        return Answer(len(given) > 1, "no answer", 1.0)
+        return (Check if len(given) > 1 else failed)("no answer")._replace(seconds=1.0)
 
     apiserver.minion.fake("node.probe.gate.wait", gate)
     ret = apiserver.run(apiserver.declare(BIN))

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.node.clients.readiness import Answer
+from k8s_core.model.causes import Check, failed
 from k8s_core.system.processes import Process
 
 STATE, NAME = "k8s_rehearsal.passed", "generations passed"
@@ -55,7 +55,7 @@ class Stage:
         self.started.append((row["name"], row["plays"]))
 
     def inside(self, function, row, *args, **kwargs):
-        return Answer(row["name"] not in self.sick, self.sick.get(row["name"], "fine"))
+        return failed(self.sick[row["name"]]) if row["name"] in self.sick else Check("fine")
 
 
 @pytest.fixture

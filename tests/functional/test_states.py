@@ -16,8 +16,8 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.causes import Check, failed
 from k8s_core.node.clients.neighbours import Neighbour
-from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.probe.consensus import Faults
 from k8s_core.system.processes import Process
 
@@ -570,7 +570,7 @@ def test_a_damaged_binary_fails_with_a_sentence(node, rows):
 def test_readiness_is_a_table_and_changes_nothing(node, testmode, rows, sick, mended_before):
     def answer(row, since=None, timeout_s=None, consecutive=None):
         assert (timeout_s == 0) is testmode
-        return Answer(row["name"] not in sick, f"{row['name']} said so", 0.1)
+        return (failed if row["name"] in sick else Check)(f"{row['name']} said so")
 
     node.fake("node.probe.gate.wait", answer)
     components = rows(binaries=False)
@@ -591,7 +591,7 @@ def test_what_was_never_installed_is_not_ready(node, rows):
 
 @pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
 def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
-    node.fake("node.probe.gate.wait", return_value=Answer(True, "fine", 0.1))
+    node.fake("node.probe.gate.wait", return_value=Check("fine", seconds=0.1))
     node.fake("node.probe.consensus.findings", return_value=Faults([], [])._replace(**{kind: ["a member is a learner"]}))
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=True)

@@ -12,7 +12,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.backup import restoring
-from k8s_core.model.causes import Cause
+from k8s_core.model.causes import Cause, Check
 from k8s_core.model.config import schedule
 from k8s_core.model.request import Request, Workflow
 from k8s_core.node.backup import records, scheduled
@@ -379,7 +379,7 @@ def test_alarms_that_came_with_the_data_are_cleared_before_anything_uses_them(no
 
     def wait(row, **_):
         steps.append(f"{row['name']}{row['probe']['path']}")
-        return node.core.names("node.clients.readiness")["Answer"](True, "")
+        return Check("")
 
     node.fake("node.clients.etcdctl.ask", side_effect=ask)
     node.fake("node.probe.gate.wait", side_effect=wait)

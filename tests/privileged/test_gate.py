@@ -8,7 +8,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.clients.readiness import Answer
+from k8s_core.model.causes import Check, failed
+from k8s_core.system import observations
 from k8s_core.system.processes import Listener, Process
 
 GATE = {"consecutive": 3, "window_s": 5, "interval_s": 1, "timeout_s": 60}
@@ -38,7 +39,7 @@ class World:
     def probe(self, row, since=None, thorough=False):
         self.probed += 1
         ok = bool(self.answers(self.second))
-        return Answer(ok, "served" if ok else "connection refused")
+        return Check("served") if ok else failed("connection refused")
 
 
 @pytest.fixture
@@ -46,11 +47,9 @@ def world(node, monkeypatch):
     """The world of one gate; ``wait`` goes through it."""
     world, module = World(), node.core.names("node.probe.gate")
     clock = SimpleNamespace(monotonic=world.monotonic, sleep=world.sleep, time=world.time)
-    for name, fake in {
-        "time": clock,
-        "probe": world.probe,
-    }.items():
-        monkeypatch.setitem(module, name, fake)
+    monkeypatch.setitem(module, "time", clock)
+    monkeypatch.setitem(module, "probe", world.probe)
+    monkeypatch.setattr(observations, "time", clock)
     node.fake("node.clients.readiness.serves", side_effect=lambda row, timeout_s=0: bool(world.answers(world.second)))
     node.fake("system.processes.of_unit", side_effect=lambda name: world.units(world.second))
     node.fake("system.processes.complaint", return_value="panic: no such host")
@@ -200,7 +199,7 @@ def test_an_answer_of_another_server_at_the_same_address_does_not_count(probe):
 
 def test_the_former_process_does_not_count(probe):
     assert probe(since=49.0).ok is True
-    assert probe(since=51.0) == Answer(False, "the former process still runs")
+    assert probe(since=51.0) == failed("the former process still runs")
 
 
 @pytest.mark.parametrize("status", [500, 503, 401, 301])
@@ -230,7 +229,7 @@ def test_another_program_in_the_components_place_does_not_count(probe):
 
 def test_a_process_in_which_systemd_only_prepares_the_start_is_not_called_another_program(probe):
     said = "process 7 has not started kube-scheduler yet, it is still /usr/lib/systemd/systemd-executor"
-    assert probe(state="activating", binary="/usr/lib/systemd/systemd-executor") == Answer(False, said)
+    assert probe(state="activating", binary="/usr/lib/systemd/systemd-executor") == failed(said)
 
 
 def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichever_moment_it_is_asked(probe, node):

@@ -11,8 +11,8 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.causes import Check, failed
 from k8s_core.node.clients.neighbours import Neighbour
-from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.probe.consensus import Faults
 from k8s_core.system.processes import Process
 
@@ -101,7 +101,7 @@ def status(node, rows, resolve, monkeypatch):
 
     def probe(row, sick):
         context["retcode"] = int(row["name"] in sick)  # as each command that Salt itself runs does
-        return Answer(row["name"] not in sick, "as said")
+        return (failed if row["name"] in sick else Check)("as said")
 
     def asked(sick=(), order=PARTS, ending=None, members=(), components=None):
         components = components or rows(binaries=False)

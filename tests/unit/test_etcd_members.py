@@ -6,6 +6,8 @@ import time
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.system import observations
+
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
 WELL = {"revision": 50, "applied": 90, "compacted": 10, "hash": 7}
 
@@ -61,7 +63,7 @@ def survey(node, rows, monkeypatch):
         node.fake("node.clients.etcdctl.ask", side_effect=etcd.run)
         its = node.core.names("node.etcd.survey")
         node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
-        monkeypatch.setitem(its, "time", type("Clock", (), {"sleep": naps.append, "monotonic": time.monotonic}))
+        monkeypatch.setattr(observations, "time", type("Clock", (), {"sleep": naps.append}))
         found = node.core["node.etcd.survey.survey"](row, hashes=True)
         controllers = {row_id: url.split("/")[2].split(":")[0] for row_id, url in zip(("a", "b", "c"), URLS, strict=True)}
         lasting = node.core["model.etcd.faults.data_faults"](found)

@@ -6,9 +6,9 @@ from types import SimpleNamespace
 
 import pytest
 
-from k8s_core.node.clients.readiness import Answer
+from k8s_core.model.causes import Check
 from k8s_core.node.probe import vip
-from k8s_core.system import link
+from k8s_core.system import link, observations
 
 ADDRESS = "10.8.0.100"
 CONTROLLERS = {"controller-2": {"m2"}, "controller-3": {"m3", "m3-second"}}
@@ -39,7 +39,8 @@ def check(monkeypatch):
         now=1.0, monotonic=lambda: clock.now, sleep=lambda seconds: setattr(clock, "now", clock.now + seconds)
     )
     monkeypatch.setattr(vip, "time", clock)
-    monkeypatch.setattr(vip, "probe", lambda *_: Answer(True, "serves"))
+    monkeypatch.setattr(observations, "time", clock)
+    monkeypatch.setattr(vip, "probe", lambda *_: Check("serves"))
 
     def run(*counts, advertised=True, ignore=(), timeout_s=0):
         results = itertools.chain(counts, itertools.repeat(counts[-1]))

@@ -7,8 +7,7 @@ from dataclasses import dataclass, field
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.causes import Cause
-from k8s_core.node.clients.readiness import Answer
+from k8s_core.model.causes import Cause, Check, failed
 from k8s_core.system.processes import Process
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
@@ -103,7 +102,7 @@ def findings(node, resolve, etcd, monkeypatch):
     node.fake("node.probe.storage._list_error", side_effect=lambda *_: etcd.range() or "")
 
     def check(failing=(), log=(), may_fail=False, **options):
-        node.fake("node.probe.gate.probe", side_effect=lambda row: Answer(row["name"] not in failing, ""))
+        node.fake("node.probe.gate.probe", side_effect=lambda row: (failed if row["name"] in failing else Check)(""))
         node.fake("system.processes.journal", return_value=[*log])
         answers = node.core["node.report.health.answers"](resolve(), **options)
         results = [answer.finding for answer in answers.values() if answer.finding]

@@ -18,7 +18,6 @@ from k8s_core.master import operations
 from k8s_core.master.steps import reboot as steps
 from k8s_core.model.request import Reboot
 from k8s_core.model.result import Outcome
-from k8s_core.node.clients.readiness import Answer
 from k8s_core.node.operations import reboot
 from k8s_core.node.report import health
 

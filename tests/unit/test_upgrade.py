@@ -18,6 +18,7 @@ from k8s_core.model.result import Outcome
 from k8s_core.node.clients import apiserver, readiness
 from k8s_core.node.cluster import migration, usage
 from k8s_core.node.generation import disk
+from k8s_core.system import observations
 
 NODES = ["c1", "c2", "c3"]
 BETA = "networking.k8s.io/v1beta1 servicecidrs"
@@ -192,6 +193,7 @@ def server(monkeypatch):
     server = ApiServer()
     monkeypatch.setattr(apiserver, "request", server)
     monkeypatch.setattr(migration, "time", SimpleNamespace(monotonic=lambda: server.now, sleep=server.sleep))
+    monkeypatch.setattr(observations, "time", migration.time)
     return server
 
 

@@ -9,6 +9,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model.config import downloads
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config, Download
+from k8s_core.model.job import Job
 from k8s_core.system import checksums, mirror, run
 
 # Who signs the files of dl.k8s.io: https://kubernetes.io/docs/tasks/administer-cluster/verify-signed-artifacts/
@@ -27,7 +28,7 @@ class Pin(NamedTuple):
     proof: str
 
 
-def collect(cfg: Config, architectures: Iterable[str], cosign: str | None, trust_http: bool = False) -> Iterator[Pin]:
+def collect(job: Job, cfg: Config, architectures: Iterable[str], cosign: str | None, trust_http: bool = False) -> Iterator[Pin]:
     """
     Yield a pin for each file of the declared releases, as soon as it is known. Without the program ``cosign``, the sums that the
     mirrors publish count; over plain HTTP only with ``trust_http``.
@@ -36,7 +37,7 @@ def collect(cfg: Config, architectures: Iterable[str], cosign: str | None, trust
     signature is not right, or if anybody on the way could have answered.
     """
     for arch in sorted(architectures):
-        for row in downloads.rows(cfg, arch, {}):
+        for row in job.bind(downloads.rows(cfg, arch, {})):
             section: Literal["binaries", "etcd"] = "etcd" if row["members"] else "binaries"
             is_declared = section == "binaries" or "etcd:release" not in cfg["unsaid"]
             if is_declared and not row["source"].startswith(mirror.MASTER):

@@ -1,12 +1,50 @@
 """
-What Salt's loader passes in to the function that runs: options, pillar, grains, context, and Salt's own functions.
+What Salt's loader passes to an entry point. Only those import this module: the rest of the core gets ``JOB`` from them.
 
-These are Salt's usual names. They mean the loader that called into the core, and nothing outside of a call by Salt.
+The names are Salt's usual ones. They mean the loader that has called the entry point, and nothing outside of a call by Salt.
 """
 
+import functools
+import inspect
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
 from salt.loader.dunder import __context__, __grains__, __opts__, __pillar__, loader_context
+
+from k8s_core.errors import describe
+from k8s_core.model.job import Job
 
 __salt__ = loader_context.named_context("__salt__")
 __states__ = loader_context.named_context("__states__")
+__all__ = ["JOB", "Outcome", "__context__", "__grains__", "__opts__", "__pillar__", "__salt__", "__states__", "state"]
 
-__all__ = ["__context__", "__grains__", "__opts__", "__pillar__", "__salt__", "__states__"]
+JOB = Job(__opts__, __pillar__, __grains__, __context__, __salt__)
+BOUND = ("component", "components", "api", "row", "rows")  # arguments of states that hold components or downloads
+Outcome = Mapping[str, Any]  # a state's ``comment``, and what else differs from a success without changes
+
+
+def state(subject: str = "") -> Callable[[Callable[..., Outcome]], Callable[..., Outcome]]:
+    """
+    Decorate a state of a node: give the job to its components, and complete its outcome. In a test run, changes make the
+    result None. An error fails the state, with a comment that begins with ``subject``, in which ``{name}`` is the state's.
+    """
+
+    def decorate(function: Callable[..., Outcome]) -> Callable[..., Outcome]:
+        @functools.wraps(function)
+        def run(*args: Any, **kwargs: Any) -> Outcome:
+            given = inspect.signature(function).bind(*args, **kwargs).arguments
+            try:
+                outcome = function(**{key: JOB.bind(value) if key in BOUND else value for key, value in given.items()})
+            except (CommandExecutionError, OSError) as exc:
+                outcome = {"result": False, "comment": f"{subject}: ".format(**given) * bool(subject) + describe(exc)}
+            return {
+                "name": given["name"],
+                "result": None if JOB.test and outcome.get("changes") else True,
+                "changes": {},
+                **outcome,
+            }
+
+        return run
+
+    return decorate

@@ -22,7 +22,6 @@ from k8s_core.errors import FormulaError
 from k8s_core.model import digests, messages
 from k8s_core.model.config.types import Download
 from k8s_core.system import checksums, pillar
-from k8s_core.system.loader import __opts__, __salt__
 
 MASTER, PLAIN = "salt://", "http://"
 MIB = 1 << 20
@@ -175,14 +174,14 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
 
 def _of_master(download: Download, url: str) -> Iterator[bytes]:
     """Yield a file of the master's file server; it goes through the minion's cache, and does not stay there."""
-    saltenv = pillar.saltenv()
-    path = __salt__["cp.cache_file"](url, saltenv=saltenv)
+    saltenv = pillar.saltenv(download["job"])
+    path = download["job"].functions["cp.cache_file"](url, saltenv=saltenv)
     if not path:
         raise FormulaError(f"{download['mirror_key']}: {url} is not on the master's file server (environment {saltenv}).")
     with open(path, "rb") as handle:
         while part := handle.read(PIECE):
             yield part
-    if path.startswith(f"{__opts__['cachedir']}/"):
+    if path.startswith(f"{download['job'].opts['cachedir']}/"):
         os.unlink(path)
 
 
@@ -203,7 +202,7 @@ def _trusted(download: Download) -> str | bool:
     if download["ca"] and not os.path.isfile(download["ca"]):
         raise FormulaError(f"kubernetes_controller:binaries:ca: there is no file {download['ca']} on this node.")
     known = (download["ca"], *map(os.environ.get, ("REQUESTS_CA_BUNDLE", "CURL_CA_BUNDLE")))
-    return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(__opts__.value()) or True
+    return next(filter(None, known), None) or salt.utils.http.get_ca_bundle(dict(download["job"].opts)) or True
 
 
 def _no_fetch(request: Request, exc: requests.RequestException) -> str:

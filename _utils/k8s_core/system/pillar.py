@@ -20,9 +20,9 @@ from k8s_core.model.config import certificates, clusters, downloads, limits, nor
 from k8s_core.model.config.schema import ARCHITECTURES, CONTROL_PLANE, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.config.types import Component, Components, NodeConfig
+from k8s_core.model.job import Job
 from k8s_core.model.request import OVERRIDES, with_overrides
 from k8s_core.system import files, rendering
-from k8s_core.system.loader import __context__, __grains__, __opts__, __pillar__, __salt__
 
 VERSION = "1.0.0"  # of the formula, by tools/stamp-version. Modules with another one than defaults.yaml are stale.
 DEFAULTS = "salt://kubernetes_controller/defaults.yaml"
@@ -37,7 +37,9 @@ OUTDATED = (
 OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."
 
 
-def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> dict[str, Any]:
+def load(
+    job: Job, defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Mapping[str, Any] | None = None
+) -> dict[str, Any]:
     """
     Return the resolved configuration of this minion, or of the cluster if this runs on the master.
 
@@ -52,93 +54,93 @@ def load(defaults: dict[str, Any] | None = None, fresh: bool = False, pillar: Ma
     The answer has a key ``errors`` instead of a configuration when the declaration is not in order, so that a
     rendering SLS can show the sentences without a traceback.
     """
-    if pillar is None and __opts__.get("__role") == "master":
-        pillar = of_orchestration()
+    if pillar is None and job.opts.get("__role") == "master":
+        pillar = of_orchestration(job)
     elif pillar is None:
-        pillar = present_pillar() if fresh and __opts__.get("file_client") == "remote" else __pillar__
+        pillar = present_pillar(job) if fresh and job.has_master else job.pillar
     try:
         limits.check(pillar.get(PILLAR), PILLAR)
     except ConfigError as exc:
         return {"errors": exc.errors}
     # Not repr: Salt masks the strings of a pillar in it.
     declared = json.dumps([pillar.get(key) for key in (*KEYS, OVERRIDES)], skipkeys=True, default=str)
-    known = __context__.get("k8s_config", {})
+    known = job.context.get("k8s_config", {})
     if known.get("declared") != declared:  # many SLS of one run ask the same
-        is_outdated = __opts__.get("__role") == "master" and outdated()
-        cfg = {"errors": [OUTDATED.format(id=__opts__["id"])]} if is_outdated else _load(defaults, pillar)
+        is_outdated = job.opts.get("__role") == "master" and outdated(job)
+        cfg = {"errors": [OUTDATED.format(id=job.minion)]} if is_outdated else _load(job, defaults, pillar)
         known = {"declared": declared, "cfg": cfg}
         if is_outdated or "errors" not in cfg:  # the cache has the present one now, but this run does not
-            __context__["k8s_config"] = known
+            job.context["k8s_config"] = known
     return cast(dict[str, Any], known["cfg"])
 
 
-def of_orchestration() -> dict[str, Any]:
+def of_orchestration(job: Job) -> dict[str, Any]:
     """Return the formula's keys of an orchestration's pillar. ``pillar={...}`` is merged in, whatever Salt's strategy."""
-    values = {key: __pillar__.get(key) for key in (*KEYS, rendering.ERRORS) if key in __pillar__}
-    if __opts__.get("pillar_source_merging_strategy") != "overwrite" or rendering.ERRORS in values:
+    values = {key: job.pillar.get(key) for key in (*KEYS, rendering.ERRORS) if key in job.pillar}
+    if job.opts.get("pillar_source_merging_strategy") != "overwrite" or rendering.ERRORS in values:
         return values
-    stored = rendering.compile_pillar(dict(__opts__), __grains__, __opts__["id"], saltenv(), __opts__.get("pillarenv"))
+    stored = rendering.compile_pillar(dict(job.opts), job.grains, job.minion, saltenv(job), job.opts.get("pillarenv"))
     return with_overrides(normalise.of_whole({key: stored[key] for key in KEYS if key in stored}), normalise.of_whole(values))
 
 
-def valid(fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> NodeConfig:
+def valid(job: Job, fresh: bool = False, pillar: Mapping[str, Any] | None = None) -> NodeConfig:
     """Return the configuration of this minion (see ``load``); raise ConfigError with every fault if it is not in order."""
-    cfg = load(fresh=fresh, pillar=pillar)
+    cfg = load(job, fresh=fresh, pillar=pillar)
     if "errors" in cfg:
         raise ConfigError(cfg["errors"])
-    return cast(NodeConfig, cfg)
+    return cast(NodeConfig, {**cfg, "components": job.bind(cfg["components"])})
 
 
-def components(fresh: bool = False) -> Components:
+def components(job: Job, fresh: bool = False) -> Components:
     """Return this node's components (see ``load``); {} if the pillar is not in order, which other checks report."""
-    return cast(Components, load(fresh=fresh).get("components", {}))
+    return job.bind(cast(Components, load(job, fresh=fresh).get("components", {})))
 
 
-def remotes() -> dict[str, Any]:
+def remotes(job: Job) -> dict[str, Any]:
     """Return ``backups:remotes`` with their credentials, which the configuration leaves out."""
-    return {name: options for name, options in _declared(__pillar__).get("backups", {}).get("remotes", {}).items() if options}
+    return {name: options for name, options in _declared(job.pillar).get("backups", {}).get("remotes", {}).items() if options}
 
 
-def api_server() -> Component:
+def api_server(job: Job) -> Component:
     """Return this node's API server; raise FormulaError if none is declared here."""
-    component = components().get("kube-apiserver")
-    if not component:
+    api = components(job).get("kube-apiserver")
+    if not api:
         raise FormulaError("no API server of the formula is declared here")
-    return component
+    return api
 
 
-def masterless() -> dict[str, Any]:
+def masterless(job: Job) -> dict[str, Any]:
     """
     Return the configuration of the cluster, as a master has it, on a controller without a master. It makes the certificates.
 
     On a minion that has a master the answer has only ``errors``.
     """
-    if __opts__.get("file_client") == "remote":
-        reason = f"{__opts__['id']} has a salt-master, which makes the certificates"
+    if job.has_master:
+        reason = f"{job.minion} has a salt-master, which makes the certificates"
         return {"errors": [f"{reason}: on the master, run `salt-run k8s_rollout.deploy`. Nothing was changed."]}
-    cfg = load()
-    return cfg if "errors" in cfg else _load(None, __pillar__, of_cluster=True)
+    cfg = load(job)
+    return cfg if "errors" in cfg else _load(job, None, job.pillar, of_cluster=True)
 
 
-def leaving() -> dict[str, Any]:
+def leaving(job: Job) -> dict[str, Any]:
     """
     Return the configuration (see ``load``) of a minion that is no controller any more, as if it still was one. It has the
     components that are switched off, too: that did not stop them.
 
     One that is declared is an error, unless the operator says ``rollout:ignore: [declared]``.
     """
-    declared = _declared(__pillar__)
+    declared = _declared(job.pillar)
     controllers = declared.get("controllers") if isinstance(declared, dict) else None
     if not isinstance(controllers, dict) or not controllers:
-        return load()
-    address = controllers.get(__opts__["id"]) or _some_address(declared.get("interface", TABLE.defaults["interface"]))
-    declared = {**declared, **_without_lease(declared), "controllers": {**controllers, __opts__["id"]: address}}
-    cfg = load(pillar={PILLAR: {**declared, **_switched_on(declared)}})
+        return load(job)
+    address = controllers.get(job.minion) or _some_address(job, declared.get("interface", TABLE.defaults["interface"]))
+    declared = {**declared, **_without_lease(declared), "controllers": {**controllers, job.minion: address}}
+    cfg = load(job, pillar={PILLAR: {**declared, **_switched_on(declared)}})
     if "errors" in cfg:  # maybe since what is off is not whole
-        cfg = load(pillar={PILLAR: declared})
-    if "errors" in cfg or not controllers.get(__opts__["id"]) or "declared" in cfg["rollout"]["ignore"]:
+        cfg = load(job, pillar={PILLAR: declared})
+    if "errors" in cfg or not controllers.get(job.minion) or "declared" in cfg["rollout"]["ignore"]:
         return cfg
-    reason = f"{PILLAR}:controllers: {__opts__['id']} is still declared, so nothing was removed. Remove it there, and roll out."
+    reason = f"{PILLAR}:controllers: {job.minion} is still declared, so nothing was removed. Remove it there, and roll out."
     return {"errors": [f"{reason} {messages.override('declared')}"]}
 
 
@@ -154,52 +156,52 @@ def _without_lease(declared: Mapping[str, Any]) -> dict[str, Any]:
     return {key: {**section, "probe": {**(section.get("probe") or {}), "lease": ""}} for key, section in sections.items()}
 
 
-def present_pillar() -> dict[str, Any]:
+def present_pillar(job: Job) -> dict[str, Any]:
     """
     Ask the master for the pillar of this minion (or compile that of the master's own id, if this runs there).
 
     The answer has secrets, so no module that an operator calls returns it.
     """
     # Salt 3006 and 3007 ask in a thread of their own, in which the loader's names mean nothing.
-    named = named_environment()
-    opts = salt.utils.state.get_sls_opts(dict(__opts__), **named) if named else dict(__opts__)  # as a state run would have them
-    compiler = salt.pillar.get_pillar(opts, dict(__grains__), opts["id"], saltenv(), pillarenv=opts.get("pillarenv"))
+    named = named_environment(job)
+    opts = salt.utils.state.get_sls_opts(dict(job.opts), **named) if named else dict(job.opts)  # as a state run would have them
+    compiler = salt.pillar.get_pillar(opts, dict(job.grains), opts["id"], saltenv(job), pillarenv=opts.get("pillarenv"))
     return cast(dict[str, Any], compiler.compile_pillar())
 
 
 @contextlib.contextmanager
-def environment(saltenv: str | None, pillarenv: str | None) -> Iterator[None]:
+def environment(job: Job, saltenv: str | None, pillarenv: str | None) -> Iterator[None]:
     """Let a function that is no state run take the formula and the pillar from these environments."""
-    if saltenv and __opts__.get("lock_saltenv") and saltenv != __opts__.get("saltenv"):
+    if saltenv and job.opts.get("lock_saltenv") and saltenv != job.opts.get("saltenv"):
         raise FormulaError(f"Salt's setting lock_saltenv does not allow saltenv={saltenv} here. Remove one of them.")
-    __context__[ENVIRONMENT] = {key: value for key, value in (("saltenv", saltenv), ("pillarenv", pillarenv)) if value}
+    job.context[ENVIRONMENT] = {key: value for key, value in (("saltenv", saltenv), ("pillarenv", pillarenv)) if value}
     try:
-        refresh()
+        refresh(job)
         yield
     finally:
-        del __context__[ENVIRONMENT]
-        if not __opts__.get("multiprocessing", True):  # then the minion itself has the pillar of this call
-            refresh()
+        del job.context[ENVIRONMENT]
+        if not job.opts.get("multiprocessing", True):  # then the minion itself has the pillar of this call
+            refresh(job)
 
 
-def named_environment() -> dict[str, str]:
-    return dict(__context__.get(ENVIRONMENT, {}))
+def named_environment(job: Job) -> dict[str, str]:
+    return dict(job.context.get(ENVIRONMENT, {}))
 
 
-def saltenv() -> str:
+def saltenv(job: Job) -> str:
     """Return the environment of the formula. In a highstate, only the SLS that is rendered knows it."""
-    return str(named_environment().get("saltenv") or __context__.get(SLS_SALTENV) or __opts__.get("saltenv") or "base")
+    return str(named_environment(job).get("saltenv") or job.context.get(SLS_SALTENV) or job.opts.get("saltenv") or "base")
 
 
-def refresh() -> Mapping[str, Any]:
+def refresh(job: Job) -> Mapping[str, Any]:
     """
     Let the rest of this call have the minion's present pillar, certificates included, and return it. A run of states has it
     anyway, but what a minion keeps for other functions is as old as its last refresh.
     """
-    if __opts__.get("file_client") != "remote":
-        return cast(Mapping[str, Any], __pillar__)
-    present = present_pillar()
-    __pillar__.update(present)
+    if not job.has_master:
+        return job.pillar
+    present = present_pillar(job)
+    job.pillar.update(present)
     return present
 
 
@@ -221,18 +223,18 @@ def forget(opts: Mapping[str, Any], nodes: Collection[str]) -> bool:
     return True
 
 
-def outdated() -> bool:
+def outdated(job: Job) -> bool:
     """
     Tell, on the master, whether this run got an outdated pillar from the master's cache.
 
     The cache is emptied for the master's own id with it, so that the next run has the present one.
     """
-    if not __opts__.get("pillar_cache"):
+    if not job.opts.get("pillar_cache"):
         return False
-    name = __opts__["id"] if not __opts__.get("pillarenv") else f"{__opts__['id']}:{__opts__['pillarenv']}"
-    used = _pillar_cache(__opts__).fetch("pillar", name)
-    forget(__opts__, [__opts__["id"]])
-    present = present_pillar()
+    name = job.minion if not job.opts.get("pillarenv") else f"{job.minion}:{job.opts['pillarenv']}"
+    used = _pillar_cache(job.opts).fetch("pillar", name)
+    forget(job.opts, [job.minion])
+    present = present_pillar(job)
     return bool(used) and any(used.get(key) != present.get(key) for key in KEYS)
 
 
@@ -247,21 +249,21 @@ def understood() -> Iterator[None]:
         raise ConfigError([f"the pillar of {PILLAR} is not understood ({origin(exc)}); {OURS}"]) from exc
 
 
-def _load(defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
+def _load(job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], of_cluster: bool = False) -> dict[str, Any]:
     """Return what ``pillar`` means here, or ``errors``."""
     if defaults is None:
-        text = __salt__["cp.get_file_str"](DEFAULTS, saltenv=saltenv())
+        text = job.functions["cp.get_file_str"](DEFAULTS, saltenv=saltenv(job))
         if not text:
-            return {"errors": [NOT_SERVED.format(saltenv=saltenv())]}
-        defaults = __salt__["slsutil.deserialize"]("yaml", text)
+            return {"errors": [NOT_SERVED.format(saltenv=saltenv(job))]}
+        defaults = job.functions["slsutil.deserialize"]("yaml", text)
     if defaults.get("version") != VERSION:
         return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
-    node = None if of_cluster or __opts__.get("__role") == "master" else _node()
+    node = None if of_cluster or job.opts.get("__role") == "master" else _node(job)
     try:
         with understood():
             defaults = TABLE.completed(defaults)
             if node is None:
-                return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=__opts__["id"]))
+                return dict(resolve.resolve(defaults, clusters.declared(pillar), master_id=job.minion))
             declared = _declared(pillar)
             cfg = resolve.resolve(releases.kept(defaults, declared, files.text), declared, node)
             remarks = releases.notes(defaults, cfg) + downloads.notes(cfg, os.path.exists) + cfg["notes"]
@@ -276,19 +278,19 @@ def _declared(pillar: Mapping[str, Any]) -> Any:
     return with_overrides(declared, overrides) if declared and isinstance(declared, dict) and overrides else declared
 
 
-def _node() -> dict[str, Any]:
+def _node(job: Job) -> dict[str, Any]:
     """Return the facts of this minion, as ``resolve`` takes them."""
-    machine = __grains__.get("cpuarch", "x86_64")
+    machine = job.grains.get("cpuarch", "x86_64")
     return {
-        "id": __opts__["id"],
+        "id": job.minion,
         "arch": ARCHITECTURES.get(machine, machine),
-        "interfaces": {name: _addresses(facts) for name, facts in __salt__["network.interfaces"]().items()},
+        "interfaces": {name: _addresses(facts) for name, facts in job.functions["network.interfaces"]().items()},
     }
 
 
-def _some_address(interface: object) -> str:
+def _some_address(job: Job, interface: object) -> str:
     """Return an address of this minion: of the declared interface, or else of any other but the loopback."""
-    interfaces = _node()["interfaces"]
+    interfaces = _node(job)["interfaces"]
     addresses = [
         *interfaces.get(str(interface), []),
         *(address for name in interfaces if name != "lo" for address in interfaces[name]),

@@ -1,17 +1,24 @@
-"""What ``resolve`` makes of the pillar, as types: the configuration of the cluster, that of a node, and their rows."""
+"""What ``resolve`` makes of the pillar, as types: the configuration of the cluster, that of a node, and their parts."""
 
 from typing import Any, TypedDict
 
 from k8s_core.model.config import sections
 from k8s_core.model.config.schema import ComponentKey, ComponentName
 from k8s_core.model.config.sections import File, Mode, Override, Pair, Probe, Unit, Usage
+from k8s_core.model.job import Job
 
 Settings = dict[str, Any]  # flags by name: each a str, and a list of str for the few that Kubernetes repeats
 Components = dict[str, "Component"]  # by name: kube-apiserver, kube-controller-manager, kube-scheduler, etcd
 
 
-class InRehearsal(TypedDict, total=False):
-    """What a row has in a rehearsal only."""
+class InJob(TypedDict, total=False):
+    """What ``Job.bind`` adds, before an entry point passes something to the core."""
+
+    job: Job
+
+
+class InRehearsal(InJob, total=False):
+    """What a component has in a rehearsal only."""
 
     unit_name: str
     stands_for: str  # the home that flags and files name
@@ -38,7 +45,7 @@ class NodePki(TypedDict):
 
 
 class Common(sections.ComponentRollout):
-    """What the rows of all components of a node have in common."""
+    """What all components of a node have in common."""
 
     minion: str  # this node's id
     api: Instance | None
@@ -50,7 +57,7 @@ class Common(sections.ComponentRollout):
 
 
 class Component(Instance, Common):
-    """A component of a node, a row of the configuration's ``components``: references to secrets, never secrets."""
+    """A component of a node: references to secrets, never secrets."""
 
     key: ComponentKey
     user: str
@@ -78,7 +85,7 @@ class AwaitedComponent(TypedDict):
     release: str
 
 
-class Download(TypedDict):
+class Download(InJob):
     """A file that a node fetches."""
 
     name: str

@@ -16,7 +16,6 @@ from k8s_core.node.backup import records
 from k8s_core.node.backup.records import Entry
 from k8s_core.node.generation import disk
 from k8s_core.system import calendar, files
-from k8s_core.system.loader import __opts__
 
 HOUR_S = 3600
 BACKUPS = (tasks.BACKUP, tasks.UPLOAD)
@@ -24,7 +23,7 @@ BACKUPS = (tasks.BACKUP, tasks.UPLOAD)
 
 def read(cfg: NodeConfig) -> dict[str, Entry]:
     """Raises FormulaError if etcd is silent."""
-    return records.read(_row(cfg))
+    return records.read(_client(cfg))
 
 
 def record_proof(cfg: NodeConfig, file: str, made: float, proven: str) -> None:
@@ -33,11 +32,11 @@ def record_proof(cfg: NodeConfig, file: str, made: float, proven: str) -> None:
     if backup.FILE.fullmatch(file) and os.path.exists(os.path.join(directory, file)):
         files.write(os.path.join(directory, name + backup.PROOF), f"{proven}\n")
     if not made < read(cfg)[records.PROVEN].get("at", 0) <= time.time():
-        records.write(_row(cfg), records.PROVEN, {"at": made, "file": file})
+        records.write(_client(cfg), records.PROVEN, {"at": made, "file": file})
 
 
 def record_master(cfg: NodeConfig, states: Entry) -> None:
-    records.write(_row(cfg), records.MASTER, states)
+    records.write(_client(cfg), records.MASTER, states)
 
 
 def states(cfg: NodeConfig, entries: Mapping[str, Entry], now: float) -> dict[str, Task]:
@@ -68,7 +67,9 @@ def checks(cfg: NodeConfig) -> dict[str, Check]:
     except CommandExecutionError as exc:
         log_ignored(exc)
         finding = causes.unknown("scheduled tasks", str(exc), (causes.ETCD, causes.READS))
-        is_asked = cfg["backups"]["schedule"] or _row(cfg)["name"] in (schema.API, causes.ETCD) and disk.flags(_row(cfg)["home"])
+        is_asked = (
+            cfg["backups"]["schedule"] or _client(cfg)["name"] in (schema.API, causes.ETCD) and disk.flags(_client(cfg)["home"])
+        )
         return {"last backup": Check(finding.detail, finding)} if is_asked else {}
     except OSError as exc:
         log_ignored(exc)
@@ -107,7 +108,7 @@ def _task(cfg: NodeConfig, succeeded: float, scheduled: float, now: float) -> Ta
 def _lacks_keys(cfg: NodeConfig, taken: Entry) -> bool:
     """The timer of release 1.0.0 recorded such a backup as a success. So does the present one until recipients are declared."""
     is_complete = not taken or backup.is_complete(os.path.basename(str(taken.get("file"))))
-    return bool(cfg["backups"]["recipients"]) and not is_complete and __opts__.get("file_client") == "remote"
+    return bool(cfg["backups"]["recipients"]) and not is_complete and _client(cfg)["job"].has_master
 
 
 def _describe(name: str, state: Task, entry: Entry, now: float) -> str:
@@ -135,5 +136,5 @@ def _scheduled_at() -> float:
     return os.stat(f"{schedule.UNIT}.timer").st_mtime
 
 
-def _row(cfg: NodeConfig) -> Component:
+def _client(cfg: NodeConfig) -> Component:
     return cfg["components"].get("kube-apiserver") or next(iter(cfg["components"].values()))

@@ -13,9 +13,9 @@ from typing import IO, Any
 from k8s_core.errors import FormulaError
 from k8s_core.model import backup, sealed
 from k8s_core.model.config.types import Components
+from k8s_core.model.job import Job
 from k8s_core.node.etcd import snapshot
 from k8s_core.system import backups, checksums, files, run
-from k8s_core.system.loader import __opts__, __salt__
 
 TIMEOUT_S = 600
 OLD_S = 7200
@@ -56,20 +56,20 @@ def offer(path: str, sha256: str = "") -> dict[str, Any]:
     return {"path": path, "size": os.path.getsize(path), "sha256": sha256 or _sha256(path), "public": public_key()}
 
 
-def give(order: Order) -> dict[str, Any]:
+def give(job: Job, order: Order) -> dict[str, Any]:
     """Send the window from ``offset`` to ``end``: by ``cp.push`` to the name ``upload``, or else by events."""
     with open(order["path"], "rb") as file:
-        pieces = sealed.seal(file, _window_key(order), order["offset"], order["end"])
+        pieces = sealed.seal(file, _window_key(job, order), order["offset"], order["end"])
         if not order["upload"]:
             for number, piece in enumerate(pieces):
                 # With a preload, the call waits for the master. Otherwise the pieces would pile up in the minion.
                 event = {"offset": order["offset"] + number * sealed.PIECE, "piece": sealed.as_text(piece)}
-                __salt__["event.fire_master"](event, sealed.EVENT, preload={"tag": sealed.EVENT})
+                job.functions["event.fire_master"](event, sealed.EVENT, preload={"tag": sealed.EVENT})
             return {"sent": True}
         with _scratch(order["path"]) as window:
             window.writelines(pieces)
             window.flush()
-            return {"sent": _push(window.name, order["upload"])}
+            return {"sent": _push(job, window.name, order["upload"])}
 
 
 def expect(target: str, partial: str, order: Order) -> dict[str, Any]:
@@ -92,19 +92,19 @@ def partial_path(directory: str, sha256: str) -> str:
     return os.path.join(directory, f"{PREFIX}{sha256[:16]}.db.part")
 
 
-def take(order: Order) -> dict[str, Any]:
+def take(job: Job, order: Order) -> dict[str, Any]:
     """Receive a window: the file ``url`` of the file server, or else ``data``. The last one completes the file."""
-    path, offset = order["paths"][__opts__["id"]], order["offset"]
+    path, offset = order["paths"][job.minion], order["offset"]
     if (os.path.getsize(path) if os.path.exists(path) else 0) < offset:
         raise FormulaError(f"{path} was removed during the transfer. Run this again.")
     with _scratch(path) as scratch, open(path, "ab", opener=files.private) as file:
-        if "url" in order and not __salt__["cp.get_file"](order["url"], scratch.name, saltenv=order["saltenv"]):
+        if "url" in order and not job.functions["cp.get_file"](order["url"], scratch.name, saltenv=order["saltenv"]):
             return {"received": False}
         with open(scratch.name, "rb") if "url" in order else io.BytesIO(base64.b64decode(order["data"])) as window:
             file.truncate(offset)
-            file.writelines(sealed.unseal(window, _window_key(order), offset))
+            file.writelines(sealed.unseal(window, _window_key(job, order), offset))
     if os.path.getsize(path) >= order["size"]:
-        _complete(path, order["targets"][__opts__["id"]], order["sha256"])
+        _complete(path, order["targets"][job.minion], order["sha256"])
     return {"received": True}
 
 
@@ -133,14 +133,14 @@ def clear(path: str) -> None:
         os.unlink(file)
 
 
-def _push(path: str, name: str) -> bool:
+def _push(job: Job, path: str, name: str) -> bool:
     """With the minion's default of 256 KiB for a request, most of the time goes into authenticating requests."""
-    usual = __opts__["file_buffer_size"]
-    __opts__["file_buffer_size"] = max(usual, PUSH_BYTES)
+    usual = job.opts["file_buffer_size"]
+    job.opts["file_buffer_size"] = max(usual, PUSH_BYTES)
     try:
-        return bool(__salt__["cp.push"](path, upload_path=name))
+        return bool(job.functions["cp.push"](path, upload_path=name))
     finally:
-        __opts__["file_buffer_size"] = usual
+        job.opts["file_buffer_size"] = usual
 
 
 def _complete(path: str, target: str, sha256: str) -> None:
@@ -161,10 +161,10 @@ def _scratch(beside: str) -> IO[bytes]:
     return tempfile.NamedTemporaryFile(prefix=f".window-{os.getpid()}-", dir=directory)
 
 
-def _window_key(order: Order) -> bytes:
+def _window_key(job: Job, order: Order) -> bytes:
     if not files.text(PRIVATE_KEY):
         raise FormulaError("this node was rebooted during the transfer. Run this again.")
-    return sealed.unwrap(order["keys"][__opts__["id"]], bytes.fromhex(files.text(PRIVATE_KEY)))
+    return sealed.unwrap(order["keys"][job.minion], bytes.fromhex(files.text(PRIVATE_KEY)))
 
 
 def _sha256(path: str) -> str:

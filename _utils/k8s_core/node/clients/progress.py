@@ -6,11 +6,11 @@ from typing import Any
 import salt.payload
 
 from k8s_core.errors import suppress
+from k8s_core.model.job import Job
 from k8s_core.model.status import PROGRESS
-from k8s_core.system.loader import __opts__, __salt__
 
 
-def tell(name: str, step: str, said: str, **facts: Any) -> bool:
+def tell(job: Job, name: str, step: str, said: str, **facts: Any) -> bool:
     """
     Tell the master at once how far a component's change is; the return of a run comes only at its end.
 
@@ -24,17 +24,17 @@ def tell(name: str, step: str, said: str, **facts: Any) -> bool:
 
     Sends the event ``kubernetes_controller/progress``, with the ``job`` that this is. It does not fail if no master listens.
     """
-    return bool(__salt__["event.send"](PROGRESS, {"component": name, "step": step, "said": said, "job": _job(), **facts}))
+    return bool(job.functions["event.send"](PROGRESS, {"component": name, "step": step, "said": said, "job": _job(job), **facts}))
 
 
-def _job() -> str:
+def _job(job: Job) -> str:
     """
     Return the id of the job that this process does; "" if that is not clear, as on a minion whose jobs are threads.
 
     Salt hands it to no state, but keeps a file of this name for each job, with its process. A state with ``parallel`` runs in a
     child of that.
     """
-    place, jobs = os.path.join(__opts__["cachedir"], "proc"), []
+    place, jobs = os.path.join(job.opts["cachedir"], "proc"), []
     for name in os.listdir(place) if os.path.isdir(place) else ():
         with suppress(Exception), open(os.path.join(place, name), "rb") as handle:  # jobs end and begin meanwhile
             noted = handle.read()

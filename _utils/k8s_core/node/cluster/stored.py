@@ -11,6 +11,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.encryption import configuration
+from k8s_core.model.job import Job
 from k8s_core.model.resources import Resource
 from k8s_core.node.clients import apiserver, etcdctl, readiness
 from k8s_core.node.clients.apiserver import ApiError, Client
@@ -42,9 +43,9 @@ BUILT_IN = frozenset(
 WITH_GROUP = ("apiextensions.k8s.io", "apiregistration.k8s.io")  # of servers that are compiled in, stored as custom ones are
 
 
-def live() -> dict[str, Any]:
+def live(job: Job) -> dict[str, Any]:
     """Return what this node's API server encrypts with; see ``k8s_encryption.live``."""
-    cfg = pillar.valid(fresh=True)
+    cfg = pillar.valid(job, fresh=True)
     api = _api(cfg["components"])
     providers, named = configuration.flat(configured(api)), configuration.named(cfg["encryption"])
     return {"serves": readiness.serves(api), "providers": providers, "elsewhere": _elsewhere(api), "declared": named}
@@ -133,15 +134,15 @@ def values(
             yield key[len(prefix) :].decode(errors="replace"), value
 
 
-def left(api: Component | None = None) -> dict[str, int]:
+def left(api: Component) -> dict[str, int]:
     """Return how many stored objects are not under the present key; see ``k8s_encryption.left``."""
-    api, begin = api or _api(pillar.valid(fresh=True)["components"]), time.time()
+    begin = time.time()
     live_pairs = configuration.flat(configured(api))
     counts = {resource: len(_strangers(api, resource, pairs, begin)) for resource, pairs in live_pairs.items()}
     return {resource: number for resource, number in counts.items() if number}
 
 
-def rewrite(api: Component | None = None) -> dict[str, int]:
+def rewrite(api: Component) -> dict[str, int]:
     """
     Rewrite what ``left`` counts, so that it is stored under the first key. Returns {resource: number written}.
 
@@ -149,7 +150,7 @@ def rewrite(api: Component | None = None) -> dict[str, int]:
     (https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/#rotating-a-decryption-key). Raises
     CommandExecutionError when an object cannot be written.
     """
-    api, begin = api or _api(pillar.valid(fresh=True)["components"]), time.time()
+    begin = time.time()
     done: dict[str, int] = {}
     with Client(api, TRIES) as client:
         for resource, pairs in configuration.flat(configured(api)).items():

@@ -14,6 +14,7 @@ from k8s_core.model import messages
 from k8s_core.model.config import consistency, merge, normalise
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Component
+from k8s_core.model.job import Job
 from k8s_core.model.pki import pem
 from k8s_core.node.etcd import leader
 from k8s_core.node.generation import build, disk, store
@@ -22,11 +23,11 @@ from k8s_core.system import pillar, processes
 from k8s_core.system.pki import expiry
 
 
-def component(component: Component | str) -> Component:
+def component(job: Job, component: Component | str) -> Component:
     """Return a row of ``k8s_config.load()["components"]``, given the row itself or the name of the component."""
     if not isinstance(component, str):
-        return component
-    components = pillar.valid(fresh=True)["components"]
+        return job.bind(component)
+    components = pillar.valid(job, fresh=True)["components"]
     if component not in components:
         raise FormulaError(f"No component {component} is declared on this node{messages.nearest(component, components)}.")
     return components[component]
@@ -68,8 +69,8 @@ def merged_pillar(defaults: dict[str, Any], declared: dict[str, Any], node: dict
     return config, errors or (consistency.of_node(config, node, is_declared=True) if node else [])
 
 
-def is_etcd_leader() -> bool:
-    component = pillar.components().get("etcd")
+def is_etcd_leader(job: Job) -> bool:
+    component = pillar.components(job).get("etcd")
     return component is not None and leader.leads(component)
 
 

@@ -21,7 +21,6 @@ from k8s_core.node.clients import etcdctl
 from k8s_core.node.etcd import datadir, leader, survey
 from k8s_core.node.generation import cluster_mark, disk
 from k8s_core.system import files, observations
-from k8s_core.system.loader import __opts__
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
@@ -228,7 +227,7 @@ def of_another(etcd: Component, cluster: Survey | None) -> list[str]:
 
 def plan_first_start(etcd: Component, cluster: Survey | None) -> FirstStart:
     mark = cluster_mark.mark(etcd)
-    remote = __opts__.get("file_client") == "remote"
+    remote = etcd["job"].has_master
     return first_start.decide(_me(etcd), mark, cluster, time.time(), has_master=remote, told=etcd["found"])
 
 

@@ -123,4 +123,4 @@ def _wait_for_lock(component: Component, waiting: Holder, directory: str | None)
             )
         if who != shown:
             shown = who
-            progress.tell(component["name"], "turn", f"waits for the restart lock, which {who} holds")
+            progress.tell(component["job"], component["name"], "turn", f"waits for the restart lock, which {who} holds")

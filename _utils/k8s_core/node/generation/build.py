@@ -12,6 +12,7 @@ import re
 import shutil
 import tempfile
 from collections.abc import Iterator
+from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
@@ -26,7 +27,6 @@ from k8s_core.model.pki.contents import public_part, repaired
 from k8s_core.node.generation import disk, forecast, script
 from k8s_core.node.generation.disk import File, Files
 from k8s_core.system import checksums, files, run
-from k8s_core.system.loader import __opts__, __pillar__
 from k8s_core.system.pki import kubeconfig
 
 DRAFT = "/run/kubernetes-controller-draft"
@@ -124,7 +124,7 @@ def _checksum(component: Component) -> str:
     except CommandExecutionError as exc:
         if component["binary_managed"] and not os.path.lexists(component["binary"]):
             raise NotYetAvailable(
-                f"{component['name']} {component['release']} is fetched first" if __opts__.get("test") else str(exc)
+                f"{component['name']} {component['release']} is fetched first" if component["job"].test else str(exc)
             ) from exc
         raise
 
@@ -156,7 +156,7 @@ def _file(component: Component, name: str, file: sections.File) -> Files:
     elif "yaml" in file:
         text = _yaml(file["yaml"])
     elif "pillar" in file:
-        content = _pillar(file["pillar"])
+        content = _pillar(component, file["pillar"])
         if content is None:
             raise FormulaError(f"pillar {file['pillar']}: {NO_TEXT}")
         content = public_part(name, content) if name.endswith("ca.crt") else content  # pods get the controller manager's
@@ -196,20 +196,20 @@ def _kubeconfig(component: Component, name: str, asked: sections.Kubeconfig, mod
 def _material(component: Component, reference: str) -> str:
     """Return a piece of certificate material with exactly one line break at its end."""
     name = component["pki"]["files"].get(reference, reference)
-    text = _pillar(f"{component['pki']['pillar']}:{name}")
+    text = _pillar(component, f"{component['pki']['pillar']}:{name}")
     if text is None:
         renamed = f" ({reference} by kubernetes_controller:pki:files)" if name != reference else ""
         raise NotYetAvailable(
             f"pillar {component['pki']['pillar']}:{name}{renamed} is missing, {component['name']} needs it. "
-            f"{messages.make_pki(masterless=__opts__.get('file_client') == 'local')} If "
+            f"{messages.make_pki(masterless=not component['job'].has_master)} If "
             f"it is a file of your own, first put it into {component['pki']['directory']}/brought/ (docs/files.md)."
         )
     return public_part(reference, text).strip() + "\n"  # one file of the share may be both a certificate and its key
 
 
-def _pillar(reference: str) -> str | None:
+def _pillar(component: Component, reference: str) -> str | None:
     """Return the text under a key of the pillar; None if there is nothing."""
-    value = __pillar__
+    value: Any = component["job"].pillar
     for part in reference.split(":"):
         value = value.get(part) if hasattr(value, "get") else None
     if isinstance(value, (bytes, str)):

@@ -14,7 +14,6 @@ from k8s_core.model.bootstrap import (
 )
 from k8s_core.model.config.types import Component
 from k8s_core.system import files
-from k8s_core.system.loader import __pillar__
 
 
 def mark(component: Component) -> Mark:
@@ -30,7 +29,7 @@ def mark(component: Component) -> Mark:
     whole rollout, and ``coming`` those that were declared since. ``members`` is {} after a restore: see ``restored``. The cluster
     exists if the master or this node says so.
     """
-    of_master = parsed((__pillar__.get(component["pki"]["pillar"]) or {}).get(FILE))
+    of_master = parsed((component["job"].pillar.get(component["pki"]["pillar"]) or {}).get(FILE))
     of_node = parsed(files.text(_kept(component)))
     if FOUNDED not in (of_master.get("state"), of_node.get("state")):
         return of_master or of_node

@@ -15,7 +15,6 @@ from typing import Any
 from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
 from k8s_core.node.generation import disk
-from k8s_core.system.loader import __opts__, __pillar__
 from k8s_core.system.pki import kubeconfig
 
 # In the pillar of a test run: what ``forecast.coming`` returned on the master.
@@ -28,7 +27,7 @@ def absent(component: Component) -> bool:
     """
     Tell whether this is a test run, and a real one would first fetch the binary of ``component`` in the place of a live one.
     """
-    if not __opts__.get("test") or not component["binary_managed"] or os.path.lexists(component["binary"]):
+    if not component["job"].test or not component["binary_managed"] or os.path.lexists(component["binary"]):
         return False
     return disk.binary(component["home"]) is not None
 
@@ -83,7 +82,7 @@ def _names(due: list[dict[str, Any]]) -> list[str]:
 
 def _forecast(component: Component) -> dict[str, Any]:
     """Return what the master tells a test run of this node's files; {} for a real run."""
-    return __pillar__.get(COMING, {}).get(component["minion"], {}) if __opts__.get("test") else {}
+    return component["job"].pillar.get(COMING, {}).get(component["minion"], {}) if component["job"].test else {}
 
 
 def _is_live(coming: dict[str, Any], live: dict[str, str]) -> bool:

@@ -42,10 +42,10 @@ def run(etcd: Component, before: Usage) -> str:
     with restart_lock.held(etcd) if etcd["neighbours"] else contextlib.nullcontext() as holder:
         redundancy.wait(etcd)
         if before.full:
-            progress.tell(etcd["name"], "compact", "removes old revisions")
+            progress.tell(etcd["job"], etcd["name"], "compact", "removes old revisions")
             quota.compact(etcd)
         leader = etcd_leader.hand_over(etcd)
-        progress.tell(etcd["name"], "defragment", f"{before.in_full()}{f'; {leader} leads now' if leader else ''}")
+        progress.tell(etcd["job"], etcd["name"], "defragment", f"{before.in_full()}{f'; {leader} leads now' if leader else ''}")
         if holder:
             holder.confirm()
         began = time.monotonic()
@@ -57,7 +57,7 @@ def run(etcd: Component, before: Usage) -> str:
         after = quota.ask(etcd, everybody=False)
         message = f"{before} before, {after[0] if after else 'not known'} now."
         facts = {"result": "defragmented", "process": "defragment", "seconds": away_s + answer.seconds, "away_s": away_s}
-        progress.tell(etcd["name"], "done", message, **facts)
+        progress.tell(etcd["job"], etcd["name"], "done", message, **facts)
         return f"{message} {relieve(etcd)}".rstrip()
 
 
@@ -67,5 +67,5 @@ def relieve(etcd: Component) -> str:
         return ""
     quota.disarm(etcd)
     message = "The alarm was disarmed, and etcd accepts writes."
-    progress.tell(etcd["name"], "room", message)
+    progress.tell(etcd["job"], etcd["name"], "room", message)
     return message

@@ -3,6 +3,7 @@
 from k8s_core.errors import suppress
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
+from k8s_core.model.job import Job
 from k8s_core.node.backup import transfer
 from k8s_core.node.clients import readiness
 from k8s_core.node.cluster import identity
@@ -14,7 +15,7 @@ from k8s_core.node.rollout import decision
 from k8s_core.system import pillar
 
 
-def run(components: Components) -> None:
+def run(job: Job, components: Components) -> None:
     """Remove what killed runs left, and refresh what this node records and publishes. Never raises: the next run tries again."""
     with suppress(Exception):
         build.sweep_drafts()
@@ -23,7 +24,7 @@ def run(components: Components) -> None:
     with suppress(Exception):
         transfer.sweep(next(iter(components.values()))["snapshots"]["directory"])
     with suppress(Exception):
-        for download in pillar.load().get("downloads", []):
+        for download in pillar.load(job).get("downloads", []):
             binaries.missing(download, update_record=True)
     for component in components.values():
         with suppress(Exception):

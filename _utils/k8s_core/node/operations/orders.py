@@ -16,6 +16,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
+from k8s_core.model.job import Job
 from k8s_core.node.backup import part, scheduled, source, transfer
 from k8s_core.node.backup.transfer import Order
 from k8s_core.node.cluster import stored
@@ -31,7 +32,7 @@ RESTORE = ("check", "known", "rehearse", "prepare", "stop", "replace", "start", 
 READ_ONLY = ("known", "offer")
 
 
-def step(what: str, order: Order) -> dict[str, Any]:
+def step(job: Job, what: str, order: Order) -> dict[str, Any]:
     """
     Do one step of a backup or restore. Returns what it found, or ``fault``: why it was not done (a sentence).
 
@@ -39,8 +40,8 @@ def step(what: str, order: Order) -> dict[str, Any]:
     """
     try:
         if what in WINDOWS:  # of which there are many: the pillar is not asked for each
-            return WINDOWS[what](order)
-        cfg = pillar.valid(fresh=True)
+            return WINDOWS[what](job, order)
+        cfg = pillar.valid(job, fresh=True)
         if what == "list":  # which does not wait for a restore
             return dict(backups.scan(cfg["backups"]["directory"]))
         if "name" in order and not NAME.fullmatch(order["name"]):
@@ -144,7 +145,7 @@ WITH_CONFIG: dict[str, Callable[[NodeConfig, Order], dict[str, Any]]] = {
     "proven": proven,
     "publish": publish,
 }
-WINDOWS: dict[str, Callable[[Order], dict[str, Any]]] = {"give": transfer.give, "take": transfer.take}
+WINDOWS: dict[str, Callable[[Job, Order], dict[str, Any]]] = {"give": transfer.give, "take": transfer.take}
 
 
 def _save_own(component: Component, path: str) -> None:

@@ -13,6 +13,7 @@ from typing import Any
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
+from k8s_core.model.job import Job
 from k8s_core.model.status import BootStatus
 from k8s_core.node.etcd import hold, leader, restart_lock
 from k8s_core.node.probe import redundancy, vip
@@ -62,13 +63,13 @@ def _kernel(release: str) -> tuple[str, list[list[int]]]:
     return "".join(flavour), [[*map(int, re.findall(r"\d+", part))] for part in re.split(r"[a-z]+", version)]
 
 
-def reboot(boot_id: str, overrides: Mapping[str, Any]) -> None:
+def reboot(job: Job, boot_id: str, overrides: Mapping[str, Any]) -> None:
     """Drain this node, and let systemd reboot it in a moment. A repeated call does nothing. Raises FormulaError."""
     if status() != {"boot_id": boot_id, "pending": False}:
         return
     with open(DRAINING, "w", encoding="ascii", opener=files.private) as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)
-        config = pillar.valid(pillar={**pillar.present_pillar(), **overrides})
+        config = pillar.valid(job, pillar={**pillar.present_pillar(job), **overrides})
         hold.refuse_if_held(config["components"])  # systemd starts etcd at boot
         components = [config["components"][name] for name in ("etcd", API) if name in config["components"]]
         with (

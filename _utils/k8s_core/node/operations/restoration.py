@@ -66,7 +66,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
     copied: preview.Stored = {}
     path, joins = transfer.received(components, order), stored.joins(api)
     if joins:
-        pillar.refresh()  # it has the keys
+        pillar.refresh(etcd["job"])  # it has the keys
 
     def look(access: etcdctl.Access) -> None:
         copied.update(sandbox.inside(preview.listed, etcd, access))
@@ -94,7 +94,7 @@ def prepare(components: Components, order: Order) -> dict[str, Any]:
     """Make the member's new data from the snapshot, beside the present ones. Stops nothing yet."""
     etcd = members.managed(components)
     if not hold.noted(etcd, order["name"]).get("step"):
-        progress.tell("etcd", "prepare", "writes the data of the snapshot beside the present data")
+        progress.tell(etcd["job"], "etcd", "prepare", "writes the data of the snapshot beside the present data")
         exchange.prepare(etcd, transfer.received(components, order), order["name"], order["bump"], order["token"])
         hold.note(etcd, order["name"], backup=_last_backup(etcd))
     return hold.noted(etcd, order["name"])
@@ -104,7 +104,7 @@ def stop(components: Components, order: Order) -> dict[str, Any]:
     """Stop everything that writes, etcd last."""
     etcd = members.managed(components)
     if hold.noted(etcd, order["name"]).get("step") in ("ready", "aside"):
-        progress.tell("etcd", "stop", "all components stop")
+        progress.tell(etcd["job"], "etcd", "stop", "all components stop")
         hold.note(etcd, order["name"], held=True)
         api = components.get(API)
         if serving := bool(api and readiness.serves(api)):
@@ -123,6 +123,7 @@ def replace(components: Components, order: Order) -> dict[str, Any]:
         _stop(components, kill=True)  # somebody may have started them again
         exchange.exchange(etcd, order["name"])
         progress.tell(
+            etcd["job"],
             "etcd",
             "replace",
             f"has the data of the snapshot; the previous data are in {exchange.kept(etcd, order['name'])}",
@@ -157,10 +158,15 @@ def start(components: Components, order: Order) -> dict[str, Any]:
         if name == "kube-apiserver":
             ready, stopped = time.time(), hold.noted(etcd, order["name"]).get("stopped")
             progress.tell(
-                "etcd", "done", "the API server serves again", result=RESULT, away_s=ready - stopped if stopped else None
+                etcd["job"],
+                "etcd",
+                "done",
+                "the API server serves again",
+                result=RESULT,
+                away_s=ready - stopped if stopped else None,
             )
     with suppress(CommandExecutionError):  # a full etcd takes no writes; then the next run publishes
-        published.publish()  # what the snapshot has of this is as old as it
+        published.publish(components, force=True)  # what the snapshot has of this is as old as it
         for key, value in hold.noted(etcd, order["name"]).get("backup", {}).items():
             etcdctl.put(etcd, key, value)
     transfer.clear(transfer.snapshot_path(components, order))
@@ -179,7 +185,7 @@ def _start_as_before(components: Components, order: Order) -> dict[str, Any]:
         answer = gate.wait(quota.with_its_alarms(etcd) if name == "etcd" else components[name], consecutive=1)
         if not answer.ok:
             raise FormulaError(f"{name} was started, and does not serve: {answer.message}")
-    progress.tell("etcd", "done", "the API server serves again, with the previous data", result="as before")
+    progress.tell(etcd["job"], "etcd", "done", "the API server serves again, with the previous data", result="as before")
     return note
 
 

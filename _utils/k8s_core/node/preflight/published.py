@@ -14,7 +14,7 @@ from k8s_core.node.clients import etcdctl, readiness
 from k8s_core.node.clients.neighbours import Neighbour
 from k8s_core.node.generation import disk
 from k8s_core.node.preflight import clients, trust
-from k8s_core.system import files, observations, pillar
+from k8s_core.system import files, observations
 
 PUBLISHED = "published.json"
 EDITION = 2  # of the format of what is published: when it grows, each node publishes again at once
@@ -23,19 +23,18 @@ TIMEOUT_S = 20
 OWN = ("service-account", "client-ca")
 
 
-def publish(components: Components | None = None) -> bool:
+def publish(components: Components, force: bool = False) -> bool:
     """Tell the other controllers what the live generations of this node accept; see ``k8s_preflight.publish``."""
-    selected = pillar.valid()["components"] if components is None else components
-    subject = selected.get("kube-apiserver")
-    live = {name: disk.links(component["home"])["live"] for name, component in selected.items()}
+    subject = components.get("kube-apiserver")
+    live = {name: disk.links(component["home"])["live"] for name, component in components.items()}
     if not subject or not live["kube-apiserver"]:
         return False
     memory = os.path.join(subject["home"], PUBLISHED)
     known = files.load(memory)
     same = known.get("live") == live and known.get("edition") == EDITION
-    if components is not None and same and time.time() - known.get("at", 0) < REPUBLISH_S:
+    if not force and same and time.time() - known.get("at", 0) < REPUBLISH_S:
         return True
-    text = json.dumps(trust.accepts(selected), sort_keys=True)
+    text = json.dumps(trust.accepts(components), sort_keys=True)
     key = _record(subject, subject["minion"])
     if etcdctl.get(subject, key).get(key) != text:
         etcdctl.put(subject, key, text)

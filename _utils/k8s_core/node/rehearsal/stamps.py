@@ -56,7 +56,7 @@ def needed(component: Component, generation: str) -> bool:
 
 def with_neighbours(component: Component) -> Components:
     """Return the configuration's rows of components with this one as it is given."""
-    return {**pillar.components(), component["name"]: component}
+    return {**pillar.components(component["job"]), component["name"]: component}
 
 
 def sources(components: Components) -> list[Component]:

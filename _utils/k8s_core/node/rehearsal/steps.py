@@ -1,6 +1,7 @@
 """The steps of a rehearsal: data, etcd, API server, controllers, checks."""
 
 import contextlib
+import functools
 import math
 import os
 import shutil
@@ -25,7 +26,6 @@ from k8s_core.node.probe import gate, storage
 from k8s_core.node.rehearsal import exercises, outside, release, sandbox, stamps
 from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import observations, processes
-from k8s_core.system.loader import __salt__
 
 LEAST_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
 CORRECT = (
@@ -55,7 +55,7 @@ def alone(component: Component) -> Passed:
     """
     passed = perform(stamps.with_neighbours(component), [component["name"]])
     for warning in passed["warnings"]:  # no state of the rehearsal's own reports them
-        progress.tell(component["name"], "rehearsal", warning)
+        progress.tell(component["job"], component["name"], "rehearsal", warning)
     return passed
 
 
@@ -165,7 +165,9 @@ def _rehearse(
     Hold a rehearsal on the data that ``copy`` puts into the sandbox's directory, and clear up. Returns what ``perform`` does, and
     the path of the data.
     """
-    tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else progress.tell
+    tell: Callable[..., bool] = (
+        (lambda *_, **__: False) if quiet else functools.partial(progress.tell, components[names[0]]["job"])
+    )
     started = time.monotonic()
     tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
     try:
@@ -214,7 +216,8 @@ def _taking_part(components: Components, names: list[str]) -> dict[str, str]:
 
 def _addresses(components: Components) -> list[str]:
     """Return the addresses for the sandbox: all of the node, as a component may listen at any of them."""
-    own = [*__salt__["network.ip_addrs"](), *__salt__["network.ip_addrs6"]()]
+    job = next(iter(components.values()))["job"]
+    own = [*job.functions["network.ip_addrs"](), *job.functions["network.ip_addrs6"]()]
     addresses = {component["address"] for component in components.values()} | set(own)
     return sorted(address for address in addresses if not address.lower().startswith("fe80"))
 

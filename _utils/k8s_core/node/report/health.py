@@ -14,6 +14,7 @@ from k8s_core.model.causes import ETCD, OF_EXTENSIONS, READS, Cause, Check, Find
 from k8s_core.model.config import certificates, schema
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, NodeConfig
+from k8s_core.model.job import Job
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import neighbours, readiness
 from k8s_core.node.etcd import datadir, quota, survey
@@ -231,9 +232,9 @@ def _ending(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:
     return expiring
 
 
-def of_members(name: str = "etcd") -> dict[str, Any]:
+def of_members(job: Job, name: str = "etcd") -> dict[str, Any]:
     """Return the members as etcd lists them, and what is not in order; see ``k8s_etcd.members``."""
-    cfg = pillar.valid(fresh=True)
+    cfg = pillar.valid(job, fresh=True)
     if name not in cfg["components"]:
         raise FormulaError("kubernetes_controller:etcd:managed is false, so the members of etcd are not the formula's.")
     etcd = cfg["components"][name]

@@ -15,6 +15,7 @@ from k8s_core.model.causes import OF_THE_CLUSTER, UNKNOWN
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Components, NodeConfig
 from k8s_core.model.etcd import transition
+from k8s_core.model.job import Job
 from k8s_core.model.status import Health, MemberStatus, NodeStatus, certificate_identity, file_fingerprint
 from k8s_core.node.backup import part
 from k8s_core.node.clients import readiness
@@ -26,7 +27,6 @@ from k8s_core.node.operations import housekeeping
 from k8s_core.node.report.health import risks
 from k8s_core.node.rollout import decision
 from k8s_core.system import https, observations, pillar, processes, rendering, synced
-from k8s_core.system.loader import __opts__, __salt__
 from k8s_core.system.pki import expiry
 
 # What init.sls has beside the components, for which ``decision.due`` speaks. They include binaries, preflight and prepare.
@@ -36,31 +36,42 @@ KUBELET_S, KUBELETS_AT_ONCE = 2, 64
 
 
 def survey(
-    known: transition.Known | None, lost: Collection[str], compare: Mapping[str, Any] | None, test: bool, pending: bool = False
+    job: Job,
+    known: transition.Known | None,
+    lost: Collection[str],
+    compare: Mapping[str, Any] | None,
+    test: bool,
+    pending: bool = False,
 ) -> NodeStatus:
     """``k8s_controller.survey`` documents the arguments."""
-    code = synced.installed(__opts__["extension_modules"])
+    code = synced.installed(job.opts["extension_modules"])
     digest = synced.digest(json.dumps(code, sort_keys=True).encode())
-    status: NodeStatus = {"formula": digest, "code": code, "saltenv": pillar.saltenv(), "errors": __salt__["k8s_salt.errors"]()}
-    present = pillar.refresh()
+    status: NodeStatus = {
+        "formula": digest,
+        "code": code,
+        "saltenv": pillar.saltenv(job),
+        "errors": job.functions["k8s_salt.errors"](),
+    }
+    present = pillar.refresh(job)
     if rendering.ERRORS in present:  # only the master knows file and line
         return {**status, "errors": rendering.faults(present, []), "unrendered": True}
-    loaded = pillar.load(pillar=present)
+    loaded = pillar.load(job, pillar=present)
     status["errors"] += loaded.get("errors", [])
     if "errors" in loaded:
         return status
-    config = pillar.valid(pillar=present)
+    config = pillar.valid(job, pillar=present)
     share = present.get(config["pki"]["pillar"])
     files = share.items() if isinstance(share, dict) else ()
     status["files"] = {name: file_fingerprint(text) for name, text in files if isinstance(text, (str, bytes))}
-    status["test"] = bool(__opts__.get("test")) or __salt__["config.get"]("test", omit_opts=True) is True
+    status["test"] = job.test or job.functions["config.get"]("test", omit_opts=True) is True
     if not (test or status["test"] or status["errors"]):
-        housekeeping.run(config["components"])
-    return {**status, **_observe(config, status, known, lost, compare, pending)}
+        housekeeping.run(job, config["components"])
+    return {**status, **_observe(job, config, status, known, lost, compare, pending)}
 
 
 @observations.once()
 def _observe(
+    job: Job,
     config: NodeConfig,
     base: NodeStatus,
     known: transition.Known | None,
@@ -71,27 +82,27 @@ def _observe(
     status = _components(config)
     if compare is not None and status["live"]:
         status["notes"] = [*status["notes"], *_risks(config, bool(status["health"]["serving"]))]
-    status["member"] = standing(known, lost) if known is not None else {}
+    status["member"] = standing(job, known, lost) if known is not None else {}
     if compare is not None and not status["due"] and not base["errors"]:
-        status["converged"] = result.converged(_dry_run(BESIDE_COMPONENTS, compare))
+        status["converged"] = result.converged(_dry_run(job, BESIDE_COMPONENTS, compare))
     if pending and status["live"] and not base["errors"]:
-        status["pending"] = _pending(config, status["due"], bool(status["health"]["serving"]))
+        status["pending"] = _pending(job, config, status["due"], bool(status["health"]["serving"]))
     return status
 
 
-def _dry_run(sls: Collection[str], overrides: Mapping[str, Any]) -> Any:
+def _dry_run(job: Job, sls: Collection[str], overrides: Mapping[str, Any]) -> Any:
     # A test run cannot disturb another state run, so it need not wait for one.
-    options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(overrides), **pillar.named_environment()}
-    return __salt__["state.sls"](list(sls), **options)
+    options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(overrides), **pillar.named_environment(job)}
+    return job.functions["state.sls"](list(sls), **options)
 
 
-def _pending(config: NodeConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
+def _pending(job: Job, config: NodeConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
     """Return what differs from the pillar. A component that is only down does not."""
     changes = {name: decision.drift(component) for name, component in config["components"].items() if name in due}
     sections = {"endpoint": "the shared address", "backups": "scheduled backups"}
     if is_serving:  # without a quorum, the API server lets the request for each object wait for a minute
         sections |= {"links": "links", "objects": "objects"}
-    for state in result.states(_dry_run([f"kubernetes_controller.{name}" for name in sections], {})).values():
+    for state in result.states(_dry_run(job, [f"kubernetes_controller.{name}" for name in sections], {})).values():
         if state.get("changes") and (section := sections.get(str(state.get("__sls__")).rpartition(".")[2])):
             changes[section] = "settings"
     return {name: reason for name, reason in changes.items() if reason}
@@ -101,13 +112,13 @@ def _risks(config: NodeConfig, is_serving: bool) -> list[str]:
     """All controllers word a fault of the cluster alike, so that the master prints it once."""
     first = min(config["controllers"])
     findings = [risk for risk in risks(config) if is_serving or risk.cause not in UNKNOWN]  # an outage explains those
-    return [risk.explain(first if risk.cause in OF_THE_CLUSTER else __opts__["id"]) for risk in findings]
+    return [risk.explain(first if risk.cause in OF_THE_CLUSTER else config["node"]["id"]) for risk in findings]
 
 
-def wait_for_state_runs() -> None:
+def wait_for_state_runs(job: Job) -> None:
     """A scheduled highstate, or the last step of a run that was killed, may be restarting what the survey is to report."""
     deadline = time.monotonic() + STATE_RUN_S
-    while __salt__["saltutil.is_running"]("state.*") and time.monotonic() < deadline:
+    while job.functions["saltutil.is_running"]("state.*") and time.monotonic() < deadline:
         observations.pause(1)
 
 
@@ -123,7 +134,7 @@ def _components(config: NodeConfig) -> NodeStatus:
         "data": "etcd" in components and datadir.has_data(components["etcd"]),
         "keys": keys.in_use(components),
         "backup_keys": part.digest(config["conf_dir"]) if config["backups"]["recipients"] else "",
-        "due": decision.due(),
+        "due": decision.due(components),
         "health": health(components),
         "restore": hold.last_note(components),
     }
@@ -159,7 +170,7 @@ def _served(place: tuple[str, int]) -> dict[str, str]:
         return {}
 
 
-def standing(known: transition.Known, lost: Collection[str]) -> MemberStatus:
+def standing(job: Job, known: transition.Known, lost: Collection[str]) -> MemberStatus:
     """
     Return, for the master, whether this node's member leads (``leads``) or knows no leader (``isolated``), whether etcd is
     full (``full``), whether a certificate that the member runs with has ended (``ended``), and the changes of membership
@@ -168,7 +179,7 @@ def standing(known: transition.Known, lost: Collection[str]) -> MemberStatus:
     known, lost
         See ``transition.changes``. The pillar that a minion keeps may have an older mark than the master.
     """
-    etcd, changes = pillar.components().get("etcd"), []
+    etcd, changes = pillar.components(job).get("etcd"), []
     ending = expiry.ends(os.path.join(etcd["home"], "live"), within_days=0) if etcd else {}
     ended = any(expiry.days_left(facts) is not None for facts in ending.values())
     if not etcd or ended:  # nobody would answer

@@ -11,6 +11,7 @@ from k8s_core.model import tasks
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.formats import prometheus
+from k8s_core.model.job import Job
 from k8s_core.node.backup import records, scheduled
 from k8s_core.node.generation import difference, disk, store
 from k8s_core.node.probe import space, vip
@@ -47,9 +48,9 @@ class Metric(NamedTuple):
 
 
 @observations.once()
-def text() -> str:
+def text(job: Job) -> str:
     """Ask this node's components and return the answers as metrics; see ``k8s_health.metrics``."""
-    return formatted([*_collected(), Metric("asked_timestamp_seconds", {}, round(time.time()))])
+    return formatted([*_collected(job), Metric("asked_timestamp_seconds", {}, round(time.time()))])
 
 
 def formatted(metrics: Iterable[Metric]) -> str:
@@ -60,10 +61,10 @@ def formatted(metrics: Iterable[Metric]) -> str:
     return "".join(prometheus.gauge(f"{PREFIX}_{name}", description, samples[name]) for name, description in HELP.items())
 
 
-def _collected() -> Iterable[Metric]:
-    pillar.refresh()  # generations are compared with what it has
+def _collected(job: Job) -> Iterable[Metric]:
+    pillar.refresh(job)  # generations are compared with what it has
     try:
-        cfg = pillar.valid()
+        cfg = pillar.valid(job)
     except ConfigError:
         yield Metric("healthy", {"check": "pillar"}, False)
         return

@@ -13,6 +13,7 @@ from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Check, Finding
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import space
+from k8s_core.model.job import Job
 from k8s_core.model.status import Diagnosis, EtcdStatus
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import etcdctl
@@ -28,12 +29,12 @@ LEAST_S = 3  # for the checks, however long the pillar took
 
 
 @observations.once()
-def diagnose(timeout_s: float | None) -> Diagnosis:
-    started, present = time.monotonic(), pillar.refresh()
-    errors = rendering.faults(present, []) if rendering.ERRORS in present else pillar.load(pillar=present).get("errors")
+def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
+    started, present = time.monotonic(), pillar.refresh(job)
+    errors = rendering.faults(present, []) if rendering.ERRORS in present else pillar.load(job, pillar=present).get("errors")
     if errors:
         return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors]}
-    cfg = pillar.valid(pillar=present)
+    cfg = pillar.valid(job, pillar=present)
     components, remaining_s = cfg["components"], timeout_s and max(timeout_s - (time.monotonic() - started), LEAST_S)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         future = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s, (remaining_s or math.inf) / 2)

@@ -9,9 +9,9 @@ from k8s_core.model import masking
 from k8s_core.model.config import normalise
 from k8s_core.model.config.schema import ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
+from k8s_core.model.job import Job
 from k8s_core.node.generation import disk
 from k8s_core.system import pillar, rendering, run, versions
-from k8s_core.system.loader import __salt__
 
 UNITS = (*ORDER, "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", "salt-minion")
 LINES, LINE_CHARS = 1000, 2000
@@ -19,14 +19,14 @@ JOURNALS_BYTES = 400 * 1024  # together; Salt trims an event at 1 MiB
 JOURNAL_S = 10
 
 
-def collect(homes: Mapping[str, str]) -> dict[str, Any]:
+def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
     """The pillar is not resolved, so this also works where it is invalid."""
     releases = {name: disk.release(home) for name, home in homes.items()}
     report: dict[str, Any] = {"versions": {**versions.of_machine(), **releases}, "journals": {}, "missing": []}
-    present = pillar.refresh()
+    present = pillar.refresh(job)
     if rendering.ERRORS in present or not present.get(PILLAR):
         return report | {"missing": ["journals: its pillar is missing or does not render, so its secrets cannot be masked"]}
-    defaults = salt.utils.yaml.safe_load(__salt__["cp.get_file_str"](pillar.DEFAULTS, saltenv=pillar.saltenv()) or "{}")
+    defaults = salt.utils.yaml.safe_load(job.functions["cp.get_file_str"](pillar.DEFAULTS, saltenv=pillar.saltenv(job)) or "{}")
     secrets, journals = masking.secrets(normalise.form(present[PILLAR]), TABLE.completed(defaults), present), {}
     for unit in UNITS:
         command = ["journalctl", "--no-pager", "--quiet", "--utc", "-o", "short-iso", "-n", str(LINES), "-u", f"{unit}.service"]

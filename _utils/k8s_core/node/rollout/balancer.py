@@ -28,7 +28,6 @@ from k8s_core.node.generation import difference, disk, service, store
 from k8s_core.node.generation.disk import Files
 from k8s_core.node.probe import vip
 from k8s_core.system import files, observations, pillar, processes, run
-from k8s_core.system.loader import __salt__
 
 TEMPLATES = "salt://kubernetes_controller/files/endpoint"
 CHECKS = {"haproxy": ["-c", "-f"], "keepalived": ["--config-test", "--use-file"]}  # in the order in which they start
@@ -46,7 +45,10 @@ def contents(api: Component, words: dict[str, Any]) -> Files:
 
     Raises FormulaError if a template is missing or cannot be rendered.
     """
-    saltenv, values = pillar.saltenv(), {**words, "directory": f"{vip.home(api)}/live", "keepalived_word": keepalived.word}
+    saltenv, values = (
+        pillar.saltenv(api["job"]),
+        {**words, "directory": f"{vip.home(api)}/live", "keepalived_word": keepalived.word},
+    )
     if match := keepalived.UNREADABLE.search(words["interface"]):
         raise FormulaError(
             f"kubernetes_controller:interface: keepalived cannot read a name with {match[0]!r}. Rename the interface. "
@@ -54,7 +56,7 @@ def contents(api: Component, words: dict[str, Any]) -> Files:
         )
     texts = {vip.FACTS: json.dumps({key: words[key] for key in ("address", "port", "peers")}) + "\n"}
     for name in [name for program in CHECKS for name in (f"{program}.conf", _unit_file(program))]:
-        template = __salt__["cp.get_file_str"](f"{TEMPLATES}/{name}", saltenv=saltenv)
+        template = api["job"].functions["cp.get_file_str"](f"{TEMPLATES}/{name}", saltenv=saltenv)
         if not template:
             raise FormulaError(f"{TEMPLATES}/{name} is not on the file server. Nothing was changed.")
         # Without the minion's options, as a site's jinja_env would change the files.

@@ -10,13 +10,12 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import NotYetAvailable, suppress
 from k8s_core.model import change
-from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.cluster import identity
 from k8s_core.node.etcd import quota
 from k8s_core.node.generation import difference, disk, owners, service
 from k8s_core.node.probe import foreign, gate
-from k8s_core.system import pillar, processes
+from k8s_core.system import processes
 from k8s_core.system.pki import expiry
 from k8s_core.system.processes import Process
 
@@ -43,19 +42,14 @@ def compare(component: Component) -> tuple[change.Plan | None, change.Changes]:
     return _to_the_same(component, present)
 
 
-def due() -> list[str]:
+def due(components: Components) -> list[str]:
     """
     Return the components of this node for which a run would find something to do.
 
     All others are as declared, belong to their accounts, serve, and nothing is left to be remembered of them. If that is not
     certain of one, it is due.
     """
-    components = pillar.load().get("components")
-    return (
-        [*schema.ORDER]
-        if components is None
-        else [name for name, component in components.items() if not _is_converged(component)]
-    )
+    return [name for name, component in components.items() if not _is_converged(component)]
 
 
 def needs_manual_promotion(component: Component, plan: change.Plan, changes: change.Changes) -> bool:

@@ -19,6 +19,7 @@ from k8s_core.model import causes, messages, restore
 from k8s_core.model.causes import Cause, Check, Finding, failed
 from k8s_core.model.change import Changes, Plan
 from k8s_core.model.config.types import Component
+from k8s_core.model.job import Job
 from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.node.cluster import admission, identity
 from k8s_core.node.etcd import hold, leader, members, quota, restart_lock, snapshot
@@ -216,7 +217,7 @@ def _still_serves(component: Component, test: bool) -> Outcome:
         if not test:
             identity.learn(component)
             if component["name"] == "kube-apiserver":
-                _publish()
+                _publish(component["job"])
         return {"comment": f"{component['name']} runs as declared: {check.message}"}
     reason = check.message + ". Next: `salt-run k8s_rollout.status`" * check.blames_generation
     message = f"{component['name']} is as declared but does not serve: {reason}"
@@ -243,7 +244,7 @@ def _dependency_is_down(component: Component) -> bool:
 
 def _begin(component: Component, step: Step, message: str = "") -> None:
     """Tell the master at once that a step begins; the return of a run comes only at its end."""
-    progress.tell(component["name"], step.value, message)
+    progress.tell(component["job"], component["name"], step.value, message)
 
 
 def _facts(component: Component) -> dict[str, str | None]:
@@ -254,7 +255,7 @@ def _report(component: Component, plan: Plan, check: Check, before: dict[str, st
     """Tell the master how it ended: what from, what to, how long, and how long without serving."""
     facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(component)}
     facts |= {"seconds": check.seconds, "away_s": check.downtime_s}
-    progress.tell(component["name"], "done" if result == "new serving" else "failed", message, **facts)
+    progress.tell(component["job"], component["name"], "done" if result == "new serving" else "failed", message, **facts)
 
 
 def _prepare(component: Component, plan: Plan) -> str:
@@ -417,7 +418,7 @@ def _rollback(
     good = disk.links(home)["good"]
     tried = f"generation {generation} ({plan}) did not pass its gate in {check.seconds} s: {check.message}"
     if good in (None, generation):
-        _publish()  # it may serve later, and the next run of the others has to know what it accepts
+        _publish(component["job"])  # it may serve later, and the next run of the others has to know what it accepts
         return f"{tried}. There is no other generation to go back to."
     since = None if plan.how == "reload" else time.monotonic()
     try:
@@ -470,13 +471,13 @@ def _mark_good(component: Component, generation: str) -> None:
     store.promote(component["home"], generation, link="good")
     store.prune(component["home"], component["keep_generations"])
     identity.remember(component)
-    _publish()
+    _publish(component["job"])
 
 
-def _publish() -> None:
+def _publish(job: Job) -> None:
     """Tell the other controllers what this one accepts now. If etcd does not take it, the next run repeats it."""
     with suppress(CommandExecutionError, OSError):
-        published.publish(pillar.components())
+        published.publish(pillar.components(job))
 
 
 def _settle(component: Component, plan: Plan, lock: Lock | None) -> None:
@@ -487,9 +488,9 @@ def _settle(component: Component, plan: Plan, lock: Lock | None) -> None:
         observations.pause(settle_s)
 
 
-def retry(name: str) -> list[str]:
+def retry(job: Job, name: str) -> list[str]:
     """Let the next run try a generation again that failed its gate; see ``k8s_component.retry``."""
-    cfg = pillar.valid(fresh=True)
+    cfg = pillar.valid(job, fresh=True)
     homes = {component: subject["home"] for component, subject in cfg["components"].items()}
     if cfg["endpoint"]["managed"]:
         homes["endpoint"] = vip.home(cfg["components"]["kube-apiserver"])
