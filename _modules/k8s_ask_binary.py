@@ -11,25 +11,11 @@ from k8s_core.node.preflight import accepted, dry_run
 
 def options(binary: str) -> dry_run.Known:
     """
-    Return the ``flags``, feature ``gates`` and admission ``plugins`` that the file ``binary`` lists in ``--help``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_ask_binary.options /opt/kubernetes/1.37.2/bin/kube-apiserver
+    Deprecated. Return the ``flags``, feature ``gates`` and admission ``plugins`` that the file ``binary`` lists in ``--help``.
     """
     return accepted.options(binary)
 
 
 def unknown_flags(binary: str, settings: list[str]) -> dict[str, str | None]:
-    """
-    Return the flag names in ``settings`` that the file ``binary`` rejects, each with the nearest known name.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_ask_binary.unknown_flags /opt/kubernetes/1.37.2/bin/kube-apiserver '["aduit-log-maxage"]'
-    """
+    """Deprecated. Return the flag names in ``settings`` that the file ``binary`` rejects, each with the nearest known name."""
     return functions.unknown_flags(binary, settings)

@@ -12,5 +12,5 @@ from k8s_core.system.loader import JOB
 
 
 def step(what: str, order: dict[str, Any]) -> dict[str, Any]:
-    """One step of a backup or restore; see ``k8s_core.node.operations.orders.step``."""
+    """Internal. One step of a backup or restore; see ``k8s_core.node.operations.orders.step``."""
     return orders.step(JOB, what, order)

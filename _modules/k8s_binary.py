@@ -9,13 +9,5 @@ from k8s_core.system import checksums
 
 
 def checksum(path: str) -> str:
-    """
-    Return the SHA-256 of the binary at ``path``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_binary.checksum /opt/kubernetes/1.37.2/bin/kube-apiserver
-    """
+    """Deprecated. Return the SHA-256 of the binary at ``path``."""
     return checksums.checksum(path)

@@ -40,53 +40,23 @@ def expiry(within_days: float | None = None, short_lived: bool = False) -> dict[
 
 
 def describe(text: str) -> str:
-    """
-    Return subject, serial number and expiry date of the first certificate in ``text`` (PEM).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.describe "$(cat ca.crt)"
-    """
+    """Deprecated. Return subject, serial number and expiry date of the first certificate in ``text`` (PEM)."""
     return pem.describe(text)
 
 
 def is_file(text: str) -> bool:
-    """
-    Tell whether ``text`` is the content of a PEM certificate file.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.is_file "$(cat ca.crt)"
-    """
+    """Deprecated. Tell whether ``text`` is the content of a PEM certificate file."""
     return pem.is_file(text)
 
 
 def fingerprint(text: str) -> str:
-    """
-    Return the SHA-256 fingerprint of the first certificate in ``text`` (PEM).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.fingerprint "$(cat ca.crt)"
-    """
+    """Deprecated. Return the SHA-256 fingerprint of the first certificate in ``text`` (PEM)."""
     return functions.fingerprint(text)
 
 
 def ends(directory: str, within_days: float | None = None) -> dict[str, str]:
     """
-    Return the days left of the certificates in ``directory`` that expire ``within_days`` (default: all), by file.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.ends /var/lib/kubernetes/live
+    Deprecated. Return the days left of the certificates in ``directory`` that expire ``within_days`` (default: all), by file.
     """
     return functions.certificate_ends(directory, within_days)
 
@@ -100,78 +70,32 @@ def problems(
     now: datetime.datetime | None = None,
 ) -> list[str]:
     """
-    Return what is wrong with ``certificate`` (PEM) at the time ``now``. If given, it must match ``key``, be signed by
+    Deprecated. Return what is wrong with ``certificate`` (PEM) at the time ``now``. If given, it must match ``key``, be signed by
     ``authority`` (both PEM), allow ``usage`` (serverAuth or clientAuth) and cover the names ``sans``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.problems "$(cat tls.crt)" authority="$(cat ca.crt)" usage=serverAuth
     """
     return pem.problems(certificate, key, authority, usage, sans, now)
 
 
 def key_problem(text: str) -> str | None:
-    """
-    Return why ``text`` is not an unencrypted PEM private key, or None.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.key_problem '-----BEGIN…'
-    """
+    """Deprecated. Return why ``text`` is not an unencrypted PEM private key, or None."""
     return pem.key_problem(text)
 
 
 def public_keys(text: str) -> list[str]:
-    """
-    Return the SHA-256 of the public key of each key and certificate in ``text`` (PEM).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.public_keys "$(cat service-account.pub)"
-    """
+    """Deprecated. Return the SHA-256 of the public key of each key and certificate in ``text`` (PEM)."""
     return pem.public_keys(text)
 
 
 def authorities(text: str) -> list[str]:
-    """
-    Return a SHA-256 of subject and public key for each certificate in ``text`` (PEM).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.authorities "$(cat client-ca.crt)"
-    """
+    """Deprecated. Return a SHA-256 of subject and public key for each certificate in ``text`` (PEM)."""
     return pem.authorities(text)
 
 
 def fitting(text: str, key: str) -> str:
-    """
-    Return the certificate in ``text`` that matches the private ``key`` (both PEM), or all if none does.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.fitting "$(cat ca.crt)" '-----BEGIN…'
-    """
+    """Deprecated. Return the certificate in ``text`` that matches the private ``key`` (both PEM), or all if none does."""
     return pem.fitting(text, key)
 
 
 def signed_by(certificate: str, texts: list[str]) -> str | None:
-    """
-    Return the CA among ``texts`` that signed ``certificate`` (all PEM), as ``authorities`` names it, or None.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_certificate.signed_by "$(cat tls.crt)" '["…"]'
-    """
+    """Deprecated. Return the CA among ``texts`` that signed ``certificate`` (all PEM), as ``authorities`` names it, or None."""
     return pem.signed_by(certificate, texts)

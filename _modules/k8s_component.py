@@ -51,26 +51,14 @@ def start() -> list[str]:
 
 def process(name: str) -> dict[str, Any]:
     """
-    Return what systemd knows of the unit ``name``: state, substate, pid, started, restarts, binary, unit, enabled.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_component.process kube-apiserver
+    Deprecated. Return what systemd knows of the unit ``name``: state, substate, pid, started, restarts, binary, unit, enabled.
     """
     return functions.process(name)
 
 
 def listener(port: int, address: str | None = None) -> dict[str, Any] | None:
     """
-    Return pid and binary of the process that listens on the TCP ``port`` of ``address`` (default: any), or None.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_component.listener 6443 10.8.0.101
+    Deprecated. Return pid and binary of the process that listens on the TCP ``port`` of ``address`` (default: any), or None.
     """
     holder = processes.listener(port, address)
     return holder._asdict() if holder else None
@@ -78,15 +66,8 @@ def listener(port: int, address: str | None = None) -> dict[str, Any] | None:
 
 def restart(name: str) -> bool:
     """
-    Restart the unit ``name`` at once. Unlike a rollout, this takes no lock and checks neither quorum nor health.
-
+    Deprecated. Restart the unit ``name`` at once. Unlike a rollout, this takes no lock and checks neither quorum nor health.
     Raises FormulaError if a restore holds this controller.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_component.restart kube-scheduler
     """
     if name in (components := pillar.components(JOB)):
         hold.refuse_if_held(components)
@@ -96,25 +77,13 @@ def restart(name: str) -> bool:
 
 def tell(name: str, step: str, said: str, **facts: Any) -> bool:
     """
-    Send the master a progress event: the message ``said`` on ``step`` of component ``name``, and other ``facts``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_component.tell kube-scheduler done 'by hand'
+    Deprecated. Send the master a progress event: the message ``said`` on ``step`` of component ``name``, and other ``facts``.
     """
     return progress.tell(JOB, name, step, said, **functions.own_keywords(facts))
 
 
 def complaint(name: str, since: float | None = None) -> str:
     """
-    Return the last error in the journal of unit ``name`` after ``since`` (seconds of the monotonic clock), or "".
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_component.complaint kube-apiserver
+    Deprecated. Return the last error in the journal of unit ``name`` after ``since`` (seconds of the monotonic clock), or "".
     """
     return processes.complaint(name, since)

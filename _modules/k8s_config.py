@@ -40,49 +40,29 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
 
 def leaving() -> dict[str, Any]:
     """
-    Return the configuration that a former controller would have if it still was one; for ``clean.sls``.
-
-    The answer has only ``errors`` if the minion is declared.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-3' k8s_config.leaving
+    Internal. Return the configuration that a former controller would have if it still was one; for ``clean.sls``. The answer has
+    only ``errors`` if the minion is declared.
     """
     return pillar.leaving(JOB)
 
 
 def masterless() -> dict[str, Any]:
     """
-    Return the configuration of the cluster on a controller that has no master; for ``certificates.sls``.
-
-    The answer has only ``errors`` if there is a master.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-call --local k8s_config.masterless
+    Internal. Return the configuration of the cluster on a controller that has no master; for ``certificates.sls``. The answer has
+    only ``errors`` if there is a master.
     """
     return pillar.masterless(JOB)
 
 
 def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
     """
-    Return what this controller has to know of the others with whom it shares an address (``endpoint:managed``).
+    Internal. Return what this controller has to know of the others with whom it shares an address (``endpoint:managed``).
 
     left
         Addresses (list) that no machine with a load balancer has any more (default: none).
 
     A dictionary: ``peers``, the addresses of these machines, former controllers among them; ``unknown``, whether they may not
     know this one yet; ``port``, where its load balancer listens now (None if it has none).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_config.endpoint
     """
     row = pillar.api_server(JOB)
     return {"peers": vip.peers(row, left), "unknown": vip.is_unknown(row), "port": vip.live(row).get("port")}
@@ -93,26 +73,14 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
 
 def resolve(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> Config | NodeConfig:
     """
-    Return the configuration that ``pillar`` (below kubernetes_controller) over ``defaults`` (defaults.yaml) gives ``node`` (id,
-    arch, interfaces; default: the cluster).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-call k8s_config.resolve "$DEFAULTS" '{"controllers": {"controller-1": "10.8.0.101"}}'
+    Deprecated. Return the configuration that ``pillar`` (below kubernetes_controller) over ``defaults`` (defaults.yaml) gives
+    ``node`` (id, arch, interfaces; default: the cluster).
     """
     return resolver.resolve(defaults, pillar, node, master_id=__opts__["id"])
 
 
 def lease(name: str, flags: dict[str, Any], config: Any = None) -> str:
     """
-    Return the leader lease of component ``name`` with these ``flags`` and this ``config``, or "" if it has none.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_config.lease kube-scheduler '{"leader-elect": "false"}'
+    Deprecated. Return the leader lease of component ``name`` with these ``flags`` and this ``config``, or "" if it has none.
     """
     return election.lease(name, flags, config)

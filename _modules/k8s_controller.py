@@ -35,7 +35,7 @@ def survey(
     pending: bool = False,
 ) -> NodeStatus:
     """
-    Return what this controller finds in its present pillar, what it runs, and what a rollout would have to do here.
+    Internal. Return what this controller finds in its present pillar, what it runs, and what a rollout would have to do here.
 
     known
         The addresses and member ids of each controller that the cluster has had (default: etcd's members are not reported).
@@ -49,12 +49,6 @@ def survey(
         True: unless ``test``, first let a state run end that is under way here (default False).
     pending
         True: also name what a rollout would change here (default False).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_controller.survey compare='{}'
     """
     if wait and not test:
         inspection.wait_for_state_runs(JOB)
@@ -65,16 +59,10 @@ def call(
     function: str, args: Sequence[Any], kwargs: dict[str, Any], saltenv: str | None = None, pillarenv: str | None = None
 ) -> Any:
     """
-    Call one of the formula's functions with the formula of ``saltenv`` and the pillar of ``pillarenv``.
+    Internal. Call one of the formula's functions with the formula of ``saltenv`` and the pillar of ``pillarenv``.
 
     function, args, kwargs
         Its name, its arguments (list) and its keywords (dict).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_controller.call k8s_encryption.live '[]' '{}' pillarenv=staging
     """
     if not function.startswith(CALLABLE):
         raise FormulaError(f"function: expected one of {', '.join(CALLABLE)}")
@@ -83,41 +71,43 @@ def call(
 
 
 def holds(known: dict[str, list[str]] | None = None, lost: Sequence[str] = ()) -> NodeStatus:
-    """Alias of ``survey``."""
+    """Deprecated. Alias of ``survey``."""
     return survey(known, lost)
 
 
 def report() -> dict[str, Any]:
-    """The ids of etcd's members and cluster, and the UID of kube-system."""
+    """Internal. The ids of etcd's members and cluster, and the UID of kube-system."""
     return inspection.cluster(pillar.components(JOB, fresh=True))
 
 
 def health() -> Health:
-    """Whether the API server is ready, and how long the certificates last."""
+    """Internal. Whether the API server is ready, and how long the certificates last."""
     return inspection.health(pillar.components(JOB, fresh=True))
 
 
 def diagnose(timeout_s: float | None = None) -> Diagnosis:
-    """This controller's part of ``k8s_rollout.status``. Checks that take longer than ``timeout_s`` are reported as such."""
+    """
+    Internal. This controller's part of ``k8s_rollout.status``. Checks that take longer than ``timeout_s`` are reported as such.
+    """
     return diagnosis.diagnose(JOB, timeout_s)
 
 
 def trust() -> TrustReport:
-    """The CAs and keys that this controller accepts and signs with, as fingerprints."""
+    """Internal. The CAs and keys that this controller accepts and signs with, as fingerprints."""
     return trusted.report(pillar.valid(JOB, fresh=True)["components"])
 
 
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
-    """The pods that depend on a former CA or key. ``signed`` tells for each rotation since when the new one signs."""
+    """Internal. The pods that depend on a former CA or key. ``signed`` tells for each rotation since when the new one signs."""
     pillar.refresh(JOB)
     return running.survey(pillar.api_server(JOB), signed)
 
 
 def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
-    """The certificates that kubelets serve. ``places`` has address and port by worker."""
+    """Internal. The certificates that kubelets serve. ``places`` has address and port by worker."""
     return inspection.kubelets(places)
 
 
 def issuers(home: str) -> list[str]:
-    """The issuers of tokens that the API server in the directory ``home`` accepts. The first one signs."""
+    """Internal. The issuers of tokens that the API server in the directory ``home`` accepts. The first one signs."""
     return schema.listed(disk.flags(home).get("service-account-issuer", []))

@@ -14,19 +14,12 @@ from k8s_core.system.loader import JOB
 
 def waiting() -> list[Any]:
     """
-    Return the approved requests that nobody has signed yet: a list of dictionaries, without any secret.
-
-    Raises FormulaError if this node's API server does not answer.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt controller-1 k8s_csr.waiting
+    Internal. Return the approved requests that nobody has signed yet: a list of dictionaries, without any secret. Raises
+    FormulaError if this node's API server does not answer.
     """
     return csr.waiting(pillar.api_server(JOB))
 
 
 def answer(name: str, certificate: str, refusal: str) -> None:
-    """Store the certificate of a request, or why it gets none; see ``k8s_core.node.cluster.csr.answer``."""
+    """Internal. Store the certificate of a request, or why it gets none; see ``k8s_core.node.cluster.csr.answer``."""
     csr.answer(pillar.api_server(JOB), name, certificate, refusal)

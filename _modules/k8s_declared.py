@@ -13,26 +13,10 @@ from k8s_core.node.compat import functions
 
 
 def over(defaults: dict[str, Any], pillar: dict[str, Any], node: dict[str, Any] | None = None) -> tuple[Declared, list[str]]:
-    """
-    Return ``pillar`` merged over ``defaults``, and a list of errors. ``node`` is as for ``k8s_config.resolve``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-call k8s_declared.over "$DEFAULTS" '{"controllers": {"controller-1": "10.8.0.101"}}'
-    """
+    """Deprecated. Return ``pillar`` merged over ``defaults``, and a list of errors. ``node`` is as for ``k8s_config.resolve``."""
     return functions.merged_pillar(defaults, pillar, node)
 
 
 def nearest(word: str, known: list[str]) -> str:
-    """
-    Return a hint at the name in ``known`` that is nearest to ``word``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-call --local k8s_declared.nearest kube-apisever '[kube-apiserver, kubectl]'
-    """
+    """Deprecated. Return a hint at the name in ``known`` that is nearest to ``word``."""
     return messages.nearest(word, known)

@@ -54,19 +54,13 @@ def plan(
     declared: Any = None, lives: Any = None, elsewhere: Sequence[str] = (), cfg: Config | None = None, answers: Any = None
 ) -> dict[str, Any]:
     """
-    Return the ``steps`` that lead from the live keys to the declared ones, or the ``fault`` that prevents it.
+    Deprecated. Return the ``steps`` that lead from the live keys to the declared ones, or the ``fault`` that prevents it.
 
     declared, lives, elsewhere
         The pillar's ``encryption`` (list), ``providers`` of ``live`` by minion, and ``elsewhere`` of all minions.
     cfg, answers
         Instead of these, also in their places: the cluster's configuration (dict), and what ``live`` returned, by minion.
         The result then has ``notes`` on former keys that come back.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-call --local k8s_encryption.plan '[]' '{}'
     """
     if cfg is None and not isinstance(declared, dict):
         return configuration.plan(declared, lives, elsewhere)
@@ -77,26 +71,10 @@ def plan(
 
 
 def resources(row: Component | None = None) -> list[str]:
-    """
-    Return the resources that the live encryption configuration names. ``row`` is as for ``left``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_encryption.resources
-    """
+    """Deprecated. Return the resources that the live encryption configuration names. ``row`` is as for ``left``."""
     return stored.resources(functions.component(JOB, row or "kube-apiserver"))
 
 
 def rewrite(row: Component | None = None) -> dict[str, int]:
-    """
-    Rewrite the objects that ``left`` counts, and return how many by resource. ``row`` is as for ``left``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_encryption.rewrite
-    """
+    """Deprecated. Rewrite the objects that ``left`` counts, and return how many by resource. ``row`` is as for ``left``."""
     return stored.rewrite(functions.component(JOB, row or "kube-apiserver"))

@@ -10,13 +10,5 @@ from k8s_core.system.loader import JOB
 
 
 def leads() -> bool:
-    """
-    Tell whether this node's etcd member is the leader; False if that is unknown.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-*' k8s_etcdctl.leads
-    """
+    """Deprecated. Tell whether this node's etcd member is the leader; False if that is unknown."""
     return functions.is_etcd_leader(JOB)

@@ -73,14 +73,8 @@ def metrics(path: str | None = None) -> str:
 
 def ask(address: str, port: int, path: str, authority: str | None = None, pair: list[str] | None = None) -> dict[str, Any]:
     """
-    GET ``path`` from ``address`` and ``port`` over TLS, and return status and body. ``authority`` is the CA file (default: no
-    verification), ``pair`` the files of a client certificate and its key.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_health.ask 10.8.0.102 6443 /readyz /var/lib/kubernetes/live/ca.crt
+    Deprecated. GET ``path`` from ``address`` and ``port`` over TLS, and return status and body. ``authority`` is the CA file
+    (default: no verification), ``pair`` the files of a client certificate and its key.
     """
     response = https.request(address, port, path, authority, pair, most_mib=64)  # /metrics has several
     return {"status": response["status"], "body": response["body"]}

@@ -12,112 +12,52 @@ from k8s_core.system import files
 
 
 def listed(directory: str, name: str = "**") -> list[str]:
-    """
-    Return the archived versions of the file ``name`` below ``directory``. Alias of ``k8s_archive.listed``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.listed /srv/kubernetes_controller/pki authorities/kubernetes-ca.key
-    """
+    """Deprecated. Return the archived versions of the file ``name`` below ``directory``. Alias of ``k8s_archive.listed``."""
     return archive.listed(directory, name)
 
 
 def restore(directory: str, name: str, source: str | None = None) -> str:
-    """
-    Restore the file ``name`` below ``directory`` from ``source``. Alias of ``k8s_archive.restore``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.restore /srv/kubernetes_controller/pki authorities/kubernetes-ca.key
-    """
+    """Deprecated. Restore the file ``name`` below ``directory`` from ``source``. Alias of ``k8s_archive.restore``."""
     return archive.restore(directory, name, source)
 
 
 def candidates(directory: str, name: str) -> list[str]:
-    """
-    Return the files on this master from which the lost file ``name`` below ``directory`` can be restored.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.candidates /srv/kubernetes_controller/pki authorities/kubernetes-ca.key
-    """
+    """Deprecated. Return the files on this master from which the lost file ``name`` below ``directory`` can be restored."""
     return archive.candidates(directory, name)
 
 
 def keep(directory: str, path: str, name: str | None = None, stamp: str | None = None, most: int | None = None) -> str:
     """
-    Archive the file ``path`` below ``directory`` as ``name`` (default: its own) with the time ``stamp`` (default: now), and
-    return where. At ``most`` so many versions stay (default: all).
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.keep /srv/kubernetes_controller/pki /srv/kubernetes_controller/pki/shared/service-account.key
+    Deprecated. Archive the file ``path`` below ``directory`` as ``name`` (default: its own) with the time ``stamp`` (default:
+    now), and return where. At ``most`` so many versions stay (default: all).
     """
     return archive.keep(directory, path, name, stamp, most)
 
 
 def now() -> str:
-    """
-    Return the current time as the archive names its directories.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.now
-    """
+    """Deprecated. Return the current time as the archive names its directories."""
     return archive.now()
 
 
 def write(path: str, text: str) -> bool:
-    """
-    Write ``text`` to ``path`` atomically, with mode 0600.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.write /srv/kubernetes_controller/pki/brought/NAME "$(cat certificate)"
-    """
+    """Deprecated. Write ``text`` to ``path`` atomically, with mode 0600."""
     files.write(path, text)
     return True
 
 
 def move(source: str, target: str) -> bool:
-    """
-    Rename ``source`` to ``target``, and flush that to disk.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.move /srv/kubernetes_controller/pki/brought/a.crt /srv/kubernetes_controller/pki/brought/b.crt
-    """
+    """Deprecated. Rename ``source`` to ``target``, and flush that to disk."""
     files.move(source, target)
     return True
 
 
 def sweep(directory: str) -> int:
-    """
-    Remove the temporary files that interrupted writes left below ``directory``, and return how many.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_kept.sweep /srv/kubernetes_controller/pki
-    """
+    """Deprecated. Remove the temporary files that interrupted writes left below ``directory``, and return how many."""
     return archive.sweep(directory)
 
 
 def locked(directory: str) -> AbstractContextManager[None]:
-    """For other modules: a context in which no run changes ``directory``; see ``k8s_core.master.pki.archive.locked``."""
+    """
+    Deprecated. For other modules: a context in which no run changes ``directory``; see ``k8s_core.master.pki.archive.locked``.
+    """
     return archive.locked(directory)

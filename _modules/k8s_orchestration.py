@@ -27,7 +27,7 @@ STANDALONE = Standalone(__opts__, __context__)
 
 
 def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, Any]:
-    """How a rollout goes over the controllers."""
+    """Deprecated. How a rollout goes over the controllers."""
     with STANDALONE.run(cfg, test) as run:
         Survey().attempt(run)
         rollout = planning.rollout(cfg, run.cluster, scheduled)
@@ -50,14 +50,16 @@ def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, 
 
 
 def exchange(cfg: Config, authority: str | list[str] | None, until: str | None = None) -> dict[str, Any]:
-    """What a rotation without overlap replaces (``names``), its question (``said``), and why it is refused (``fault``)."""
+    """
+    Deprecated. What a rotation without overlap replaces (``names``), its question (``said``), and why it is refused (``fault``).
+    """
     with STANDALONE.run(cfg) as run:
         keys = eviction.inspect_rotation(run, authority, until)
     return {"names": keys.names, "fault": keys.refusal, "said": f"{keys.question}\n{CONFIRM}"}
 
 
 def evict(cfg: Config, minion: str) -> dict[str, Any]:
-    """What ``exchange`` returns for an eviction, and whether etcd can be asked to remove the ``member``."""
+    """Deprecated. What ``exchange`` returns for an eviction, and whether etcd can be asked to remove the ``member``."""
     with STANDALONE.run(cfg) as run:
         keys = eviction.inspect_eviction(run, minion)
     if keys.refusal:
@@ -67,51 +69,51 @@ def evict(cfg: Config, minion: str) -> dict[str, Any]:
 
 
 def seen(cfg: Config) -> dict[str, Any]:
-    """The arguments ``exists`` and ``mark`` of ``k8s_pki.managed``."""
+    """Deprecated. The arguments ``exists`` and ``mark`` of ``k8s_pki.managed``."""
     with STANDALONE.run(cfg) as run:
         return dict(zip(("exists", "mark"), certificates.cluster_existence(run), strict=True))
 
 
 def estranged(cfg: Config) -> str:
-    """Why the operator's kubeconfig would lead nowhere; "" if it would not."""
+    """Deprecated. Why the operator's kubeconfig would lead nowhere; "" if it would not."""
     return admin.unresolvable_endpoint_error(cfg)
 
 
 def coming(cfg: Config, force: bool = False) -> dict[str, Any]:
-    """The files that controllers would get from the master before a rollout."""
+    """Deprecated. The files that controllers would get from the master before a rollout."""
     return forecast.coming(cfg["pki"], force)
 
 
 def settled(cfg: Config) -> bool:
-    """Whether the master's cluster.json is complete."""
+    """Deprecated. Whether the master's cluster.json is complete."""
     return cluster.is_complete(cfg, cluster.read(cfg["pki"]["directory"]))
 
 
 def accepted_first(cfg: Config) -> list[str]:
-    """The issuers of tokens, ordered so that a new one does not sign yet."""
+    """Deprecated. The issuers of tokens, ordered so that a new one does not sign yet."""
     with STANDALONE.run(cfg) as run:
         return apiserver.accepted_first(run)
 
 
 def encryption(cfg: Config, answers: dict[str, Any]) -> dict[str, Any]:
-    """The master's part of ``k8s_encryption.plan``."""
+    """Deprecated. The master's part of ``k8s_encryption.plan``."""
     return apiserver.encryption_plan(cfg, answers)
 
 
 def ask(nodes: list[str], function: str) -> dict[str, Any]:
-    """What minions answer, each with its present pillar; None for no answer."""
+    """Deprecated. What minions answer, each with its present pillar; None for no answer."""
     pillar.forget(__opts__, nodes)
     with STANDALONE.run({}) as run:
         return dict.fromkeys(nodes) | run.transport.call(nodes, function)
 
 
 def silence(node: str) -> str:
-    """The error for a minion that did not answer."""
+    """Deprecated. The error for a minion that did not answer."""
     return minion_keys.no_response(node, minion_keys.known(__opts__))
 
 
 def workers(cfg: Config, authorities: list[str]) -> list[str]:
-    """The workers that a rotation of these CAs updates."""
+    """Deprecated. The workers that a rotation of these CAs updates."""
     with STANDALONE.run(cfg) as run:
         minions = worker_steps.affected(run, authorities)[0]
     pillar.forget(__opts__, minions)
@@ -119,6 +121,6 @@ def workers(cfg: Config, authorities: list[str]) -> list[str]:
 
 
 def workers_by_hand(cfg: Config, authorities: list[str]) -> list[str]:
-    """The workers for which a rotation of these CAs waits."""
+    """Deprecated. The workers for which a rotation of these CAs waits."""
     with STANDALONE.run(cfg) as run:
         return worker_steps.affected(run, authorities)[1]

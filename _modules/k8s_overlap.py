@@ -9,13 +9,5 @@ from k8s_core.model.encryption import configuration
 
 
 def covers(pattern: str, resource: str) -> bool:
-    """
-    Tell whether ``pattern``, such as ``*.apps``, matches ``resource``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_overlap.covers '*.apps' deployments.apps
-    """
+    """Deprecated. Tell whether ``pattern``, such as ``*.apps``, matches ``resource``."""
     return configuration.covers(pattern, resource)

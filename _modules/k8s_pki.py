@@ -9,13 +9,5 @@ from k8s_core.system.pki import issue
 
 
 def has_ended(path: str) -> bool:
-    """
-    Tell whether the certificate at ``path`` has expired.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_pki.has_ended /srv/kubernetes_controller/pki/authorities/signer-ca.crt
-    """
+    """Deprecated. Tell whether the certificate at ``path`` has expired."""
     return issue.has_ended(path)

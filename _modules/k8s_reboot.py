@@ -17,34 +17,37 @@ from k8s_core.system.loader import JOB
 
 
 def status() -> BootStatus:
-    """The id of this boot, and whether a reboot is under way."""
+    """Internal. The id of this boot, and whether a reboot is under way."""
     return reboot.status()
 
 
 def required() -> bool:
-    """Whether the system requires a reboot."""
+    """Internal. Whether the system requires a reboot."""
     return reboot.is_required()
 
 
 def problems() -> list[str]:
-    """What the health check finds, apart from backups."""
+    """Internal. What the health check finds, apart from backups."""
     return health.before_reboot(pillar.valid(JOB, fresh=True))
 
 
 def begin(boot_id: str, overrides: dict[str, Any]) -> bool:
-    """Drain this controller and reboot it, if it is still in the boot ``boot_id``. ``overrides`` is the pillar of this run."""
+    """
+    Internal. Drain this controller and reboot it, if it is still in the boot ``boot_id``. ``overrides`` is the pillar of this
+    run.
+    """
     reboot.reboot(JOB, boot_id, overrides)
     return True
 
 
 def start() -> bool:
-    """Start what ``begin`` has stopped."""
+    """Internal. Start what ``begin`` has stopped."""
     reboot.start(pillar.valid(JOB, fresh=True))
     return True
 
 
 def settle() -> bool:
-    """Wait until an API server that has just started admits what the others do."""
+    """Internal. Wait until an API server that has just started admits what the others do."""
     if api := pillar.components(JOB, fresh=True).get(API):
         admission.wait(api)
     return True

@@ -11,10 +11,10 @@ from k8s_core.system.loader import JOB
 
 
 def move_data_aside() -> list[str]:
-    """Stop this node's member of etcd if it is broken and the others have a quorum. Returns where its data are now."""
+    """Internal. Stop this node's member of etcd if it is broken and the others have a quorum. Returns where its data are now."""
     return repair.move_data_aside(pillar.components(JOB, fresh=True)["etcd"])
 
 
 def restart_apiserver() -> list[str]:
-    """Restart the live generation of the API server, under the restart lock. Returns the answer of its gate."""
+    """Internal. Restart the live generation of the API server, under the restart lock. Returns the answer of its gate."""
     return [repair.restart_apiserver(pillar.components(JOB, fresh=True)["kube-apiserver"])]

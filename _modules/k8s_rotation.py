@@ -27,7 +27,7 @@ def status(directory: str) -> dict[str, str]:
 
 
 def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None = None, overlap: bool = True) -> rotation.Plan:
-    """The steps of a rotation that are left, for the orchestration; see ``k8s_core.master.pki.rotation.plan``."""
+    """Deprecated. The steps of a rotation that are left, for the orchestration; see ``k8s_core.master.pki.rotation.plan``."""
     return rotation.plan(pki, authority, until, overlap)
 
 
@@ -35,13 +35,5 @@ def plan(pki: Pki, authority: str | list[str] | None = None, until: str | None =
 
 
 def said(name: str, step: rotation.Step) -> str:
-    """
-    Describe ``step`` (trust, sign, drop or end) of the rotation of ``name``, a CA or service-account.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt-run salt.cmd k8s_rotation.said kubernetes trust
-    """
+    """Deprecated. Describe ``step`` (trust, sign, drop or end) of the rotation of ``name``, a CA or service-account."""
     return rotation.describe(name, step)

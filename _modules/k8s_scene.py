@@ -11,40 +11,20 @@ from k8s_core.node.compat import stage
 
 def apiserver(api: Component, resources: list[str]) -> stage.Failure:
     """
-    Check that ``api`` (from ``k8s_stage.dress``) reads all stored ``resources`` and accepts writes. Returns None, or the failure:
-    component and said.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_scene.apiserver "$ROW" '["secrets"]'
+    Deprecated. Check that ``api`` (from ``k8s_stage.dress``) reads all stored ``resources`` and accepts writes. Returns None, or
+    the failure: component and said.
     """
     return stage.check_apiserver(api, resources)
 
 
 def unreadable(api: Component, resources: list[str]) -> str | None:
-    """
-    Return why ``api`` (from ``k8s_stage.dress``) cannot decrypt stored ``resources``, or None.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_scene.unreadable "$ROW" '["secrets"]'
-    """
+    """Deprecated. Return why ``api`` (from ``k8s_stage.dress``) cannot decrypt stored ``resources``, or None."""
     return stage.unreadable(api, resources)
 
 
 def controllers(api: Component, rows: Components, timeout_s: float) -> stage.Failure:
     """
-    Check that controller manager and scheduler (``rows``, by name) do their work at ``api`` within ``timeout_s``. Returns what
-    ``apiserver`` does.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_scene.controllers "$ROW" "$ROWS" 30
+    Deprecated. Check that controller manager and scheduler (``rows``, by name) do their work at ``api`` within ``timeout_s``.
+    Returns what ``apiserver`` does.
     """
     return stage.check_controllers(api, rows, timeout_s)

@@ -15,26 +15,12 @@ def version_refusals(
     declared: dict[str, str], live: dict[str, str | None], others: dict[str, str | None], ignore: Collection[str] = ()
 ) -> list[str]:
     """
-    Return why the releases ``declared`` may not follow those that are ``live`` (both by component), given the API servers of the
-    ``others`` (by minion). ``ignore`` may list skew and downgrade.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_skew.version_refusals '{"kube-apiserver": "1.37.2"}' '{"kube-apiserver": "1.35.4"}' '{}'
+    Deprecated. Return why the releases ``declared`` may not follow those that are ``live`` (both by component), given the API
+    servers of the ``others`` (by minion). ``ignore`` may list skew and downgrade.
     """
     return skew.version_refusals(declared, live, others, ignore)
 
 
 def override(name: str | dict[str, Any]) -> str:
-    """
-    Return the hint on how to override the check ``name`` for one run.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_skew.override skew
-    """
+    """Deprecated. Return the hint on how to override the check ``name`` for one run."""
     return messages.override(name)

@@ -13,27 +13,15 @@ from k8s_core.system.loader import JOB
 
 def save(row: Component | str, target: str, max_mib: int | None = None) -> str:
     """
-    Save a snapshot to the file ``target`` and return its path. Fails if the data exceed ``max_mib``. ``row`` is the component
-    whose credentials are used: its name, or its entry in the components of ``k8s_config.load``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_snapshot.save kube-apiserver /root/etcd.db
+    Deprecated. Save a snapshot to the file ``target`` and return its path. Fails if the data exceed ``max_mib``. ``row`` is the
+    component whose credentials are used: its name, or its entry in the components of ``k8s_config.load``.
     """
     return snapshot.save(functions.component(JOB, row), target, max_mib)
 
 
 def keep(row: Component | str, label: str) -> str | None:
     """
-    Save a verified snapshot with ``label`` in its name to rollout:snapshots:directory, and remove the oldest ones. Returns its
-    path, or None if none are kept. ``row`` is as for ``save``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_snapshot.keep kube-apiserver maintenance
+    Deprecated. Save a verified snapshot with ``label`` in its name to rollout:snapshots:directory, and remove the oldest ones.
+    Returns its path, or None if none are kept. ``row`` is as for ``save``.
     """
     return snapshot.keep(functions.component(JOB, row), label)

@@ -15,70 +15,34 @@ from k8s_core.system.loader import JOB, __salt__
 
 
 def build(addresses: list[str]) -> str:
-    """
-    Create an empty sandbox whose network has only ``addresses``, and return its directory.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.build '["10.8.0.101"]'
-    """
+    """Deprecated. Create an empty sandbox whose network has only ``addresses``, and return its directory."""
     return stage.build(addresses)
 
 
 def restore(row: Component | str, snapshot: str | None, member: str, peer_url: str = "http://127.0.0.1:12380") -> str:
     """
-    Restore the file ``snapshot`` (None: no data) for the single etcd ``member`` at ``peer_url``, owned by the user of ``row``.
-    Returns the data directory.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.restore kube-apiserver /run/kubernetes-rehearsal/snapshot.db default
+    Deprecated. Restore the file ``snapshot`` (None: no data) for the single etcd ``member`` at ``peer_url``, owned by the user of
+    ``row``. Returns the data directory.
     """
     return stage.restore(functions.component(JOB, row), snapshot, member, peer_url)
 
 
 def start_plain_etcd(row: Component | str, data: str) -> str:
-    """
-    Start an etcd without TLS on ``data`` (from ``restore``) as the user of ``row``. Returns its unit.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.start_plain_etcd kube-apiserver "$DATA"
-    """
+    """Deprecated. Start an etcd without TLS on ``data`` (from ``restore``) as the user of ``row``. Returns its unit."""
     return stage.start_plain_etcd(functions.component(JOB, row), data)
 
 
 def leave_out(environment: dict[str, str], etcdctl: str, prefix: str, leases: list[str]) -> bool:
     """
-    Delete admission webhooks and policies below ``prefix`` and the leader ``leases`` (NAMESPACE/NAME) from the sandbox's etcd,
-    which the program ``etcdctl`` reaches with ``environment``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.leave_out "$ENVIRONMENT" /opt/etcd/3.7.3/bin/etcdctl /registry '["kube-system/one"]'
+    Deprecated. Delete admission webhooks and policies below ``prefix`` and the leader ``leases`` (NAMESPACE/NAME) from the
+    sandbox's etcd, which the program ``etcdctl`` reaches with ``environment``.
     """
     stage.leave_out(environment, etcdctl, prefix, leases)
     return True
 
 
 def dress(row: Component | str, generation: str, exchanged: dict[str, str | None]) -> Component:
-    """
-    Copy ``generation`` of ``row`` into the sandbox with the flags ``exchanged``. Returns the row for ``start``.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.dress kube-scheduler 3f9c0d1e2b3a4c5d '{}'
-    """
+    """Deprecated. Copy ``generation`` of ``row`` into the sandbox with the flags ``exchanged``. Returns the row for ``start``."""
     staged = sandbox.adapt(functions.component(JOB, row), generation, exchanged)
     del staged["job"]
     return staged
@@ -86,66 +50,28 @@ def dress(row: Component | str, generation: str, exchanged: dict[str, str | None
 
 def start(row: Component, data: str | None = None) -> str:
     """
-    Start ``row`` (from ``dress``) without waiting for it; etcd on ``data`` (from ``restore``). Returns its unit.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.start "$ROW"
+    Deprecated. Start ``row`` (from ``dress``) without waiting for it; etcd on ``data`` (from ``restore``). Returns its unit.
     """
     return stage.start(row, data)
 
 
 def inside(function: str, *args: Any, **kwargs: Any) -> Any:
-    """
-    Call the execution ``function`` with ``args`` and ``kwargs`` in the sandbox's network.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.inside k8s_health.ask 10.8.0.101 6443 /readyz
-    """
+    """Deprecated. Call the execution ``function`` with ``args`` and ``kwargs`` in the sandbox's network."""
     return sandbox.inside(__salt__[function], *args, **functions.own_keywords(kwargs))
 
 
 def leave() -> bool:
-    """
-    Remove the sandbox and release its lock.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.leave
-    """
+    """Deprecated. Remove the sandbox and release its lock."""
     sandbox.leave()
     return True
 
 
 def clear() -> bool:
-    """
-    Remove the sandbox, even that of a running rehearsal.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.clear
-    """
+    """Deprecated. Remove the sandbox, even that of a running rehearsal."""
     sandbox.clear()
     return True
 
 
 def sweep() -> bool:
-    """
-    Remove the sandbox that a killed rehearsal left. Returns False while a rehearsal runs.
-
-    CLI Example:
-
-    .. code-block:: bash
-
-        salt 'controller-1' k8s_stage.sweep
-    """
+    """Deprecated. Remove the sandbox that a killed rehearsal left. Returns False while a rehearsal runs."""
     return stage.sweep()

@@ -12,5 +12,5 @@ from k8s_core.system.loader import JOB
 
 
 def collect(homes: dict[str, str]) -> dict[str, Any]:
-    """Versions, recent journals without secrets, and what is missing. ``homes`` has the directory of each component."""
+    """Internal. Versions, recent journals without secrets, and what is missing. ``homes`` has the directory of each component."""
     return support.collect(JOB, homes)

@@ -14,12 +14,14 @@ from k8s_core.system.loader import JOB
 
 
 def usage() -> Usage:
-    """The deprecated APIs that this node's API server was asked for, and the releases of the kubelets."""
+    """Internal. The deprecated APIs that this node's API server was asked for, and the releases of the kubelets."""
     pillar.refresh(JOB)
     return clients.collect(pillar.api_server(JOB))
 
 
 def migrate(test: bool = True) -> Migration:
-    """Migrate all stored objects to their storage version, through this node's API server. With ``test``, only list them."""
+    """
+    Internal. Migrate all stored objects to their storage version, through this node's API server. With ``test``, only list them.
+    """
     pillar.refresh(JOB)
     return migration.migrate(pillar.api_server(JOB), test)

@@ -24,7 +24,7 @@ STANDALONE = Standalone(__opts__, __context__)
 
 def made(name: str, cfg: Config) -> dict[str, Any]:
     """
-    Ensure that a new set is on the master: a snapshot of etcd, the master's certificates, the pillar, the releases.
+    Deprecated. Ensure that a new set is on the master: a snapshot of etcd, the master's certificates, the pillar, the releases.
 
     name
         The directory of sets.
@@ -32,13 +32,6 @@ def made(name: str, cfg: Config) -> dict[str, Any]:
         The cluster's resolved configuration (dict).
 
     Controllers that are down are a warning. It fails if the master does not have the keys that the controllers use.
-
-    .. code-block:: yaml
-
-        There is a new backup:
-          k8s_backup.made:
-            - name: /srv/kubernetes_controller/backups
-            - cfg: {{ cfg | json }}
     """
     with STANDALONE.run(cfg) as run:
         run.request = replace(run.request, cluster=__pillar__.get(clusters.CLUSTER))  # whose pillar goes into the set
@@ -48,26 +41,19 @@ def made(name: str, cfg: Config) -> dict[str, Any]:
 
 def unpacked(name: str, pki: Pki) -> dict[str, Any]:
     """
-    Ensure that the master has the certificates of a cluster. A new master gets those of a set.
+    Deprecated. Ensure that the master has the certificates of a cluster. A new master gets those of a set.
 
     name
         Path of the set; "" if something else is to be restored, for which the master has to have certificates already.
     pki
         The key ``pki`` of the cluster's configuration (dict).
-
-    .. code-block:: yaml
-
-        The master has certificates:
-          k8s_backup.unpacked:
-            - name: /srv/kubernetes_controller/backups/kubernetes-20261217T201500Z.tar
-            - pki: {{ cfg.pki | json }}
     """
     return STANDALONE.state(name, UnpackCertificates(name, name), {"pki": pki})
 
 
 def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
     """
-    Ensure that all controllers have a snapshot and that one of them has tried it. What serves is not touched.
+    Deprecated. Ensure that all controllers have a snapshot and that one of them has tried it. What serves is not touched.
 
     name
         A sentence.
@@ -75,20 +61,13 @@ def tried(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
         The cluster's resolved configuration (dict).
     source
         ``file``, ``from`` or ``former``, as for ``salt-run k8s_rollout.restore``.
-
-    .. code-block:: yaml
-
-        The snapshot passed its rehearsal:
-          k8s_backup.tried:
-            - cfg: {{ cfg | json }}
-            - source: {file: /root/etcd.db}
     """
     return STANDALONE.state(name, TrySnapshot(name, source), cfg)
 
 
 def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
     """
-    Ensure that all members of etcd have the data of a snapshot that was tried; the present ones are moved aside.
+    Deprecated. Ensure that all members of etcd have the data of a snapshot that was tried; the present ones are moved aside.
 
     name
         What the operator confirms: the name that ``tried`` gave.
@@ -96,14 +75,6 @@ def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
         See ``tried``.
 
     Applied again, it goes on where it was cut off, or does nothing if it has ended.
-
-    .. code-block:: yaml
-
-        All members have the data of the snapshot:
-          k8s_backup.restored:
-            - name: 20261217T201500Z
-            - cfg: {{ cfg | json }}
-            - source: {file: /root/etcd.db}
     """
     steps = Plan(name, lambda run: restore.exchange(run, name, [AdoptKeys(name, name)]))
     return STANDALONE.states(name, [CheckConfirmation(name, name, source, repeatable=True), steps], cfg)

@@ -17,7 +17,7 @@ STANDALONE = Standalone(__opts__, __context__)
 
 def known(name: str, cfg: Config, changed: bool = False) -> dict[str, Any]:
     """
-    Ensure that the master knows, and hands out, that the cluster exists, its members, and whose data it has.
+    Deprecated. Ensure that the master knows, and hands out, that the cluster exists, its members, and whose data it has.
 
     name
         The directory of certificates on the master.
@@ -28,12 +28,5 @@ def known(name: str, cfg: Config, changed: bool = False) -> dict[str, Any]:
 
     With that mark no controller ever founds an empty cluster in the place of this one. The controllers are asked; a mark
     that says all is left as it is.
-
-    .. code-block:: yaml
-
-        The master knows that the cluster exists:
-          k8s_cluster.known:
-            - name: /srv/kubernetes_controller/pki
-            - cfg: {{ cfg | json }}
     """
     return STANDALONE.state(name, RecordCluster(members_changed=changed), cfg)

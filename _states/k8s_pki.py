@@ -69,19 +69,11 @@ def managed(
 
 def taken_back(name: str) -> dict[str, Any]:
     """
-    Ensure that the master's files are those of before this run, as far as only the pillar asked for others. What it asked for is
-    withdrawn. No controller may have begun to run with it.
+    Deprecated. Ensure that the master's files are those of before this run, as far as only the pillar asked for others. What it
+    asked for is withdrawn. No controller may have begun to run with it.
 
     name
         The directory on the master.
-
-    .. code-block:: yaml
-
-        A refused pillar leaves no certificates:
-          k8s_pki.taken_back:
-            - name: /srv/kubernetes_controller/pki
-            - onfail:
-              - salt: Every controller passes the rehearsal
     """
     with STANDALONE.run({"pki": {"directory": name}}) as run:
         return (run.undo.pop().attempt(run) if run.undo else Result("The pillar had changed none.")).as_state(name)
@@ -116,7 +108,8 @@ def rotated(name: str, pki: Pki, authorities: list[str], step: Stage) -> dict[st
 
 def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> dict[str, Any]:
     """
-    Ensure that a rotation of CAs stays at ``sign``, where both CAs are trusted, until it is run again. Tells who has to follow.
+    Deprecated. Ensure that a rotation of CAs stays at ``sign``, where both CAs are trusted, until it is run again. Tells who has
+    to follow.
 
     name
         The directory on the master.
@@ -126,22 +119,13 @@ def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> 
         Names of CAs (list).
     workers
         Workers (list) that are no minions of this master, which cannot update them.
-
-    .. code-block:: yaml
-
-        Workers that are no minions get their files by hand:
-          k8s_pki.waiting:
-            - name: /srv/kubernetes_controller/pki
-            - pki: {{ cfg.pki | json }}
-            - authorities: [kubernetes]
-            - workers: [worker-2]
     """
     return STANDALONE.state(name, worker_steps.WaitForWorkers(name, authorities, workers), {"pki": pki})
 
 
 def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
     """
-    Tell how workers come back that an exchange of CAs without overlap cut off. Changes nothing.
+    Deprecated. Tell how workers come back that an exchange of CAs without overlap cut off. Changes nothing.
 
     name
         A sentence.
@@ -149,13 +133,6 @@ def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
         The key ``pki`` of the cluster's resolved configuration.
     workers
         Workers (list) that are no minions of this master, which cannot update them.
-
-    .. code-block:: yaml
-
-        Workers that are no minions need their new files:
-          k8s_pki.cut_off:
-            - pki: {{ cfg.pki | json }}
-            - workers: [worker-2]
     """
     return STANDALONE.state(name, worker_steps.ReportCutOffWorkers(name, workers), {"pki": pki})
 
@@ -187,7 +164,7 @@ def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
 
 def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, Any]:
     """
-    Ensure that the master has what a machine needs to join as a worker.
+    Deprecated. Ensure that the master has what a machine needs to join as a worker.
 
     name
         Its name as a node; of a minion its id.
@@ -197,32 +174,17 @@ def worker(name: str, cfg: Config, address: str, server: str = "") -> dict[str, 
         IP address of the node.
     server
         URL at which it finds the API servers (default: the one that the operator's kubeconfig has).
-
-    .. code-block:: yaml
-
-        The master has what worker-1 needs to join:
-          k8s_pki.worker:
-            - name: worker-1
-            - address: 10.8.0.201
-            - cfg: {{ cfg | json }}
     """
     return STANDALONE.state(name, worker_steps.PrepareWorker(name, Worker(name, address, server)), cfg)
 
 
 def withdrawn(name: str, pki: Pki) -> dict[str, Any]:
     """
-    Ensure that the master has no files for a worker, so that renewals and rotations pass it over. They are kept.
+    Deprecated. Ensure that the master has no files for a worker, so that renewals and rotations pass it over. They are kept.
 
     name
         Its name as a node.
     pki
         The key ``pki`` of the cluster's resolved configuration.
-
-    .. code-block:: yaml
-
-        The master has no files for worker-1:
-          k8s_pki.withdrawn:
-            - name: worker-1
-            - pki: {{ cfg.pki | json }}
     """
     return STANDALONE.state(name, worker_steps.WithdrawWorker(name, name), {"pki": pki})

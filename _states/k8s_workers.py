@@ -17,7 +17,7 @@ STANDALONE = Standalone(__opts__, __context__)
 
 def renewed(name: str, cfg: Config) -> dict[str, Any]:
     """
-    Ensure that kubelets serve the certificates that the master has for them. No kubelet restarts.
+    Deprecated. Ensure that kubelets serve the certificates that the master has for them. No kubelet restarts.
 
     name
         A sentence.
@@ -26,11 +26,5 @@ def renewed(name: str, cfg: Config) -> dict[str, Any]:
 
     Workers that are minions get their certificate. A warning names all others that need one, and those that did not answer. No
     worker makes a rollout fail.
-
-    .. code-block:: yaml
-
-        Workers serve their present certificates:
-          k8s_workers.renewed:
-            - cfg: {{ cfg | json }}
     """
     return STANDALONE.state(name, RenewWorkers(), cfg)

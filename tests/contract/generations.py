@@ -13,6 +13,7 @@ import json
 import pickle
 import sys
 from pathlib import Path
+from types import SimpleNamespace
 
 from cryptography import x509
 from cryptography.hazmat.primitives import serialization
@@ -45,9 +46,9 @@ def main(root):
     layered = (root / "_utils/k8s_core/model").is_dir()
     resolve = importlib.import_module(f"k8s_core.{'model.' * layered}config.resolve").resolve
     build = importlib.import_module(f"k8s_core.{'node.' * layered}generation.build")
-    build._checksum, build._pillar = lambda row: "0" * 64, material
-    forecast = getattr(build, "coming", None) or build.forecast  # its name until 1.0.0
-    build.__opts__ = forecast.__opts__ = {}
+    build._checksum, build._pillar = lambda row: "0" * 64, lambda *arguments: material(arguments[-1])
+    if hasattr(build, "coming"):  # until 1.0.0, the core read Salt's loader globals
+        build.__opts__ = build.coming.__opts__ = {}
 
     def generations(pillar):
         controllers = resolve(defaults, pillar)["controllers"]
@@ -57,7 +58,7 @@ def main(root):
         return {
             f"{row['home']}/{name}": f"{file.mode} {file.user}:{file.group}\n{file.text}"
             for row in rows.values()
-            for name, file in build.contents(row).items()
+            for name, file in build.contents({**row, "job": SimpleNamespace(test=False)}).items()
         }
 
     defaults, pillars = pickle.load(sys.stdin.buffer)

@@ -50,7 +50,7 @@ JSON_SOURCES = {
     "record.status": [f"{CORE}/model/status.py:Overview"],
     "progress event": [
         f"{CORE}/component/process.py:tell",
-        f"{CORE}/generation/service.py:tell",
+        f"{CORE}/clients/progress.py:tell",
         "_modules/k8s_component.py:tell",
     ],
     "k8s_certificate.expiry": [f"{CORE}/pki/expiry.py:End"],
@@ -62,7 +62,7 @@ JSON_SOURCES = {
         f"{CORE}/cluster/stored.py:live",
         "_modules/k8s_encryption.py:live",
     ],
-    "k8s_etcd.members": [f"{CORE}/etcd/members.py:status"],
+    "k8s_etcd.members": [f"{CORE}/etcd/members.py:status", f"{CORE}/report/health.py:of_members"],
     "k8s_etcd.members.members": [f"{CORE}/etcd/types.py:Member"],
     "k8s_health.status": [f"{CORE}/component/health.py:{name}" for name in ("status", "answers", "_own")]
     + [f"{CORE}/node/component/health.py:{name}" for name in ("_machine", "_members", "_endpoint", "_clock")]

@@ -171,7 +171,7 @@ def test_resolve(call, defaults, declared):
     ],
 )
 def test_config_load_takes_both_forms(node, call, args, kwargs, expected):
-    node.fake("system.pillar.load", lambda defaults=None, fresh=False: (defaults, fresh))
+    node.fake("system.pillar.load", lambda job, defaults=None, fresh=False: (defaults, fresh))
     assert call("k8s_config.load", *args, **kwargs) == expected
 
 

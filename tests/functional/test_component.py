@@ -14,7 +14,6 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.model.causes import Check, failed
 from k8s_core.model.etcd.types import FirstStart
 from k8s_core.node.generation import build, store
-from k8s_core.node.operations import housekeeping
 from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import https
 from k8s_core.system.processes import Process
@@ -223,21 +222,15 @@ def test_what_cannot_be_reloaded_is_a_restart(apiserver, material, testmode):
     assert apiserver.try_(testmode).changes["process"] == "restart (file service-account.key)"
 
 
-def test_a_component_is_left_out_of_a_rollout_only_if_its_pillar_is_in_order_and_nothing_is_to_do(scheduler):
+def test_a_component_is_left_out_of_a_rollout_only_if_nothing_is_to_do(scheduler):
     due, rows = scheduler.minion.core["node.rollout.decision.due"], {scheduler.name: scheduler.row}
-    for cfg, said in (
-        ({"components": rows}, [scheduler.name]),
-        ({"errors": ["a: no such key."]}, ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]),
-    ):
-        scheduler.minion.fake("system.pillar.load", return_value=cfg)
-        assert sorted(due()) == said
+    assert due(rows) == [scheduler.name]
     scheduler.run()
-    scheduler.minion.fake("system.pillar.load", return_value={"components": rows})
-    assert due() == []
+    assert due(rows) == []
 
 
 def test_a_certificate_that_the_minion_has_not_yet_heard_of_keeps_a_component_in_the_rollout(scheduler, material, resolve):
-    def hear():
+    def hear(job):
         scheduler.minion.opts["pillar"]["kubernetes_controller_pki"]["kubernetes-ca.crt"] = material["front-proxy-ca.crt"]
         return scheduler.minion.opts["pillar"]
 
@@ -267,7 +260,7 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
     apiserver.minion.fake("node.clients.readiness.serves", return_value=serves)
     apiserver.minion.fake("node.cluster.identity.served", return_value={"kube_system": "uid"})
     apiserver.minion.fake("node.rehearsal.sandbox.sweep", side_effect=RuntimeError)
-    apiserver.minion.modules.run(housekeeping.run, {apiserver.name: apiserver.row})
+    apiserver.minion.core["node.operations.housekeeping.run"]({apiserver.name: apiserver.row})
     assert not orphan.exists()
     assert (apiserver.home / "identity.json").exists() is serves
     assert apiserver.systemd.published.called is serves
@@ -517,7 +510,7 @@ def test_the_steps_are_told_in_their_order(apiserver):
     assert apiserver.systemd.steps == [
         "prepare", "rehearse", "snapshot", "turn", "promote", "take_up", "gate", "remember", "settle", "done",
     ]  # fmt: skip
-    apiserver.systemd.snapshot.assert_called_once_with(changed, "kube-apiserver-1.37.3")
+    apiserver.systemd.snapshot.assert_called_once_with({**changed, "job": mock.ANY}, "kube-apiserver-1.37.3")
     take.return_value.end.assert_called_once_with()
 
 
@@ -743,7 +736,9 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
         return real(home, name, *rest, **named)
 
     answer = Check("fine", seconds=1.0)
-    scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    scheduler.minion.fake(
+        "node.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+    )
     fake = scheduler.minion.fake(f"node.generation.store.{step}", side_effect=full)
     ret = scheduler.run(changed)
     assert (ret.result, "did not pass its gate in 1.0 s: no answer." in ret.comment) == (False, True), ret.comment
@@ -754,7 +749,9 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     else:
         assert f"Generation {good} is back and serves: fine. The next run tries the failed one again" in ret.comment
     fake.side_effect = real
-    scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    scheduler.minion.fake(
+        "node.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+    )
     assert f"Generation {good} is back and serves: fine" in scheduler.run(changed).comment
     assert scheduler.links() == {"live": good, "good": good}
 
@@ -766,7 +763,9 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
     scheduler.minion.fake("node.clients.readiness.serves", return_value=True)
     scheduler.gets_turn().return_value.runs.return_value = held
     answer = Check("fine", seconds=1.0, downtime_s=0.5)
-    scheduler.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    scheduler.minion.fake(
+        "node.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+    )
     ret = scheduler.run(changed)
     assert ret.result is False
     assert "is back and serves: fine" in ret.comment
@@ -781,7 +780,9 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
     apiserver.minion.fake("node.clients.readiness.serves", return_value=True)
     apiserver.gets_turn().return_value.end.side_effect = lambda: apiserver.systemd.steps.append("release")
     answer = Check("fine", seconds=1.0)
-    apiserver.minion.fake("node.probe.gate.wait", side_effect=[answer._replace(ok=False, message="no answer"), answer])
+    apiserver.minion.fake(
+        "node.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
+    )
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     apiserver.systemd.steps.clear()
     assert "is back and serves: fine" in apiserver.run(changed).comment

@@ -146,7 +146,7 @@ def test_an_etcd_that_does_not_answer_is_a_failure_in_both_modes(node, apply, te
     store.objects = {"broken": "Error: context deadline exceeded"}
     ret = apply(testmode, node, STATE, "under the present key", api=row)
     assert (ret.result, ret.changes) == (False, {})
-    assert ret.comment == "etcd cannot be asked what it holds: Error: context deadline exceeded"
+    assert ret.comment == "Cannot read from etcd: context deadline exceeded"
 
 
 def test_a_live_configuration_that_is_gone_is_a_sentence_in_both_modes(node, apply, testmode, row, store):

@@ -16,9 +16,8 @@ import pytest
 import yaml
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.causes import Check, failed
+from k8s_core.model.causes import Cause, Check, Finding, failed
 from k8s_core.node.clients.neighbours import Neighbour
-from k8s_core.node.probe.consensus import Faults
 from k8s_core.system.processes import Process
 
 PKI = "kubernetes_controller_pki"
@@ -592,7 +591,10 @@ def test_what_was_never_installed_is_not_ready(node, rows):
 @pytest.mark.parametrize(("kind", "result"), [("transient", None), ("persistent", False)])
 def test_of_members_no_step_mends_what_lasts_so_a_test_run_fails_as_the_real_one(node, rows, testmode, kind, result):
     node.fake("node.probe.gate.wait", return_value=Check("fine", seconds=0.1))
-    node.fake("node.probe.consensus.findings", return_value=Faults([], [])._replace(**{kind: ["a member is a learner"]}))
+    node.fake(
+        "node.probe.consensus.findings",
+        return_value=[Finding(Cause.MEMBERS_DIFFER if kind == "persistent" else Cause.MEMBERS, "a member is a learner")],
+    )
     components = rows(binaries=False)
     ret = node.state("k8s_health.ready", "serves", test=testmode, components=components, mended_before=True)
     assert ret.result is (result if testmode else False)

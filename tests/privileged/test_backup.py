@@ -14,8 +14,10 @@ from k8s_core.errors import ConfigError
 from k8s_core.master.backup import restoring
 from k8s_core.model.causes import Cause, Check
 from k8s_core.model.config import schedule
+from k8s_core.model.job import Job
 from k8s_core.model.request import Request, Workflow
 from k8s_core.node.backup import records, scheduled
+from k8s_core.node.etcd import hold
 from k8s_core.node.operations import preview
 from k8s_core.node.report import metrics
 
@@ -87,7 +89,6 @@ def test_rclone_config_cannot_be_written(node, declared, tmp_path):
 def controller(node, resolve, disk, tmp_path, monkeypatch):
     """A controller whose daily schedule is 100 hours old. ``values`` is its etcd, by what follows the prefix of a key."""
     monkeypatch.setattr(schedule, "UNIT", str(tmp_path / "backup"))
-    monkeypatch.setattr(scheduled, "__opts__", {"file_client": "remote"})
     (tmp_path / "lib/kubernetes").mkdir(parents=True)
     for path in (tmp_path / "backup.timer", tmp_path / "lib/kubernetes" / schedule.SETTINGS):
         path.touch()
@@ -98,10 +99,11 @@ def controller(node, resolve, disk, tmp_path, monkeypatch):
         if arguments[0] == "put":
             values[arguments[1].removeprefix(prefix)] = arguments[2]
         pairs = [[base64.b64encode(text.encode()).decode() for text in (prefix + key, value)] for key, value in values.items()]
-        return json.dumps({"kvs": [{"key": key, "value": value} for key, value in pairs]})
+        return {"kvs": [{"key": key, "value": value} for key, value in pairs]}
 
     def configure(**settings):
-        return resolve(disk, {"backups": {"schedule": "02:00", "directory": str(tmp_path / "kept"), **settings}})
+        cfg = resolve(disk, {"backups": {"schedule": "02:00", "directory": str(tmp_path / "kept"), **settings}})
+        return {**cfg, "components": Job({"file_client": "remote"}, {}, {}, {}, {}).bind(cfg["components"])}
 
     def record(key, age_h, file=f"/b/kubernetes-{NAME}.tar.age", **fields):
         values[key] = json.dumps({"at": time.time() - age_h * HOUR, "node": "controller-2", "file": file, **fields})
@@ -134,7 +136,7 @@ def test_health_knows_the_age_of_the_last_backup(controller, tmp_path, age_h, sc
     os.utime(tmp_path / "backup.timer", (time.time() - scheduled_h * HOUR,) * 2)
     if age_h:
         controller.record(records.TAKEN, age_h)
-    message, finding = scheduled.checks(controller.config(**settings))["last backup"]
+    message, finding, *_ = scheduled.checks(controller.config(**settings))["last backup"]
     assert (finding and finding.cause) == (None if ok else Cause.BACKUP)
     assert ("none was taken yet" if not age_h else "clock of controller-2" if age_h < 0 else f"{age_h}.0 h old: /b/") in message
 
@@ -210,7 +212,7 @@ def test_backup_metrics(node, controller, recipients, proven, expected):
     node.fake("node.report.health.answers", return_value={})
     node.fake("node.report.metrics._of_generations", return_value=[])
     node.fake("system.pki.expiry.expiry", return_value={})
-    values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected()}
+    values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected(None)}
     assert (values["backup_timestamp_seconds",], values.get(("proven_backup_timestamp_seconds",))) == (2000, expected)
     names = ("task_success_timestamp_seconds", "task_due_timestamp_seconds", "task_failed")
     assert [values[name, "renewal"] for name in names] == [5, 9, True]
@@ -305,7 +307,7 @@ def test_present_data_are_moved_aside_and_a_restore_goes_on_where_it_was_killed(
 
     with monkeypatch.context() as patch:
         patch.setitem(names, "_move", dying(names["_move"]))
-        patch.setitem(names, "note", dying(names["note"]))
+        patch.setattr(hold, "note", dying(hold.note))
         if killed_at:
             with pytest.raises(KeyboardInterrupt):
                 core["node.etcd.exchange.exchange"](member, NAME)
@@ -455,7 +457,7 @@ def test_data_from_before_a_rotation_are_tried_with_the_former_key_if_it_is_decl
         "node.rehearsal.steps._rehearse": hold,
         "node.operations.preview.listed": lambda row, access: {"/registry/secrets/a/b": 1},
         "system.run.program": lambda *_, **__: SimpleNamespace(returncode=0, stdout=json.dumps({"kvs": kvs}), stderr=""),
-        "node.backup.transfer.received": lambda path: path,
+        "node.backup.transfer.received": lambda components, order: "/snapshot.db",
         "node.operations.restoration._revision": lambda row: 7,
     }.items():
         node.fake(name, side_effect=told)

@@ -17,6 +17,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master.backup import making, transfer
 from k8s_core.master.step import Run, Stopped
 from k8s_core.model import sealed
+from k8s_core.model.job import Job
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.sealed import PIECE
 from k8s_core.model.status import ClusterStatus
@@ -38,14 +39,14 @@ class Network:
         for name in ("cache", "served", "master", *NODES):
             (root / name).mkdir()
         functions = {"cp.push": self._push, "cp.get_file": self._get_file, "event.fire_master": self._fire}
-        monkeypatch.setattr(node_transfer, "__salt__", functions)
+        self.job = Job({"file_buffer_size": 1}, {}, {}, {}, functions)
 
     def call(self, nodes, function, step, order, activity="", give_up=None):
         return {node: self.step(node, step, json.loads(json.dumps(order))) for node in nodes}
 
     def step(self, node, step, order):
         self.jobs.append((step, order.get("offset")))
-        self._monkeypatch.setattr(node_transfer, "__opts__", {"id": node, "file_buffer_size": 1})
+        self.job.opts["id"] = node
         self._monkeypatch.setattr(node_transfer, "PRIVATE_KEY", str(self.root / f"{node}.key"))
         path = self.root / node / "snapshot"
         if "data" in order:
@@ -59,7 +60,7 @@ class Network:
             return node_transfer.clear(str(path)) or {}
         if step == "expect":
             return node_transfer.expect(str(path), str(path.parent), order)
-        return node_steps.step(step, order)
+        return node_steps.step(self.job, step, order)
 
     @contextlib.contextmanager
     def listening(self, tag, listener):
@@ -79,7 +80,7 @@ class Network:
 
     def _push(self, path, upload_path):
         if not self.refuses:
-            target = self.root / "cache/minions" / node_transfer.__opts__["id"] / f"files{upload_path}"
+            target = self.root / "cache/minions" / self.job.minion / f"files{upload_path}"
             target.parent.mkdir(parents=True, exist_ok=True)
             target.write_bytes(self._carry("push", Path(path).read_bytes()))
         return not self.refuses
@@ -288,7 +289,7 @@ def test_make_resumes(run, network, tmp_path, case):
 
 
 def test_make_asks_next_node(run, network):
-    network.alter = lambda data: flipped(data) if node_transfer.__opts__["id"] == NODES[0] else data
+    network.alter = lambda data: flipped(data) if network.job.minion == NODES[0] else data
     result = making.make(run, True)
     assert result.node == NODES[1]
     assert [NODES[0] in warning for warning in result.warnings] == [True]

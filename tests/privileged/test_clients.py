@@ -480,9 +480,15 @@ def records(clients, node):
     node.fake("node.clients.etcdctl.get", side_effect=lambda row, prefix, directory=None: etcd)
     node.fake("node.clients.neighbours.neighbours", return_value=OTHERS)
     of_others = ("node.preflight.etcd.access", "node.preflight.published.not_accepted", "node.preflight.etcd.refusals")
-    for name in ("node.probe.ports.conflicts", "node.preflight.capacity.free_space", *of_others):
+    for name in (
+        "node.probe.ports.conflicts",
+        "node.preflight.capacity.free_space",
+        "node.probe.host.masked",
+        "node.preflight.units.refusals",
+        *of_others,
+    ):
         node.fake(name, return_value=[])
-    node.fake("node.preflight.versions.clock_refusals", return_value=[])
+    node.fake("node.probe.clocks.skewed", return_value=[])
     node.fake("model.skew.version_refusals", return_value=[])
 
     def publish(*layers, minions=OTHERS):
@@ -498,7 +504,9 @@ def records(clients, node):
 
 def checked(clients, *layers, changing=(A, C)):
     components = clients.rows(*layers)
-    return clients.minion.core["node.preflight.suite.check"]({name: components[name] for name in changing}, components)["errors"]
+    return clients.minion.core.by_severity(
+        clients.minion.core["node.preflight.suite.check"]({name: components[name] for name in changing}, components)
+    )["errors"]
 
 
 def test_a_node_that_joins_has_what_clients_of_the_others_hold_on_to(clients, records):

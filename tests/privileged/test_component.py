@@ -9,7 +9,6 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.model.causes import failed
 from k8s_core.system.processes import Process
 
 S = "kube-scheduler"
@@ -51,7 +50,7 @@ def test_a_process_that_was_started_from_another_binary_is_found_once_the_right_
     node.fake("system.processes.of_unit", return_value=Process("active", pid, 1.0, binary=f"{row['binary']} (deleted)"))
     answer = node.core["node.probe.gate.probe"](row)
     said = f"process {pid} was not started from release 1.37.2's binary; the next run restarts it"
-    assert answer == failed(said)
+    assert (answer.ok, answer.message) == (False, said)
 
 
 def test_a_binary_that_was_fetched_again_as_it_was_is_nothing_to_a_process(node, started):

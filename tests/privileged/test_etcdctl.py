@@ -17,7 +17,11 @@ SERVERS = {"ETCDCTL_ENDPOINTS": "https://nowhere.invalid:2379"}  # nobody refuse
 def test_a_member_says_whether_it_leads(node, rows, tmp_path, leader, leads):
     row = {**rows()["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    said = json.dumps([{"Status": {"header": {"member_id": 7}, "leader": leader}}]) if leader else "no answer"
+    said = (
+        json.dumps([{"Endpoint": "https://10.8.0.101:2379", "Status": {"header": {"member_id": 7}, "leader": leader}}])
+        if leader
+        else "no answer"
+    )
     (tmp_path / "etcdctl").write_text(f"#!/bin/sh\necho '{said}'\n")
     (tmp_path / "etcdctl").chmod(0o755)
     assert node.core["node.etcd.leader.leads"](row) is leads
@@ -81,11 +85,19 @@ case "$ETCDCTL_ENDPOINTS $*" in
 *"move-leader b") exit {b_refuses} ;;
 *) exit 0 ;;
 esac
-case $ETCDCTL_ENDPOINTS in
-*101:* | *127.0.0.1:*) echo '[{{"Status": {{"header": {{"member_id": 10}}, "leader": {leader}, "raftIndex": 90}}}}]' ;;
-*102:*) echo '[{{"Status": {{"header": {{"member_id": 11}}, "leader": {leader}, "raftIndex": 90}}}}]' ;;
-*103:*) echo '[{{"Status": {{"header": {{"member_id": 12}}, "leader": {leader}, "raftIndex": 80}}}}]' ;;
-esac
+separator=[
+for url in $(echo $ETCDCTL_ENDPOINTS | tr , ' '); do
+    case $url in
+    *:12379) continue ;;
+    *101:* | *127.0.0.1:*) id=10 index=90 ;;
+    *102:*) id=11 index=90 ;;
+    *103:*) id=12 index=80 ;;
+    esac
+    printf '%s{{"Endpoint": "%s", "Status": {{"header": {{"member_id": %s}}, ' $separator $url $id
+    printf '"leader": {leader}, "raftIndex": %s}}}}' $index
+    separator=,
+done
+echo ]
 """
 
 
@@ -123,9 +135,7 @@ def test_a_member_is_asked_where_it_listens_already(node, rows, tmp_path, does):
     urls = ["https://10.8.0.101:12379", "https://10.8.0.101:2379"]
     row = {**rows({"etcd": {"settings": {"listen-client-urls": urls}}})["etcd"], "etcdctl": str(tmp_path / "etcdctl")}
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
-    asked = MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=0)
-    unheard = '*:12379*) exit 1 ;;\n*" endpoint status "*) ;;'
-    (tmp_path / "etcdctl").write_text(asked.replace('*" endpoint status "*) ;;', unheard))
+    (tmp_path / "etcdctl").write_text(MEMBERS.format(log=tmp_path / "log", leader=10, b_refuses=0))
     (tmp_path / "etcdctl").chmod(0o755)
     if does == "leads":
         assert node.core["node.etcd.leader.leads"](row) is True

@@ -8,6 +8,7 @@ from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.errors import FormulaError
 from k8s_core.model.causes import Check, failed
 from k8s_core.system import observations
 from k8s_core.system.processes import Listener, Process
@@ -114,16 +115,16 @@ def test_a_unit_that_systemd_gave_up_ends_the_gate_at_once(world):
 def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, node):
     """All ports are above 1023: whoever listens there while a component restarts keeps it out."""
     world.answers = lambda second: False
-    assert world.wait().blameless is False
+    assert world.wait().blames_generation is True
     node.fake("node.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
     node.fake("system.processes.listener", return_value=Listener(4711, "/usr/bin/nc"))
     found = world.wait()
-    assert (found.ok, found.blameless) == (False, True)
+    assert (found.ok, found.blames_generation) == (False, False)
     assert "Port 10259 is held by process 4711 (/usr/bin/nc): stop it, then run this again" in found.message
     node.fake("system.processes.listener", return_value=Listener(UNIT.pid, "/opt/kube-scheduler"))
-    assert world.wait().blameless is False
+    assert world.wait().blames_generation is True
     node.fake("system.processes.complaint", return_value="Error: listen tcp 10.8.0.101:10259: bind: address already in use")
-    assert world.wait().blameless is True
+    assert world.wait().blames_generation is False
 
 
 @pytest.mark.parametrize(("free_mib", "full"), [(0, True), (63, True), (64, False)])
@@ -132,7 +133,7 @@ def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, 
     world.answers = lambda second: False
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free_mib * 256, f_frsize=4096))
     found = world.wait()
-    assert found.blameless is full
+    assert found.blames_generation is not full
     assert (f". /var/lib/x has {free_mib} MiB free: make room there, then run this again" in found.message) is full
 
 
@@ -145,7 +146,7 @@ def test_gate_gives_up_when_waiting_cannot_help(world, node, cause, since, gives
         "node.probe.diagnosis.cause", return_value=node.core["model.causes.Finding"](node.core["model.causes.Cause"](cause))
     )
     answer = world.wait(since=since)
-    assert (answer.seconds < 10, answer.blameless) == (gives_up, True)
+    assert (answer.seconds < 10, answer.blames_generation) == (gives_up, False)
     assert "Next: `" in answer.message
 
 
@@ -199,7 +200,7 @@ def test_an_answer_of_another_server_at_the_same_address_does_not_count(probe):
 
 def test_the_former_process_does_not_count(probe):
     assert probe(since=49.0).ok is True
-    assert probe(since=51.0) == failed("the former process still runs")
+    assert probe(since=51.0).finding.detail == "the former process still runs"
 
 
 @pytest.mark.parametrize("status", [500, 503, 401, 301])
@@ -213,14 +214,17 @@ def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_fro
     node.fake("node.clients.readiness.probe", return_value={"status": 500, "body": withheld})
     why = "kms-provider-0: dial unix /run/kms/kms.sock: connect: connection refused"
     reason = node.fake("node.clients.apiserver.request", return_value={"status": 500, "body": f"internal server error: {why}\n"})
-    expect_ok, row = node.core.names("node.probe.gate")["_expect_ok"], rows()["kube-apiserver"]
-    with pytest.raises(ValueError, match=r"^/readyz said 500 ") as told:
-        expect_ok(row, {})
-    assert str(told.value).endswith(f"[-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld")
+    node.fake("node.generation.live.flags", return_value={"secure-port": "6443"})
+    node.fake("node.probe.gate._process_error", return_value="")
+    probe, row = node.core["node.probe.gate.probe"], rows()["kube-apiserver"]
+    finding = probe(row).finding
+    assert finding.detail.endswith(
+        f"/readyz said 500 [-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld"
+    )
+    assert finding.needs == (), "etcd does not explain it"
     reason.assert_called_once_with(row, "/readyz/kms-providers", probe=True)
     reason.side_effect = OSError("timed out")
-    with pytest.raises(ValueError, match=r"\[-\]kms-providers failed: reason withheld"):
-        expect_ok(row, {})
+    assert "[-]kms-providers failed: reason withheld" in probe(row).message
 
 
 def test_another_program_in_the_components_place_does_not_count(probe):
@@ -229,7 +233,7 @@ def test_another_program_in_the_components_place_does_not_count(probe):
 
 def test_a_process_in_which_systemd_only_prepares_the_start_is_not_called_another_program(probe):
     said = "process 7 has not started kube-scheduler yet, it is still /usr/lib/systemd/systemd-executor"
-    assert probe(state="activating", binary="/usr/lib/systemd/systemd-executor") == failed(said)
+    assert probe(state="activating", binary="/usr/lib/systemd/systemd-executor").finding.detail == said
 
 
 def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichever_moment_it_is_asked(probe, node):
@@ -264,9 +268,9 @@ def test_a_lease_that_has_just_run_out_is_no_fault_until_another_one_should_have
     node.fake("node.clients.apiserver.request", return_value={"status": 200, "body": json.dumps({"spec": spec})})
     leader = node.core.names("node.probe.gate")["_leader"]
     if not said:
-        assert leader(row) == "leader controller-3"
+        assert leader(row) == "controller-3"
         return
-    with pytest.raises(ValueError, match=said):
+    with pytest.raises(FormulaError, match=said):
         leader(row)
 
 

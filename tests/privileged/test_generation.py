@@ -20,7 +20,8 @@ class Generations:
         self.minion, self.row = minion, row
 
     def __getattr__(self, name):
-        modules = [*(f"node.generation.{module}" for module in ("disk", "build", "store", "difference")), "node.rollout.decision"]
+        modules = [*(f"node.generation.{module}" for module in ("disk", "build", "store", "difference")), "model.change"]
+        modules.append("node.rollout.decision")
         return next(self.minion.core[f"{module}.{name}"] for module in modules if name in self.minion.core.names(module))
 
     @property

@@ -11,9 +11,8 @@ from types import SimpleNamespace
 import pytest
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.model.causes import Check, failed
+from k8s_core.model.causes import Cause, Check, Finding, failed
 from k8s_core.node.clients.neighbours import Neighbour
-from k8s_core.node.probe.consensus import Faults
 from k8s_core.system.processes import Process
 
 ALONE = {"controllers": {"controller-2": None, "controller-3": None}}  # several need a leader
@@ -70,7 +69,7 @@ def test_an_api_server_that_cannot_be_told_from_others_is_sent_nothing(node, row
     row = live(node, rows()["kube-apiserver"])
     flags = {flag: value for flag, value in node.core["node.generation.live.flags"](row).items() if flag != "tls-cert-file"}
     node.fake("node.generation.live.flags", return_value=flags)
-    with pytest.raises(CommandExecutionError, match="no certificate by which it can be told from others"):
+    with pytest.raises(CommandExecutionError, match="cannot verify the API server"):
         node.core["node.clients.apiserver.request"](row, "/version")
 
 
@@ -109,7 +108,10 @@ def status(node, rows, resolve, monkeypatch):
         node.fake("system.pillar.load", return_value=cfg)
         node.fake("system.pki.expiry.expiry", return_value=ending or {})
         node.fake("node.probe.gate.probe", side_effect=lambda row: probe(row, sick))
-        node.fake("node.probe.consensus.findings", lambda *_, **__: context.update(retcode=0) or Faults([*members], []))
+        node.fake(
+            "node.probe.consensus.findings",
+            lambda *_, **__: context.update(retcode=0) or [Finding(Cause.MEMBERS, fault) for fault in members],
+        )
         said = node.modules["k8s_health.status"]()
         return context["retcode"], said
 
@@ -192,8 +194,8 @@ def test_servers_of_an_external_etcd_that_are_several_clusters_are_a_fault(node,
     (tmp_path / "etcdctl").chmod(0o755)
     row["etcdctl"] = str(tmp_path / "etcdctl")
     members = node.core["node.probe.consensus.findings"]
-    assert members({"kube-apiserver": row}) == Faults([], []), "no API server is live"
-    found = members({"kube-apiserver": live(node, row)}).persistent
+    assert members({"kube-apiserver": row}) == [], "no API server is live"
+    found = [finding.detail for finding in members({"kube-apiserver": live(node, row)}) if finding.cause is Cause.MEMBERS_DIFFER]
     for one in servers:
         one.close()
     assert len(found) == fault

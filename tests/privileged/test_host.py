@@ -45,7 +45,7 @@ def unfit(node, disk, monkeypatch):
     def asked(components, **mount):
         known = {"unit": "tmp.mount", "where": "/tmp/x", "state": "active", **mount}  # noqa: S108 (nothing is made there)
         node.fake("system.processes.systemctl", return_value=MOUNTS.format(**known))
-        return node.core["node.probe.host.unfit"](components)
+        return [finding.detail for finding in node.core["node.probe.host.unfit"](components)]
 
     return asked
 
@@ -122,7 +122,7 @@ def test_a_disk_full_of_files_is_not_called_one_without_room(node, scheduler, mo
     full = SimpleNamespace(f_bavail=1 << 30, f_frsize=4096, f_files=10**6, f_favail=3)
     monkeypatch.setattr(os, "statvfs", lambda _: full)
     (line,) = node.core["node.preflight.capacity.free_space"](scheduler())
-    assert "3 more files can be created there (inodes, `df -i " in line
+    assert "3 more files can be created there (inodes, `df -i " in line.detail
     monkeypatch.setattr(
         os, "statvfs", lambda _: SimpleNamespace(**{**vars(full), "f_files": 0, "f_favail": 0})
     )  # btrfs counts none
@@ -140,7 +140,8 @@ def units(node):
         node.fake(
             "system.processes.systemctl", side_effect=lambda verb, *_, **__: variables if verb == "show-environment" else shown
         )
-        return node.core["node.preflight.units.refusals"](components)
+        masked = [finding.detail for finding in node.core["node.probe.host.masked"](components)]
+        return masked + node.core["node.preflight.units.refusals"](components)
 
     return asked
 

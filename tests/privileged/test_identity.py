@@ -97,7 +97,7 @@ def adopted(node, rows, tmp_path):
             said = {"header": {"cluster_id": cluster, "member_id": 6}}
             if prefix in data:
                 text = f"uid {UID.format(data[prefix])}" if data[prefix] else "k8s:enc:"
-                said["kvs"] = [{"value": base64.b64encode(text.encode()).decode()}]
+                said["kvs"] = [{"key": "", "value": base64.b64encode(text.encode()).decode()}]
             return json.dumps(said)
 
         node.fake("node.clients.etcdctl.ask", side_effect=run)
@@ -165,7 +165,7 @@ def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, rows, 
 
     def ask(row, arguments, access, partly=False):
         cluster, _ = stored[access["ETCDCTL_ENDPOINTS"]]
-        kvs = [{"value": base64.b64encode(UID.format(1).encode()).decode()}]
+        kvs = [{"key": "", "value": base64.b64encode(UID.format(1).encode()).decode()}]
         return json.dumps({"header": {"cluster_id": cluster, "member_id": 6}, "kvs": kvs})
 
     node.fake("node.clients.etcdctl.ask", side_effect=ask)
@@ -202,7 +202,7 @@ def member(node, rows, monkeypatch):
             consistency = next(word for word in arguments if word.startswith("--consistency="))[-1]
             if consistency not in answers:
                 raise CommandExecutionError("etcdserver: rpc not supported for learner")
-            kvs = [] if empty else [{"value": base64.b64encode(UID.format(1).encode()).decode()}]
+            kvs = [] if empty else [{"key": "", "value": base64.b64encode(UID.format(1).encode()).decode()}]
             return json.dumps({"header": {"cluster_id": 1, "member_id": 6}, "kvs": kvs})
 
         node.fake("node.clients.etcdctl.ask", side_effect=run)

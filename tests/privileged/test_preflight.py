@@ -299,12 +299,16 @@ def go_live(minion, rows, layer):
         live(minion, rows({"etcd": layer})[name])
 
 
+def conflicts(node, row):
+    return [finding.detail for finding in node.core["node.probe.ports.conflicts"](row)]
+
+
 def test_a_live_url_that_is_none_is_passed_over(node, rows):
     go_live(node, rows, {})
     declared = rows({"etcd": {"settings": {"listen-metrics-urls": "http://127.0.0.1:2381"}}})["etcd"]
     strange = "http://127.0.0.1:99999,https://[::1:2379,https://10.8.0.101:2379"
     node.fake("node.generation.disk.flags", return_value={"listen-client-urls": strange, "listen-peer-urls": strange})
-    assert node.core["node.probe.ports.conflicts"]({**declared, "settings": {}}) == []
+    assert conflicts(node, {**declared, "settings": {}}) == []
     said = problems(node, declared)
     assert [line for line in said if "where it would not listen any more" in line] == []
 
@@ -717,7 +721,7 @@ def test_where_no_namespace_can_be_had_the_binary_is_not_started(node, scheduler
 def test_a_disk_with_too_little_room_is_named_with_its_directories(node, rows):
     assert node.core["node.preflight.capacity.free_space"](rows()) == []
     wanting = rows({"rollout": {"preflight": {"min_free_mib": 10**9}}})
-    (found,) = node.core["node.preflight.capacity.free_space"](wanting)
+    (found,) = (finding.detail for finding in node.core["node.preflight.capacity.free_space"](wanting))
     for row in wanting.values():
         assert row["home"] in found
         assert os.path.dirname(row["binary"]) in found
@@ -757,7 +761,8 @@ def test_one_answer_of_etcd_says_how_large_the_data_are(node, rows, tmp_path):
     row = rows({"rollout": {"rehearsal": {"data": "snapshot"}}})["kube-apiserver"]
     live(node, row)
     row["etcdctl"] = str(tmp_path / "etcdctl")
-    Path(row["etcdctl"]).write_text('#!/bin/sh\necho \'[{"Status": {"dbSize": 543162368}}]\'\n')
+    statuses = [{"Endpoint": "https://10.8.0.101:2379", "Status": {"dbSize": 543162368}}]
+    Path(row["etcdctl"]).write_text(f"#!/bin/sh\necho '{json.dumps(statuses)}'\n")
     os.chmod(row["etcdctl"], 0o755)
     assert node.core["node.rehearsal.steps.data_mib"]({row["name"]: row}) == 518
     for other in ({"data": "empty"}, {"directory": "/var/tmp"}):
@@ -783,7 +788,7 @@ def bound(node, rows):
             holders.append(os.getpid() if own else 0)
             settings = {"bind-address": declared, "secure-port": port or server.getsockname()[1]}
             row = rows({"scheduler": {"settings": settings}}, binaries=False)["kube-scheduler"]
-            return server.getsockname()[1], node.core["node.probe.ports.conflicts"](row)
+            return server.getsockname()[1], conflicts(node, row)
 
     return asked
 
@@ -821,7 +826,7 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
     with socket.create_server(("127.0.0.1", 0)) as server:
         port = server.getsockname()[1]
         urls = {f"listen-{kind}-urls": f"{scheme}://127.0.0.1:{port}" for kind in ("client", "peer", "metrics")}
-        found = node.core["node.probe.ports.conflicts"](rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
+        found = conflicts(node, rows({"etcd": {"settings": urls}}, binaries=False)["etcd"])
     assert [line.split(": ")[0].rpartition(":")[2] for line in found] == [*urls]
 
 
@@ -832,14 +837,15 @@ def test_all_ports_of_etcd_are_looked_at(node, rows, scheme):
 def moving(node, rows):
     """A function: what the preflight has against a managed etcd with restored data, where an external one was good."""
     for name in (
-        "probe.host.ports",
-        "probe.host.free_space",
-        "probe.host.memory",
+        "probe.ports.conflicts",
+        "preflight.capacity.free_space",
+        "preflight.capacity.memory",
+        "probe.host.masked",
         "probe.host.unfit",
         "preflight.units.refusals",
     ):
         node.fake(f"node.{name}", return_value=[])
-    node.fake("node.preflight.accepted.problems", side_effect=lambda *_: {"errors": [], "warnings": []})
+    node.fake("node.preflight.accepted.problems", return_value=[])
     node.fake("node.clients.etcdctl.closed", return_value="Connection refused")
     mark = {"state": "founded", "since": "then", "at": 1, "kube_system": "uid"}
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(mark)
@@ -861,7 +867,7 @@ def moving(node, rows):
         node.fake("node.clients.neighbours.neighbours", return_value=others)
         node.fake("node.clients.readiness.serves", return_value=serves)
         changing = {name: components[name] for name in ("etcd", "kube-apiserver")}
-        return node.core["node.preflight.suite.check"](changing, components)["errors"]
+        return node.core.by_severity(node.core["node.preflight.suite.check"](changing, components))["errors"]
 
     return errors
 

@@ -3,6 +3,7 @@
 import contextlib
 import json
 from pathlib import Path
+from unittest import mock
 
 import pytest
 from salt.exceptions import CommandExecutionError
@@ -174,13 +175,13 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
     }
     asked = []
 
-    def inside(function, api, path, **words):
+    def respond(api, path, **words):
         asked.append(path.partition("?")[0])
         if path in answers:
             return {"status": 200, "body": json.dumps(answers[path])}
         return {"status": 500 if "things" in path else 404, "body": json.dumps({"message": "StorageError: not transformable"})}
 
-    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.clients.apiserver.request", respond)
     unreadable = node.core["node.rehearsal.exercises.unreadable"]
     assert unreadable({"name": A}, ["gone.example.com", "gone.example.org"], 7) is None
     assert "stored things.example.com cannot be read: 500 StorageError" in unreadable({"name": A}, ["things.example.com"], 7)
@@ -198,9 +199,7 @@ def test_a_resource_that_the_api_has_no_more_is_not_read(node):
 )
 def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status, why, told, ends):
     """It was to correct its declaration, and once its data were called damaged."""
-    node.fake(
-        "node.rehearsal.sandbox.inside", lambda function, api, path, **words: {"status": status, "body": f"dial unix /a: {why}"}
-    )
+    node.fake("node.clients.apiserver.request", lambda api, path, **words: {"status": status, "body": f"dial unix /a: {why}"})
     if not told:
         assert node.core["node.rehearsal.exercises.kms"]({"name": A, "user": "kube"}) is None
         return
@@ -216,14 +215,14 @@ def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status
 def test_all_pages_are_read_as_they_were_before_most_of_it_was_left_out(node):
     asked = []
 
-    def inside(function, api, path, method="GET", **words):
+    def respond(api, path, method="GET", **words):
         if "/secrets?" in path:
             asked.append(path.partition("?")[2])
             assert "PartialObjectMetadataList" in words["accept"]
         more = {"continue": "b", "remainingItemCount": 100000} if len(asked) == 1 else {}
         return {"status": 200, "body": json.dumps({"metadata": more, "items": None})}
 
-    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.clients.apiserver.request", respond)
     assert node.core["node.rehearsal.exercises.apiserver"]({"name": A}, ["secrets"], 7) is None
     assert asked == ["limit=500&resourceVersion=7&resourceVersionMatch=Exact", "limit=2500&continue=b"]
 
@@ -232,13 +231,13 @@ def test_what_a_rehearsal_writes_is_in_a_namespace_of_its_own(node):
     """A quota of the namespace default, used up, failed every rehearsal."""
     made = []
 
-    def inside(function, api, path, method="GET", body=None, **words):
+    def respond(api, path, method="GET", body=None, **words):
         if method == "POST":
             made.append(path)
         quota = "/namespaces/default/" in path
         return {"status": 403 if quota else 200, "body": json.dumps({"message": "exceeded quota"} if quota else {"metadata": {}})}
 
-    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.clients.apiserver.request", respond)
     assert node.core["node.rehearsal.exercises.apiserver"]({"name": A}, ["secrets"], 7) is None
     namespace, configmaps, secrets = made
     assert namespace == "/api/v1/namespaces"
@@ -250,14 +249,14 @@ def test_the_pod_of_a_rehearsal_does_not_wait_for_those_that_wait_already(node):
     """After an outage of the scheduler, 6000 new pods took it two minutes, and its repair was refused."""
     made, refused = {}, []
 
-    def inside(function, api, path, method="GET", body=None, **words):
+    def respond(api, path, method="GET", body=None, **words):
         if path.endswith("/pods") and not refused:
             refused.append(path)
             return {"status": 403, "body": json.dumps({"message": "no PriorityClass with name rehearsal-1 was found"})}
         made.update({json.loads(body)["kind"]: json.loads(body)} if method == "POST" else {})
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
-    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.clients.apiserver.request", respond)
     assert node.core["node.rehearsal.exercises.controllers"]({"name": A}, {S: {"files": {}}}, 9) is None
     first = made["PriorityClass"]
     assert (first["value"], first["preemptionPolicy"]) == (10**9, "Never")
@@ -268,20 +267,20 @@ def test_an_answer_that_is_lost_is_asked_for_again_until_the_time_is_up(node):
     """A controller that had to show its work was judged by a traceback."""
     asked = []
 
-    def inside(function, api, path, method="GET", **words):
+    def respond(api, path, method="GET", **words):
         if method == "GET":
             asked.append(path)
             if len(asked) == 1 or "gone" in api:
                 raise https.NoAnswer(TimeoutError("timed out"))
         return {"status": 200, "body": json.dumps({"status": {"conditions": [{"type": "PodScheduled"}]}})}
 
-    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.clients.apiserver.request", respond)
     judge, scheduler = node.core["node.rehearsal.exercises.controllers"], {S: {"files": {}}}
     assert judge({"name": A}, scheduler, 9) is None
     assert len(asked) == 2
     with pytest.raises(Failed) as raised:
         judge({"name": A, "gone": True}, scheduler, 0)
-    assert (raised.value.component, str(raised.value)) == (A, f"{asked[-1]}: timed out")
+    assert (raised.value.component, str(raised.value)) == (A, f"{asked[-1]}: the API server does not respond: timed out")
 
 
 @pytest.mark.parametrize(
@@ -298,11 +297,11 @@ def test_an_answer_that_is_lost_is_asked_for_again_until_the_time_is_up(node):
 def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers, signs):
     asked = []
 
-    def inside(function, api, path, method="GET", **words):
+    def respond(api, path, method="GET", **words):
         asked.append(path)
         return {"status": 200, "body": json.dumps({"status": {"certificate": "x"}})}
 
-    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.clients.apiserver.request", respond)
     node.fake("node.generation.disk.flags", return_value={"controllers": controllers, "cluster-signing-cert-file": "/x"})
     assert node.core["node.rehearsal.exercises.controllers"]({"name": A}, {"kube-controller-manager": {"home": "/x"}}, 9) is None
     assert any("certificatesigningrequests" in path for path in asked) is signs
@@ -317,14 +316,15 @@ def test_a_controller_that_is_switched_off_has_nothing_to_show(node, controllers
     ],
 )
 def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows, review, said):
-    live = node.fake("node.clients.apiserver.request", return_value={"status": 201, "body": '{"status": {"token": "of before"}}'})
-    judged = []
+    live, judged = mock.Mock(return_value={"status": 201, "body": '{"status": {"token": "of before"}}'}), []
 
-    def inside(function, api, path, body, **words):
+    def respond(api, path, body, **words):
+        if "home" in api:
+            return live()
         judged.append(json.loads(body)["spec"])
         return {"status": 201, "body": json.dumps({"status": review})}
 
-    node.fake("node.rehearsal.sandbox.inside", inside)
+    node.fake("node.clients.apiserver.request", respond)
     ask, row = node.core["node.rehearsal.exercises.tokens"], rows()[A]
     with contextlib.nullcontext() if said is None else pytest.raises(Failed, match=said) as raised:
         ask({"name": A}, row)

@@ -27,6 +27,7 @@ def place(node, tmp_path, monkeypatch):
     monkeypatch.setitem(node.core.names("node.rehearsal.sandbox"), "PLACE", str(tmp_path))
     monkeypatch.setitem(node.core.names("node.rehearsal.scratch"), "WHERE", str(tmp_path))
     program(tmp_path / "systemd-run", SCOPE.replace("{told}", str(tmp_path / "told")))
+    node.fake("node.rehearsal.sandbox.inside", lambda function, *arguments, **options: function(*arguments, **options))
     program(tmp_path / "ip", NETNS)
     program(tmp_path / "systemctl", "exit 0\n")
     for name in ("adj", "environment"):  # notes of several accounts
@@ -135,7 +136,7 @@ def test_what_a_program_says_there_is_the_reason_and_a_killed_one_had_no_memory(
 
 def test_a_snapshot_is_saved_and_verified_with_little_weight(node, place):
     status = '[{"Status": {"dbSize": 1}}]'
-    program(place / "etcdctl", NOTE.format(place=place) + f"[ $3 = endpoint ] && echo '{status}' || touch $3\n")
+    program(place / "etcdctl", NOTE.format(place=place) + f"[ $3 = endpoint ] && echo '{status}' || touch $5\n")
     program(place / "etcdutl", NOTE.format(place=place) + "echo '{\"totalKey\": 3}'\n")
     node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
     kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
@@ -149,7 +150,7 @@ def test_a_snapshot_is_saved_and_verified_with_little_weight(node, place):
 
 def test_a_snapshot_that_memory_did_not_suffice_for_is_not_called_damaged(node, place):
     status = '[{"Status": {"dbSize": 1}}]'
-    program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || touch $3\n")
+    program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || touch $5\n")
     program(place / "etcdutl", "kill -KILL $$\n")
     node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
     kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
@@ -159,7 +160,7 @@ def test_a_snapshot_that_memory_did_not_suffice_for_is_not_called_damaged(node, 
         told.value
     )
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || kill -KILL $$\n")
-    with pytest.raises(CommandExecutionError, match="no copy of its data: it was ended by SIGKILL"):
+    with pytest.raises(CommandExecutionError, match="no copy of its data: .*/etcdctl: it was ended by SIGKILL"):
         node.core["node.etcd.snapshot.keep"](kept, "etcd-3.7.3")
 
 
@@ -180,11 +181,11 @@ def test_what_reads_the_data_has_the_rights_of_its_component_and_nothing_goes_ov
 def test_a_snapshot_is_saved_as_nobody_and_is_roots_then(node, place):
     status = '[{"Status": {"dbSize": 1}}]'
     node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": "http://x"})
-    program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || id -u > $3\n")
+    program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || id -u > $5\n")
     (place / "kept").mkdir(mode=0o700)
     path = Path(node.core["node.etcd.snapshot.save"](row(place), str(place / "kept/a.db")))
     assert (path.read_text(), path.owner(), path.stat().st_mode & 0o777) == ("65533\n", "root", 0o600)
-    program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || ln -s /etc/shadow $3\n")
+    program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || ln -s /etc/shadow $5\n")
     with pytest.raises(OSError):
         node.core["node.etcd.snapshot.save"](row(place), str(place / "kept/b.db"))
     assert [path.name for path in (place / "kept").iterdir()] == ["a.db"]

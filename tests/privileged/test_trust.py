@@ -130,7 +130,7 @@ def test_what_was_published_is_looked_after_once_an_hour_and_by_hand(cluster, no
     assert len(cluster.etcd) == 1
     cluster.etcd.clear()
     node.fake("system.pillar.load", return_value={"components": rows()})
-    assert node.core["node.preflight.published.publish"]() is True
+    assert node.modules["k8s_preflight.publish"]() is True
     assert len(cluster.etcd) == 1
 
 

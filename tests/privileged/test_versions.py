@@ -97,9 +97,12 @@ def test_nothing_gets_newer_than_the_api_server_that_is_live(node, rows, live, r
 @pytest.mark.parametrize(("seconds", "refused"), [(0, False), (4, False), (-4, False), (7, True), (-7, True), (86400, True)])
 def test_clocks_that_are_too_far_apart_are_named_both(core, seconds, refused):
     answer = Neighbour(clock=1000.0, here=1000.5 + seconds, serves=True)
-    found = core["node.preflight.versions.clock_refusals"](
-        {"controller-2": answer, "c": answer._replace(clock=None)}, 5, here="controller-1"
-    )
+    found = [
+        finding.detail
+        for finding in core["node.preflight.suite.clock_refusals"](
+            {"controller-2": answer, "c": answer._replace(clock=None)}, 5, here="controller-1"
+        )
+    ]
     assert bool(found) is refused
     for line in found:
         way = "ahead of" if seconds > 0 else "behind"

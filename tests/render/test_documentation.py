@@ -13,7 +13,8 @@ import salt.loader
 import yaml
 
 ROOT = Path(__file__).parents[2]
-PUBLIC = runpy.run_path(str(ROOT / "docs/tools/commands.py"))["functions"]
+COMMANDS = runpy.run_path(str(ROOT / "docs/tools/commands.py"))
+PUBLIC = COMMANDS["functions"]
 FUNCTIONS = [
     (kind, path.stem, node)
     for kind in ("_modules", "_states", "_runners")
@@ -21,8 +22,7 @@ FUNCTIONS = [
     for _, node in PUBLIC(path)
 ]
 MODULES = sorted({(kind, module) for kind, module, _ in FUNCTIONS})
-# Only the master, or an orchestration of release 0.2.0, calls these. They need a docstring, but no example.
-INTERNAL = re.compile(r"k8s_(orchestration|reboot|repair|support|upgrade)\.\w+|k8s_controller\.(?!survey|call)\w+")
+MARKS = ("Internal. ", "Deprecated. ")  # begin the docstring of a function that operators should not call, which has no example
 EACH = pytest.mark.parametrize(("kind", "module"), MODULES, ids=["/".join(one) for one in MODULES])
 
 
@@ -34,19 +34,12 @@ def public(kind, module):
 
 def has_example(kind, module, function, text):
     name = f"{module}.{function.name}"
-    if INTERNAL.fullmatch(name):
-        return bool(text)
+    if text.startswith(MARKS):
+        return "code-block" not in text
     if kind != "_states":
-        see = re.search(r"; see ``(k8s_core[.\w]+)``\.$", text)  # an SLS or the master calls it, no operator
-        return described(see[1]) if see else "CLI Example:" in text and name in text.partition(".. code-block:: bash")[2]
+        return "CLI Example:" in text and name in text.partition(".. code-block:: bash")[2]
     example = inspect.cleandoc(text.partition(".. code-block:: yaml")[2])
     return f"{name}:" in example and isinstance(yaml.safe_load(re.sub(r"\{\{.*?\}\}", "x", example)), dict)
-
-
-def described(name):
-    """Tell whether there is a function of the core with this name and a docstring."""
-    module, _, function = name.rpartition(".")
-    return bool(inspect.getdoc(getattr(importlib.import_module(module), function)))
 
 
 @EACH
@@ -54,11 +47,21 @@ def test_every_public_function_has_an_example(kind, module):
     assert [function.name for function, text in public(kind, module) if not has_example(kind, module, function, text)] == []
 
 
+def test_each_execution_function_is_in_the_manual_or_marked():
+    unmarked = {
+        f"{module}.{function.name}"
+        for kind, module in MODULES
+        for function, text in public(kind, module)
+        if kind == "_modules" and not text.startswith(MARKS)
+    }
+    assert unmarked == set(COMMANDS["FUNCTIONS"])
+
+
 @EACH
 def test_every_argument_is_documented(kind, module):
     missing = []
     for function, text in public(kind, module):
-        if "; see ``k8s_core." in text or INTERNAL.fullmatch(f"{module}.{function.name}"):
+        if text.startswith(MARKS):
             continue
         names = [argument.arg for argument in function.args.args + function.args.kwonlyargs]
         headings = {name for line in re.findall(r"^([a-z_0-9, ]+)$", text, re.M) for name in line.split(", ")}

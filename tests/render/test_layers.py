@@ -2,6 +2,8 @@
 
 import ast
 import graphlib
+import itertools
+import re
 from pathlib import Path
 
 import pytest
@@ -15,6 +17,8 @@ MAY_IMPORT = {
     "node": {"errors", "model", "system", "node"},
     "master": {"errors", "model", "system", "master"},
 }
+# Each imports only from those before it, as docs/architecture.md shows.
+ROOMS = "generation clients etcd cluster probe rehearsal preflight rollout backup operations report compat".split()
 MODULES = {".".join(path.relative_to(CORE).with_suffix("").parts): path for path in sorted(CORE.rglob("*.py"))}
 ENTRY_POINTS = {
     f"{kind}/{path.stem}": path for kind in ("_modules", "_states", "_runners") for path in sorted((ROOT / kind).glob("*.py"))
@@ -94,14 +98,42 @@ def test_model_calls_no_io():
     assert {name: calls for name, path in modules_of("model").items() if (calls := io_calls(path))} == {}
 
 
-@pytest.mark.parametrize("name", ["model", "master"])
-def test_no_loader_globals(name):
+def test_only_entry_points_use_loader_globals():
     users = [
-        module
-        for module, path in modules_of(name).items()
-        if "system.loader" in core_imports(path) or identifiers(path) & LOADER_GLOBALS
+        module for module, path in MODULES.items() if "system.loader" in core_imports(path) or identifiers(path) & LOADER_GLOBALS
     ]
-    assert users == []
+    assert users == ["system.loader"]
+
+
+def test_rooms_of_a_node_import_only_earlier_ones():
+    def room(module):
+        return ROOMS.index(module.split(".")[1])
+
+    modules = {name: path for name, path in modules_of("node").items() if name != "node.__init__"}
+    edges = {(name, target) for name, path in modules.items() for target in core_imports(path) if layer(target) == "node"}
+    assert {(name, target) for name, target in edges if room(target) > room(name)} == set()
+    assert re.findall(r"^\| `node/(\w+)/`", (ROOT / "docs/architecture.md").read_text(), re.M) == ROOMS
+
+
+def test_no_two_files_of_a_node_differ_by_a_suffix():
+    names = [path.stem for path in modules_of("node").values() if path.stem != "__init__"]
+    assert [(name, other) for name, other in itertools.permutations(names, 2) if other.startswith(name)] == []
+
+
+@pytest.mark.parametrize(
+    ("pattern", "owners"),
+    [
+        (r'"continue"', {"node.clients.apiserver"}),
+        (r"X-Remote-User", {"node.clients.apiserver"}),
+        (r"--command-timeout|\"kvs\"", {"node.clients.etcdctl"}),
+        (r"// 2 \+ 1|[<>]=? .*\) //? 2\b", {"model.etcd.quorum"}),
+        (r"time\.sleep", {"node.backup.timer"}),  # any other wait must forget what was observed: ``observations.pause``
+    ],
+    ids=["paging", "identity at the API", "etcdctl", "quorum", "waiting"],
+)
+def test_each_mechanism_has_one_place(pattern, owners):
+    modules = modules_of("node", "model", *["master"] * ("model.etcd.quorum" in owners))
+    assert {name for name, path in modules.items() if re.search(pattern, path.read_text())} == owners
 
 
 def test_controllers_need_nothing_of_master():

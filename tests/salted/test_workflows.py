@@ -36,9 +36,9 @@ react:
 STAGING = """
 
 def errors(only_unsafe=False):
-    from k8s_core.system import pillar
+    from k8s_core.system import loader, pillar
 
-    return [f"code of staging, saltenv {pillar.saltenv()}"]
+    return [f"code of staging, saltenv {pillar.saltenv(loader.JOB)}"]
 """
 pytestmark = pytest.mark.xdist_group("workflows")  # one master for all of them
 

@@ -83,7 +83,7 @@ def loopback_sandbox(tmp_path, monkeypatch):
     for name, scheme in {"ETCD_URL": "http", "PEER_URL": "http", "ADMIN_URL": "https"}.items():
         monkeypatch.setattr(sandbox, name, free_url(scheme), raising=False)
     monkeypatch.setattr(scratch, "WHERE", str(tmp_path))
-    monkeypatch.setattr(sandbox, "_etcdctl", lambda program, access: [*run.as_account(etcdctl.reader(access)), program])
+    monkeypatch.setattr(sandbox, "inside", lambda function, *arguments, **options: function(*arguments, **options))
     with contextlib.ExitStack() as stack:
 
         def start_unit(_, text):

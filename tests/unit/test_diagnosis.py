@@ -25,7 +25,7 @@ def cause(monkeypatch):
         monkeypatch.setattr(damage.survey, "member_lists", lambda *_: lists)
         monkeypatch.setattr(damage.members, "of_another", lambda *_: [])
         monkeypatch.setattr(damage.datadir, "has_data", lambda _: has_data)
-        monkeypatch.setattr(damage.etcdctl, "is_isolated", lambda _: answers[0] is not DOWN)
+        monkeypatch.setattr(damage.leader, "is_isolated", lambda _: answers[0] is not DOWN)
         monkeypatch.setattr(damage.etcdctl, "reach", lambda *_: {"state": peers})
         monkeypatch.setattr(damage, "_own_urls", lambda _: urls[:1])
         finding = damage.failure({**ROW, "neighbours": dict.fromkeys(urls[1:])}, complaint)
@@ -73,7 +73,7 @@ def test_member_that_is_a_cluster_of_its_own_has_diverged(cause):
 
 
 def test_data_are_looked_for_where_the_live_flags_say(monkeypatch):
-    monkeypatch.setattr(damage.endpoint, "live_flags", lambda _: {"data-dir": "/live"})
+    monkeypatch.setattr(damage.live, "flags", lambda _: {"data-dir": "/live"})
     assert damage.as_live({**ROW, "settings": {"data-dir": "/live", "wal-dir": "/new"}})["settings"] == {"data-dir": "/live"}
 
 
@@ -110,15 +110,15 @@ def test_aggregated_apis_of_one_service_are_one_finding(monkeypatch):
     items = [
         api_service(*row) for row in (("v2.x", "x", "False"), ("v1.x", "x", "False"), ("v1.y", "y", "True"), ("v1.", None, ""))
     ]
-    monkeypatch.setattr(rbac.endpoint, "read", lambda *_: {"items": items})
+    monkeypatch.setattr(rbac.Client, "items", lambda *_, **__: items)
     assert [(finding.cause, finding.subject) for finding in extensions.unavailable_apis({})] == [(Cause.AGGREGATED_API, "v1.x")]
 
 
 @pytest.mark.parametrize("check", [rbac.missing_rbac, extensions.blocking_webhook, extensions.unavailable_apis])
 @pytest.mark.parametrize("status", [401, 403, 429, 500, 504])
 def test_error_of_the_api_server_is_no_pass(monkeypatch, check, status):
-    monkeypatch.setattr(rbac.endpoint, "live_flags", lambda _: {"authorization-mode": "RBAC"})
-    monkeypatch.setattr(rbac.endpoint, "api", lambda *_, **__: {"status": status, "body": "no"})
+    monkeypatch.setattr(rbac.live, "flags", lambda _: {"authorization-mode": "RBAC"})
+    monkeypatch.setattr(rbac.apiserver, "request", lambda *_, **__: {"status": status, "body": "no"})
     assert [finding.cause for finding in checks.attempt("it", lambda: check({}))] == [Cause.CHECK_FAILED]
 
 
@@ -134,9 +134,10 @@ def test_error_of_the_api_server_is_no_pass(monkeypatch, check, status):
 )
 def test_dry_run_that_times_out(monkeypatch, policy, log, expected):
     webhook = {"name": "a.b.c", "failurePolicy": policy, "clientConfig": {"url": "https://a"}}
-    monkeypatch.setattr(rbac.endpoint, "read", lambda *_: {"items": [{"metadata": {"name": "a"}, "webhooks": [webhook]}]})
-    monkeypatch.setattr(rbac.endpoint, "api", lambda *_: {"status": 504, "body": "timeout"})
-    monkeypatch.setattr(rbac.processes, "journal", lambda *_: log)
+    monkeypatch.setattr(rbac.Client, "items", lambda *_, **__: [{"metadata": {"name": "a"}, "webhooks": [webhook]}])
+    monkeypatch.setattr(rbac.Client, "find", lambda *_, **__: None)
+    monkeypatch.setattr(rbac.apiserver, "request", lambda *_: {"status": 504, "body": "timeout"})
+    monkeypatch.setattr(extensions.processes, "journal", lambda *_: log)
     assert [finding.cause for finding in checks.attempt("it", lambda: extensions.blocking_webhook({}))] == expected
 
 
@@ -144,12 +145,12 @@ def test_dry_run_that_times_out(monkeypatch, policy, log, expected):
 @pytest.mark.parametrize(("labels", "is_missing"), [(None, False), ({"kubernetes.io/bootstrapping": "rbac-defaults"}, True)])
 def test_only_a_default_role_or_binding_needs_its_counterpart(monkeypatch, kind, labels, is_missing):
     def api(_, path, **__):
-        if (collection := path.rpartition("/")[2]) not in rbac.DEFAULTS:
+        if (collection := path.partition("?")[0].rpartition("/")[2]) not in rbac.DEFAULTS:
             return {"status": 404, "body": ""}
         items = [{"metadata": {"name": name}} for name in rbac.DEFAULTS[collection]]
         items += [{"metadata": {"name": "system:controller:pvl-controller", "labels": labels}}] * (collection == kind)
         return {"status": 200, "body": json.dumps({"items": items})}
 
-    monkeypatch.setattr(rbac.endpoint, "live_flags", lambda _: {"authorization-mode": "Node,RBAC"})
-    monkeypatch.setattr(rbac.endpoint, "api", api)
+    monkeypatch.setattr(rbac.live, "flags", lambda _: {"authorization-mode": "Node,RBAC"})
+    monkeypatch.setattr(rbac.apiserver, "request", api)
     assert bool(rbac.missing_rbac({})) is is_missing

@@ -467,7 +467,7 @@ def test_the_row_of_the_pillar_is_the_one_that_is_asked_by_hand(encryption, etcd
     held = etcd("secrets")
     held.put("/registry/secrets/a/b")
     node.fake("system.pillar.load", return_value={"components": {"kube-apiserver": held.row}})
-    assert encryption.left() == encryption.rewrite() == {"secrets": 1}
+    assert node.modules["k8s_encryption.left"]() == node.modules["k8s_encryption.rewrite"]() == {"secrets": 1}
 
 
 def test_what_etcd_holds_and_the_api_has_not_is_named(encryption, etcd):

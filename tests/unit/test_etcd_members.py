@@ -4,8 +4,8 @@ import json
 import time
 
 import pytest
-from salt.exceptions import CommandExecutionError
 
+from k8s_core.node.clients.etcdctl import EtcdError
 from k8s_core.system import observations
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
@@ -31,7 +31,7 @@ class Etcd:
         revision = int(next(word for word in arguments if word.startswith("--rev=")).partition("=")[2])
         if what == "get any":
             if now[urls[0]]["compacted"] > revision:
-                raise CommandExecutionError("etcdserver: mvcc: required revision has been compacted")
+                raise EtcdError("etcdserver: mvcc: required revision has been compacted")
             return "{}"
         known = {url: one for url, one in now.items() if one["compacted"] <= revision and one["hash"]}
         return json.dumps([{"Endpoint": url, "HashKV": self.hash(one)} for url, one in known.items()])
@@ -61,7 +61,6 @@ def survey(node, rows, monkeypatch):
     def asked(*looks):
         etcd, naps = Etcd(*looks), []
         node.fake("node.clients.etcdctl.ask", side_effect=etcd.run)
-        its = node.core.names("node.etcd.survey")
         node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
         monkeypatch.setattr(observations, "time", type("Clock", (), {"sleep": naps.append}))
         found = node.core["node.etcd.survey.survey"](row, hashes=True)

@@ -83,8 +83,8 @@ def test_snapshot_stays_removed_after_a_step_of_a_restore(tmp_path, syncfs, monk
     monkeypatch.setattr(orders, "LOCK", str(tmp_path / "lock"))
     monkeypatch.setattr(mounts, "disks", lambda: [str(tmp_path)])
     monkeypatch.setattr(
-        orders.pillar, "valid", lambda fresh: {"components": {"etcd": {"snapshots": {"directory": str(tmp_path)}}}}
+        orders.pillar, "valid", lambda job, fresh: {"components": {"etcd": {"snapshots": {"directory": str(tmp_path)}}}}
     )
     syncfs.side_effect = lambda _: exists.append(snapshot.exists())
-    assert orders.step("clear", {"name": "20261228T100000Z"}) == {}
+    assert orders.step(None, "clear", {"name": "20261228T100000Z"}) == {}
     assert exists == [False]

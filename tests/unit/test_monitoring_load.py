@@ -8,6 +8,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.causes import Cause, Check, failed
+from k8s_core.node.clients.etcdctl import EtcdError
 from k8s_core.system.processes import Process
 
 URLS = [f"https://10.8.0.10{number}:2379" for number in (1, 2, 3)]
@@ -48,7 +49,7 @@ class Etcd:
             case ["get", "compact_rev_key"] if revision in self.compactions:
                 return json.dumps({"kvs": [{"value": base64.b64encode(b"%d" % self.compactions[revision]).decode()}]})
         if revision < self.members[urls[0]].compacted and revision:
-            raise CommandExecutionError("etcdserver: mvcc: required revision has been compacted")
+            raise EtcdError("etcdserver: mvcc: required revision has been compacted")
         return "{}"
 
     def status(self, url):
@@ -76,9 +77,9 @@ def etcd():
 def findings(node, resolve, etcd, monkeypatch):
     """Return a function: what the health check of controller-1 finds, while some of its components fail."""
     monkeypatch.setattr("time.sleep", lambda _: None)
-    checks = node.core.names("node.report.health")["CHECKS"]
-    for name in set(checks) - {"etcd's members", "the cluster's objects"}:
-        monkeypatch.delitem(checks, name)
+    for name in ("_machine", "_etcd_disk", "_endpoint", "_clock"):
+        node.fake(f"node.report.health.{name}", return_value=())
+    node.fake("node.backup.scheduled.checks", return_value={})
     for name, value in {
         "node.clients.etcdctl.environment": {"ETCDCTL_ENDPOINTS": URLS[0]},
         "node.clients.etcdctl.complaints": {},
@@ -86,7 +87,8 @@ def findings(node, resolve, etcd, monkeypatch):
         "node.etcd.datadir.member": "1",
         "node.generation.disk.links": {"live": "a", "good": "a"},
         "node.clients.readiness.serves": True,
-        "node.probe.space.full": "",
+        "node.probe.space.full": None,
+        "node.generation.disk.is_installed": True,
         "node.probe.rbac.missing_rbac": None,
         "node.probe.extensions.blocking_webhook": None,
         "node.probe.extensions.unavailable_apis": (),

@@ -6,6 +6,7 @@ import yaml
 from k8s_core.model import causes
 from k8s_core.model.status import file_fingerprint
 from k8s_core.node.report import health, inspection
+from k8s_core.system.processes import Process
 
 
 @pytest.fixture
@@ -19,7 +20,7 @@ def test_files_are_reported_as_fingerprints(survey, node, declared, material, re
     pillar = {"kubernetes_controller": declared, "kubernetes_controller_pki": {**material, "a": {"directory": "in it"}}}
     node.fake("system.pillar.refresh", return_value=pillar)
     node.fake("system.pillar.load", return_value=resolve())
-    node.fake("service.status", lambda name, sig=None: name == "etcd")
+    node.fake("system.processes.of_unit", lambda name: Process("active" if name == "etcd" else "inactive"))
     status = survey()
     assert (status["errors"], status["controllers"]) == ([], declared["controllers"])
     assert (status["runs"], status["live"], status["data"], status["member"]) == (["etcd"], {}, False, {})
@@ -49,8 +50,7 @@ def test_fingerprint_ignores_type_and_outer_white_space():
 
 @pytest.mark.parametrize("is_serving", [True, False])
 def test_survey_names_a_check_that_could_not_run_unless_the_api_server_is_down(monkeypatch, is_serving):
-    monkeypatch.setattr(inspection, "__opts__", {"id": "c1"})
     monkeypatch.setattr(health, "_host", lambda config: [])
     monkeypatch.setattr(health, "_of_cluster", lambda *_, **__: [causes.unknown("admission webhooks", "status 500")])
-    notes = inspection._risks({"controllers": {"c1": "10.8.0.101"}}, is_serving)
+    notes = inspection._risks({"node": {"id": "c1"}, "controllers": {"c1": "10.8.0.101"}}, is_serving)
     assert ["admission webhooks failed: status 500" in note for note in notes] == [True] * is_serving

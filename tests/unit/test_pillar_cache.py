@@ -4,6 +4,7 @@ from unittest import mock
 
 import pytest
 
+from k8s_core.model.job import Job
 from k8s_core.system import pillar
 
 OPTS = {"pillar_cache": True, "id": "salt_master", "pillarenv": None}
@@ -36,16 +37,18 @@ def test_only_the_named_minions_are_forgotten(cache):
 @pytest.mark.parametrize(("cached", "outdated"), [({}, False), ({"release": "1"}, False), ({"release": "0"}, True)])
 def test_outdated_pillar_is_noticed_and_forgotten(cache, monkeypatch, cached, outdated):
     cache["salt_master"] = {"kubernetes_controller": cached} if cached else {}
-    monkeypatch.setattr(pillar, "__opts__", OPTS)
-    monkeypatch.setattr(pillar, "present_pillar", lambda: {"kubernetes_controller": {"release": "1"}})
-    assert pillar.outdated() is outdated
+    monkeypatch.setattr(pillar, "present_pillar", lambda job: {"kubernetes_controller": {"release": "1"}})
+    assert pillar.outdated(Job(OPTS, {}, {}, {}, {})) is outdated
     assert cache == {}
 
 
 def test_master_without_a_cache_is_left_alone(cache, monkeypatch):
     cache["controller-1"] = {}
-    monkeypatch.setattr(pillar, "__opts__", {})
-    assert (pillar.forget({}, ["controller-1"]), pillar.outdated(), list(cache)) == (False, False, ["controller-1"])
+    assert (pillar.forget({}, ["controller-1"]), pillar.outdated(Job({}, {}, {}, {}, {})), list(cache)) == (
+        False,
+        False,
+        ["controller-1"],
+    )
 
 
 def test_salt_gets_options_and_grains_that_another_thread_can_read(node, monkeypatch):

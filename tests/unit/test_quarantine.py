@@ -68,7 +68,7 @@ class Cluster:
     def etcdctl(self, _, arguments, __, stdin=""):
         if arguments[0] == "get":
             exists = self.value is not None and arguments[-1] == self.key
-            pairs = [{"value": base64.b64encode(self.value).decode(), "mod_revision": self.revision}] if exists else []
+            pairs = [{"key": "", "value": base64.b64encode(self.value).decode(), "mod_revision": self.revision}] if exists else []
             return json.dumps({"kvs": pairs})
         if self.is_contended or f'= "{self.revision if self.value else 0}"' not in stdin:
             return "{}"
@@ -95,7 +95,7 @@ def cluster(monkeypatch, tmp_path):
     fake = Cluster({"home": str(tmp_path), "minion": "c1", "files": {"encryption.yaml": {"encryption": rules("old")}}})
     monkeypatch.setattr(storage.stored, "configured", lambda _: rules("old"))
     monkeypatch.setattr(storage.stored, "_stored", fake.range)
-    monkeypatch.setattr(storage.endpoint, "api", fake.request)
+    monkeypatch.setattr(storage.apiserver, "request", fake.request)
     monkeypatch.setattr(storage.neighbours, "read", fake.neighbours)
     monkeypatch.setattr(storage.etcdctl, "environment", lambda _: {})
     monkeypatch.setattr(storage.etcdctl, "ask", fake.etcdctl)

@@ -16,6 +16,7 @@ from simulation import Cluster, Interruption
 from k8s_core.errors import FormulaError
 from k8s_core.master import operations
 from k8s_core.master.steps import reboot as steps
+from k8s_core.model.causes import Cause, failed
 from k8s_core.model.request import Reboot
 from k8s_core.model.result import Outcome
 from k8s_core.node.operations import reboot
@@ -169,18 +170,18 @@ def node(monkeypatch, tmp_path):
         (reboot, "_answers_elsewhere", lambda *_: node.failing != "address"),
         (reboot, "HANDOVER_S", 0),
         (reboot.run, "program", node.program),
-        (reboot.pillar, "present_pillar", dict),
-        (reboot.pillar, "valid", lambda pillar: config),
+        (reboot.pillar, "present_pillar", lambda job: {}),
+        (reboot.pillar, "valid", lambda job, pillar: config),
         (reboot.restart_lock, "held", lambda row: node.commands.append("lock") or contextlib.nullcontext()),
-        (reboot.restart_lock, "neighbours_ready", lambda row: node.commands.append(f"ready {row['name']}")),
-        (reboot.etcdctl, "hand_over", lambda row: node.commands.append(f"hand over, pending {reboot.status()['pending']}")),
+        (reboot.redundancy, "wait", lambda row: node.commands.append(f"ready {row['name']}")),
+        (reboot.leader, "hand_over", lambda row: node.commands.append(f"hand over, pending {reboot.status()['pending']}")),
     ]:
         monkeypatch.setattr(module, name, value)
     return node
 
 
 def test_drain_order(node):
-    reboot.reboot("first", {})
+    reboot.reboot(None, "first", {})
     units = ["kubernetes-keepalived", "kubernetes-haproxy", "kube-scheduler", "kube-controller-manager", "kube-apiserver", "etcd"]
     assert node.commands == [
         *("lock", "ready etcd", "ready kube-apiserver", "hand over, pending True"),
@@ -193,7 +194,7 @@ def test_drain_order(node):
 def test_failed_drain_starts_everything(node, failing):
     node.failing = failing
     with pytest.raises(FormulaError):
-        reboot.reboot("first", {})
+        reboot.reboot(None, "first", {})
     assert {"start", "etcd", "kube-apiserver", "kube-scheduler", "kubernetes-keepalived"} <= {*node.commands[-1].split()}
     assert reboot.status() == {"boot_id": "first", "pending": False}
 
@@ -201,7 +202,7 @@ def test_failed_drain_starts_everything(node, failing):
 @pytest.mark.parametrize(("boot_id", "system"), [("earlier", "running"), ("first", "stopping"), ("first", "")])
 def test_repeated_job_does_nothing(node, boot_id, system):
     node.system = system
-    reboot.reboot(boot_id, {})
+    reboot.reboot(None, boot_id, {})
     assert node.commands == []
 
 
@@ -264,6 +265,9 @@ def test_kernel_that_was_updated_in_place_requires_a_reboot(boot):
 
 
 def test_overdue_backup_is_no_problem(monkeypatch):
-    answers = {name: Answer(name == "etcd", "message") for name in ("etcd", "disk", "last backup", "last proven backup")}
-    monkeypatch.setattr(reboot.health, "answers", lambda config, scan_s: answers)
-    assert health.before_reboot({}) == ["disk: message"]
+    for name in ("_members", "_etcd_disk", "_objects", "_endpoint", "_clock"):
+        monkeypatch.setattr(health, name, lambda *_: ())
+    monkeypatch.setattr(health, "_machine", lambda cfg: [("disk", failed("full", Cause.DISK_FULL))])
+    monkeypatch.setattr(health.scheduled, "checks", lambda cfg: {"last backup": failed("overdue", Cause.BACKUP)})
+    assert list(health.answers({"components": {}})) == ["disk", "last backup"]
+    assert health.before_reboot({"components": {}}) == ["disk: full"]

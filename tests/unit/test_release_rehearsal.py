@@ -7,6 +7,7 @@ import urllib.parse
 import pytest
 
 from k8s_core.errors import FormulaError
+from k8s_core.node.clients import apiserver
 from k8s_core.node.cluster import inventory
 from k8s_core.node.rehearsal import release
 from k8s_core.node.rehearsal.exercises import Failed
@@ -44,8 +45,8 @@ def _servers(monkeypatch):
         body = {"items": [{"metadata": {}}] * (statuses[page] == 200), "metadata": metadata, "message": "undecodable"}
         return {"status": 200 if statuses[page] == 204 else statuses[page], "body": json.dumps(body)}
 
-    monkeypatch.setattr(release.endpoint, "api", api)
-    monkeypatch.setattr(release.endpoint, "serves", lambda row: not row.get("down"))
+    monkeypatch.setattr(apiserver, "request", api)
+    monkeypatch.setattr(release.readiness, "serves", lambda row: not row.get("down"))
     monkeypatch.setattr(release.disk, "release", lambda home: home)
 
 

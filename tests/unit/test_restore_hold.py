@@ -19,7 +19,7 @@ STARTS = {
 }
 ACTIONS = {
     **STARTS,
-    "k8s_reboot.begin": lambda _: reboot.reboot("boot", {}),
+    "k8s_reboot.begin": lambda _: reboot.reboot(None, "boot", {}),
     "members.sls": lambda config: departure.settle(config["components"]["etcd"], release=False),
     "k8s_repair.move_data_aside": lambda config: repair.move_data_aside(config["components"]["etcd"]),
 }
@@ -38,8 +38,8 @@ def config(monkeypatch, tmp_path):
     monkeypatch.setattr(reboot, "DRAINING", str(tmp_path / "lock"))
     monkeypatch.setattr(reboot, "status", lambda: {"boot_id": "boot", "pending": False})
     monkeypatch.setattr(reboot, "_schedule", lambda _: None)
-    monkeypatch.setattr(reboot.pillar, "present_pillar", dict)
-    monkeypatch.setattr(reboot.pillar, "valid", lambda pillar: document)
+    monkeypatch.setattr(reboot.pillar, "present_pillar", lambda job: {})
+    monkeypatch.setattr(reboot.pillar, "valid", lambda job, pillar: document)
     return document
 
 

@@ -16,6 +16,7 @@ from k8s_core.master.report import store
 from k8s_core.master.report.record import Recorder
 from k8s_core.master.workflows import support
 from k8s_core.model import masking
+from k8s_core.model.job import Job
 from k8s_core.model.result import Outcome, Result
 from k8s_core.node.report import support as node_support
 from k8s_core.system import pillar, run
@@ -82,13 +83,12 @@ def site(master_pillar, minions, helpers, monkeypatch):
         return subprocess.CompletedProcess(command, 0, site.journal if command[0] == "journalctl" else "systemd 252\n+PAM", "")
 
     def collect(node, homes):
-        site.responses.append(node_support.collect(dict.fromkeys(homes, master_pillar["pki"]["directory"])))
+        site.responses.append(node_support.collect(site.job, dict.fromkeys(homes, master_pillar["pki"]["directory"])))
         return site.responses[-1]
 
     monkeypatch.setattr(Declaration, "stored", property(lambda _: stored))
-    monkeypatch.setattr(pillar, "refresh", lambda: site.pillar)
-    monkeypatch.setattr(pillar, "saltenv", lambda: "base")
-    monkeypatch.setattr(node_support, "__salt__", {"cp.get_file_str": lambda path, saltenv: defaults})
+    monkeypatch.setattr(pillar, "refresh", lambda job: site.pillar)
+    site.job = Job({}, {}, {}, {}, {"cp.get_file_str": lambda path, saltenv: defaults})
     monkeypatch.setattr(run, "program", program)
     monkeypatch.setattr(support.ShowStatus, "execute", lambda self, run: site.status)
     minions.functions["k8s_support.collect"] = collect
@@ -217,14 +217,14 @@ def test_diagnosis_stays(line):
 
 def test_journals_are_bounded(site):
     site.journal = "".join(f"{number} {'ä ' * 150}\n" for number in range(1000)) + f"last {'0a' * 20000}\n"
-    journals = node_support.collect({})["journals"]
+    journals = node_support.collect(site.job, {})["journals"]
     assert sum(len(text.encode()) for text in journals.values()) <= node_support.JOURNALS_BYTES
     assert [line.split()[0] for line in journals["etcd"].splitlines()[-2:]] == ["999", "last"]
 
 
 def test_unrendered_pillar_withholds_journals(site):
     site.pillar["_errors"] = ["line 3"]
-    report = node_support.collect({})
+    report = node_support.collect(site.job, {})
     assert (report["journals"], len(report["missing"])) == ({}, 1)
 
 

@@ -49,6 +49,10 @@ class CutOff(Failed):
     """A program was ended before it could do its work: its time was up, or by a signal."""
 
 
+class Killed(CutOff):
+    """Somebody else sent it SIGKILL, as the kernel does when memory runs out."""
+
+
 def program(
     command: Command,
     env: Mapping[str, str] | None = None,
@@ -125,9 +129,10 @@ def output(answer: subprocess.CompletedProcess[str]) -> str:
 
     Raises Failed with the last line that it said if its status is not 0, and CutOff if a signal ended it.
     """
+    if answer.returncode == -signal.SIGKILL:
+        raise Killed(answer.args, "it was ended by SIGKILL (is there no memory left on this node?)")
     if answer.returncode < 0:
-        name = signal.Signals(-answer.returncode).name
-        raise CutOff(answer.args, f"it was ended by {name}{' (is there no memory left on this node?)' * (name == 'SIGKILL')}")
+        raise CutOff(answer.args, f"it was ended by {signal.Signals(-answer.returncode).name}")
     if answer.returncode:
         raise Failed(answer.args, last_line(answer.stderr) or last_line(answer.stdout) or f"status {answer.returncode}")
     return answer.stdout

@@ -12,11 +12,11 @@ from .inject import AT, HAPPENED, ROOT, here, ready
 from .judge import etcdctl
 
 HOOKED = tuple(
-    f"node/{name}" for name in ("component/process", "rehearsal/sandbox", "rehearsal/checks", "etcd/snapshot", "etcd/members")
+    f"node/{name}" for name in ("clients/progress", "rehearsal/sandbox", "rehearsal/exercises", "etcd/snapshot", "etcd/members")
 )
 REHEARSAL = (  # what a rehearsal calls, in its order
     "sandbox.build", "snapshot.size_mib", "snapshot.save", "sandbox.bound", "sandbox.restore", "sandbox.adapt", "sandbox.start",
-    "sandbox.leave_out", "sandbox.inside", "checks.apiserver", "checks.controllers", "sandbox.leave",
+    "sandbox.leave_out", "sandbox.inside", "exercises.apiserver", "exercises.controllers", "sandbox.leave",
 )  # fmt: skip
 # Appended to copies of modules on the lab's master, never a part of the formula: what happens at a named moment.
 HOOK = """
@@ -56,7 +56,7 @@ def _moment(name):
 def _hooked(module, name, function):
     @_functools.wraps(function)
     def call(*args, **kwargs):
-        _moment(f"{module}.{name}" if name != "tell" else args[1])
+        _moment(f"{module}.{name}" if name != "tell" else args[2])
         return function(*args, **kwargs)
 
     return call

@@ -184,7 +184,7 @@ CHAINED = [
     ),
     Fault(
         "minion killed in the rehearsal, and again after the promotion", (7,), "the next run", (), GOOD_FLAG,
-        deaths.hooked, deaths.killed_at("checks.apiserver", "take_up"), serves="new", changed=SCHEDULER, outage=True,
+        deaths.hooked, deaths.killed_at("exercises.apiserver", "take_up"), serves="new", changed=SCHEDULER, outage=True,
     ),
     Fault(
         "node cut off from the others while it holds the lock", (4, 7), "the next run", (),

@@ -6,7 +6,6 @@ import glob
 import json
 import os
 import re
-import signal
 import socket
 import time
 import urllib.parse
@@ -36,11 +35,11 @@ DENIED = re.compile(r"etcdserver: (permission denied|user name not found|user na
 
 
 class EtcdError(FormulaError):
-    """``reason`` is etcd's own. A negative ``returncode`` is the signal that killed etcdctl."""
+    """``reason`` is etcd's own. ``killed`` means that etcdctl got SIGKILL, as when memory runs out."""
 
-    def __init__(self, reason: str, returncode: int = 1) -> None:
+    def __init__(self, reason: str, killed: bool = False) -> None:
         super().__init__(reason)
-        self.reason, self.returncode = reason, returncode
+        self.reason, self.killed = reason, killed
 
 
 class PermissionDenied(EtcdError):
@@ -198,7 +197,9 @@ def query(component: Component, arguments: run.Command, access: Access, **option
 def ask(component: Component, arguments: run.Command, access: Access, **options: Any) -> str:
     """Return etcdctl's output; see ``execute``. Raises EtcdError; PermissionDenied names the permissions that are needed."""
     _expect_one(servers(access))
-    is_small_read = (arguments[0] in ("get", "endpoint") or "list" in arguments[:2]) and "most_mib" not in options
+    is_small_read = (
+        tuple(arguments[:2]) == ("member", "list") or {*arguments[:1]} <= {"get", "endpoint"}
+    ) and "most_mib" not in options
     program = _installed(component["etcdctl"])
     try:
         if is_small_read:
@@ -227,10 +228,10 @@ def execute(
     command = [program, f"--dial-timeout={dial_s}s", f"--command-timeout={timeout_s}s", *arguments]
     try:
         process = run.program(command, access, timeout_s=timeout_s + 3 * dial_s, account=reader(access), told=stdin, **options)
+        if process.returncode < 0:
+            run.output(process)
     except run.Failed as exc:
-        raise EtcdError(f"{program}: {exc.reason}") from exc
-    if process.returncode < 0:
-        raise EtcdError(f"{program} was killed by {signal.Signals(-process.returncode).name}", process.returncode)
+        raise EtcdError(f"{program}: {exc.reason}", killed=isinstance(exc, run.Killed)) from exc
     if process.returncode and not (partly and process.stdout.strip()):
         raise EtcdError(_reason(process.stderr + process.stdout))
     return process.stdout

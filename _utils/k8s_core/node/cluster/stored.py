@@ -297,4 +297,7 @@ def put_back(client: Client, collection: str, place: str) -> None:
 def _stored(
     api: Component, prefix: bytes, access: etcdctl.Access | None = None, revision: int = 0
 ) -> Iterator[tuple[bytes, bytes]]:
-    return ((pair.key, pair.value) for pair in etcdctl.scan(api, prefix, access or etcdctl.environment(api), revision))
+    try:
+        yield from ((pair.key, pair.value) for pair in etcdctl.scan(api, prefix, access or etcdctl.environment(api), revision))
+    except etcdctl.EtcdError as exc:
+        raise FormulaError(f"Cannot read from etcd: {exc}") from exc

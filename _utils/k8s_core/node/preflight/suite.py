@@ -108,12 +108,16 @@ def _against_cluster(changing: Components, components: Components, drafts: dict[
         yield from _run(etcd.refusals, member, drafts.get("etcd"))
     yield from _run(data.refusals, changing, drafts) + _run(published.not_accepted, changing, others, drafts, test)
     yield from _run(published.unlike_others, changing, others, drafts) + _run(clients.untrusted_by_pods, components, drafts)
-    for finding in clocks.skewed(others, client["preflight"]["max_clock_skew_s"], here=client["minion"]):
-        limit_s = int(abs(others[finding.subject].behind_s)) + 2
-        yield finding.with_advice(messages.override({"preflight": {"max_clock_skew_s": limit_s}}))
+    yield from clock_refusals(others, client["preflight"]["max_clock_skew_s"], client["minion"])
     for minion, neighbour in others.items():
         if neighbour.message and disk.is_installed(client):  # a first install has nobody to ask
             yield Finding(Cause.CHECK_FAILED, f"{minion} was not asked: {neighbour.message}", uncertain=True)
+
+
+def clock_refusals(others: dict[str, neighbours.Neighbour], limit_s: float, here: str) -> Iterator[Finding]:
+    for finding in clocks.skewed(others, limit_s, here):
+        enough_s = int(abs(others[finding.subject].behind_s)) + 2
+        yield finding.with_advice(messages.override({"preflight": {"max_clock_skew_s": enough_s}}))
 
 
 def _run(probe: Callable[P, Iterable[Finding | str]], *args: P.args, **kwargs: P.kwargs) -> list[Finding]:

@@ -391,7 +391,7 @@ def _etcdctl(program: str, arguments: list[str], access: etcdctl.Access, **optio
     try:
         return inside(etcdctl.execute, program, arguments, access, within=SLICE, **options)
     except etcdctl.EtcdError as exc:
-        _STATE.killed += ["etcdctl"] * (exc.returncode == -signal.SIGKILL)
+        _STATE.killed += ["etcdctl"] * exc.killed
         raise
 
 

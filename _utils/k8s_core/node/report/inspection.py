@@ -9,7 +9,7 @@ from typing import Any
 from cryptography import x509
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import log_ignored, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import result
 from k8s_core.model.causes import OF_THE_CLUSTER, UNKNOWN
 from k8s_core.model.config.schema import API
@@ -128,7 +128,7 @@ def _components(config: NodeConfig) -> NodeStatus:
     return {
         "notes": config.get("notes", []),
         "controllers": config["controllers"],
-        "runs": [name for name in homes if processes.of_unit(name).state in ("active", "reloading")],
+        "runs": [name for name in homes if _is_active(name)],
         "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
         "good": [name for name in homes if links[name]["good"]],
         "data": "etcd" in components and datadir.has_data(components["etcd"]),
@@ -138,6 +138,12 @@ def _components(config: NodeConfig) -> NodeStatus:
         "health": health(components),
         "restore": hold.last_note(components),
     }
+
+
+def _is_active(name: str) -> bool:
+    with suppress(FormulaError):  # a machine without systemd runs none, and the preflight refuses it
+        return processes.of_unit(name).state in ("active", "reloading")
+    return False
 
 
 def health(components: Components) -> Health:
