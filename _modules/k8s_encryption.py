@@ -10,7 +10,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component, Config
 from k8s_core.model.encryption import configuration
-from k8s_core.node.cluster import stored
+from k8s_core.node.cluster import encrypted
 from k8s_core.node.compat import functions
 from k8s_core.system.loader import JOB, __salt__
 
@@ -29,7 +29,7 @@ def live() -> dict[str, Any]:
 
         salt 'controller-*' k8s_encryption.live
     """
-    return stored.live(JOB)
+    return encrypted.live(JOB)
 
 
 def left(row: Component | None = None) -> dict[str, int]:
@@ -47,7 +47,7 @@ def left(row: Component | None = None) -> dict[str, int]:
 
         salt 'controller-1' k8s_encryption.left
     """
-    return stored.left(functions.component(JOB, row or "kube-apiserver"))
+    return encrypted.left(functions.component(JOB, row or "kube-apiserver"))
 
 
 def plan(
@@ -72,9 +72,9 @@ def plan(
 
 def resources(row: Component | None = None) -> list[str]:
     """Deprecated. Return the resources that the live encryption configuration names. ``row`` is as for ``left``."""
-    return stored.resources(functions.component(JOB, row or "kube-apiserver"))
+    return encrypted.resources(functions.component(JOB, row or "kube-apiserver"))
 
 
 def rewrite(row: Component | None = None) -> dict[str, int]:
     """Deprecated. Rewrite the objects that ``left`` counts, and return how many by resource. ``row`` is as for ``left``."""
-    return stored.rewrite(functions.component(JOB, row or "kube-apiserver"))
+    return encrypted.rewrite(functions.component(JOB, row or "kube-apiserver"))

@@ -6,7 +6,7 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component
-from k8s_core.node.cluster import stored
+from k8s_core.node.cluster import encrypted
 from k8s_core.system.loader import JOB, Outcome, state
 
 
@@ -28,12 +28,12 @@ def rewritten(name: str, api: Component) -> Outcome:
           k8s_encryption.rewritten:
             - api: {{ cfg.components["kube-apiserver"] | json }}
     """
-    if not (left := stored.left(api)):
+    if not (left := encrypted.left(api)):
         return {"comment": "etcd holds no object under another key."}
     changes = {resource: f"{number} rewritten" for resource, number in left.items()}
     if JOB.test:
         return {"changes": changes, "comment": "Objects would be rewritten."}
-    stored.rewrite(api)
-    if remaining := ", ".join(f"{number} {resource}" for resource, number in stored.left(api).items()):
+    encrypted.rewrite(api)
+    if remaining := ", ".join(f"{number} {resource}" for resource, number in encrypted.left(api).items()):
         return {"result": False, "changes": changes, "comment": f"etcd still holds objects under another key: {remaining}."}
     return {"changes": changes, "comment": "Objects were rewritten; etcd holds none under another key."}

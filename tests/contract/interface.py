@@ -59,7 +59,7 @@ JSON_SOURCES = {
     "k8s_csr.waiting": [f"{CORE}/pki/csr.py:Request"],
     "k8s_encryption.live": [
         f"{CORE}/encryption/stored.py:live",
-        f"{CORE}/cluster/stored.py:live",
+        f"{CORE}/cluster/encrypted.py:live",
         "_modules/k8s_encryption.py:live",
     ],
     "k8s_etcd.members": [f"{CORE}/etcd/members.py:status", f"{CORE}/report/health.py:of_members"],

@@ -46,4 +46,4 @@ def test_verify_decides_on_cosign(node, run, minions, declared, monkeypatch, key
     minions.functions["grains.get"] = lambda node, grain: "x86_64"
     found = node.fake("master.pins.collect", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])
     assert "amd64: sha256:00" in run("k8s_release.pin", "1.37.2", **keywords)
-    assert found.call_args.args[1:] == ({"amd64"}, cosign)
+    assert found.call_args.args[2:] == ({"amd64"}, cosign)

@@ -367,10 +367,11 @@ def test_a_place_that_cannot_be_written_is_a_sentence(node, kubeconfig):
 def nothing_foreign(node):
     """This machine need not run systemd, has not the addresses of controller-1, no neighbours and no etcd."""
     node.fake("node.probe.foreign.process", return_value=None)
-    node.fake("node.probe.ports.conflicts", return_value=[])
+    for name in ("probe.ports.conflicts", "probe.host.masked", "preflight.units.refusals"):
+        node.fake(f"node.{name}", return_value=[])
     node.fake("node.clients.neighbours.neighbours", return_value={})
-    node.fake("node.preflight.etcd.access", return_value=[])
-    node.fake("node.preflight.etcd.refusals", return_value=[])
+    node.fake("node.preflight.etcd_safety.access", return_value=[])
+    node.fake("node.preflight.etcd_safety.refusals", return_value=[])
 
 
 def test_a_node_whose_declaration_fits_passes(node, apply, testmode, rows):
@@ -440,14 +441,18 @@ def test_what_no_step_before_mends_is_an_error_in_test_mode_too_and_told_beside_
 
 def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sentences(node, rows):
     row = rows()["kube-apiserver"]
-    for part in ("node.preflight.etcd.access", "node.preflight.data.refusals", "node.preflight.published.not_accepted"):
+    for part in (
+        "node.preflight.etcd_safety.access",
+        "node.preflight.continuity.refusals",
+        "node.preflight.published.not_accepted",
+    ):
         node.fake(part, side_effect=CommandExecutionError(f"{part} cannot go on"))
     node.fake("node.preflight.capacity.free_space", side_effect=OSError(5, "Input/output error", "/var/lib"))
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is False
     said = (
-        "node.preflight.etcd.access cannot",
-        "node.preflight.data.refusals cannot",
+        "node.preflight.etcd_safety.access cannot",
+        "node.preflight.continuity.refusals cannot",
         "node.preflight.published.not_accepted cannot",
         "'/var/lib'",
     )
@@ -547,7 +552,7 @@ def test_a_neighbour_that_was_not_asked_and_a_deprecated_flag_are_told(node, row
     row = rows()["kube-apiserver"]
     node.core["node.generation.store.promote"](row["home"], node.core["node.generation.store.prepare"](row))
     node.fake("node.clients.neighbours.neighbours", return_value={"controller-2": Neighbour(message="timed out")})
-    node.fake("node.preflight.accepted.problems", return_value={"errors": [], "warnings": ["an old flag"]})
+    node.fake("node.preflight.accepted.problems", return_value=[Finding(Cause.RISKY, "an old flag")])
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-apiserver": row})
     assert ret.result is True
     assert ret.comment.splitlines()[1:] == ["an old flag", "controller-2 was not asked: timed out"]
@@ -705,7 +710,11 @@ def test_a_refused_dry_run_hides_no_difference(node, api):
 @pytest.mark.parametrize(
     ("refuse", "document", "says"),
     [
-        ({"status": 403, "body": "forbidden"}, ROLE, "ClusterRole reader: the API server said 403: forbidden"),
+        (
+            {"status": 403, "body": "forbidden"},
+            ROLE,
+            "ClusterRole reader: /apis/rbac.authorization.k8s.io/v1: the API server returned 403: forbidden",
+        ),
         (None, {**ROLE, "kind": "Rolle"}, "the API server knows no Rolle in rbac.authorization.k8s.io/v1"),
     ],
 )
@@ -733,7 +742,7 @@ def test_without_an_api_server_an_object_is_not_knowable(node, testmode, rows):
 def test_an_answer_that_is_no_object_and_a_name_that_is_no_path_are_sentences(node, testmode, api):
     api.refuse = {"status": 200, "body": "<html>a proxy</html>"}
     ret = node.state("k8s_object.applied", "reader", test=testmode, api={}, document=ROLE)
-    assert (ret.result, "answered with something else: <html>" in ret.comment) == (False, True)
+    assert (ret.result, "not a JSON object: <html>" in ret.comment) == (False, True)
     api.refuse = None
     spaced = {**ROLE, "metadata": {"name": "a reader"}}
     assert node.state("k8s_object.applied", "reader", test=testmode, api={}, document=spaced).changes

@@ -479,7 +479,11 @@ def records(clients, node):
     etcd = {}
     node.fake("node.clients.etcdctl.get", side_effect=lambda row, prefix, directory=None: etcd)
     node.fake("node.clients.neighbours.neighbours", return_value=OTHERS)
-    of_others = ("node.preflight.etcd.access", "node.preflight.published.not_accepted", "node.preflight.etcd.refusals")
+    of_others = (
+        "node.preflight.etcd_safety.access",
+        "node.preflight.published.not_accepted",
+        "node.preflight.etcd_safety.refusals",
+    )
     for name in (
         "node.probe.ports.conflicts",
         "node.preflight.capacity.free_space",

@@ -65,7 +65,7 @@ def refused(node, monkeypatch, tmp_path):
     monkeypatch.setitem(module, "FIRST_START", str(file))
 
     def of(row):
-        said = node.core["node.preflight.etcd.refusals"](row)
+        said = node.core["node.preflight.etcd_safety.refusals"](row)
         started = None
         try:
             node.core["node.etcd.members.allow_first_start"](row, "/none")
@@ -220,7 +220,7 @@ def test_members_that_all_moved_at_once_are_told_the_way_back(node, rows, monkey
     log(Path(row["settings"]["data-dir"]) / "member/wal", data)
     asked = {"https://10.9.0.1:2379": {"state": "answers", "healthy": healthy}}
     node.fake("node.etcd.survey.survey", return_value={"members": None, "asked": asked})
-    said = node.core["node.preflight.etcd.refusals"](row)
+    said = node.core["node.preflight.etcd_safety.refusals"](row)
     assert ["`salt-run k8s_rollout.restore from=controller-1`" in one for one in said] == [True] * parted
 
 

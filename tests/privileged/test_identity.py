@@ -20,7 +20,7 @@ LIVE = {"etcd-prefix": "/registry"}
 
 @pytest.fixture
 def judged(core):
-    return core["node.preflight.data.mismatches"]
+    return core["node.preflight.continuity.mismatches"]
 
 
 def data(uid="uid-1", cluster="c1", empty=False, clusters=None):
@@ -112,7 +112,7 @@ def adopted(node, rows, tmp_path):
             )[API]
             draft = node.core["node.generation.build.draft"](row)
             try:
-                return node.core["node.preflight.data.refusals"]({API: row}, {API: draft})
+                return node.core["node.preflight.continuity.refusals"]({API: row}, {API: draft})
             finally:
                 process.kill()
                 shutil.rmtree(draft)
@@ -175,7 +175,7 @@ def test_an_api_server_that_serves_is_not_led_to_a_copy_of_its_data(node, rows, 
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
     Path(live["home"], "identity.json").write_text(json.dumps({"kube_system": UID.format(1), "etcd_cluster": "1"}))
     draft = node.core["node.generation.build.draft"](row)
-    said = node.core["node.preflight.data.refusals"]({API: row}, {API: draft})
+    said = node.core["node.preflight.continuity.refusals"]({API: row}, {API: draft})
     shutil.rmtree(draft)
     assert ["So they have a copy" in one for one in said] == [True] * refused
 

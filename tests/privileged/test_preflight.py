@@ -240,7 +240,7 @@ def test_what_is_no_encryption_configuration_is_told_once_and_beside_the_rest(no
     for name in ("node.probe.ports.conflicts", "node.probe.host.unfit", "node.preflight.units.refusals"):
         node.fake(name, return_value=[])
     node.fake("node.preflight.capacity.free_space", return_value=["the disk is full"])
-    node.fake("node.preflight.etcd.access", return_value=[])
+    node.fake("node.preflight.etcd_safety.access", return_value=[])
     set_pillar(node, "own", text.format(ENCRYPTED, material["encryption-key1"]))
     components = rows({"apiserver": {"files": {"encryption.yaml": OWN}}})
     ret = node.state("k8s_preflight.passed", "fits together", components=components)

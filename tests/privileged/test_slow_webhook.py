@@ -7,7 +7,7 @@ import time
 import pytest
 
 from k8s_core.node.clients import apiserver
-from k8s_core.node.cluster import objects, stored
+from k8s_core.node.cluster import encrypted, objects
 from k8s_core.node.generation import live
 from k8s_core.system import https
 
@@ -51,8 +51,8 @@ def test_object_is_compared_and_applied(api):
 
 
 def test_secret_is_rewritten_once(api, monkeypatch):
-    monkeypatch.setattr(stored, "_strangers", lambda row, resource, *_: ["default/a"])
-    assert stored.rewrite(api) == {"secrets": 1}
+    monkeypatch.setattr(encrypted, "_strangers", lambda row, resource, *_: ["default/a"])
+    assert encrypted.rewrite(api) == {"secrets": 1}
     assert api["writes"] == ["PUT"]
 
 

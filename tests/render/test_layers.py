@@ -18,7 +18,10 @@ MAY_IMPORT = {
     "master": {"errors", "model", "system", "master"},
 }
 # Each imports only from those before it, as docs/architecture.md shows.
-ROOMS = "generation clients etcd cluster probe rehearsal preflight rollout backup operations report compat".split()
+ROOMS = [
+    *("generation", "clients", "etcd", "cluster", "probe", "rehearsal"),
+    *("preflight", "rollout", "backup", "operations", "report", "compat"),
+]
 MODULES = {".".join(path.relative_to(CORE).with_suffix("").parts): path for path in sorted(CORE.rglob("*.py"))}
 ENTRY_POINTS = {
     f"{kind}/{path.stem}": path for kind in ("_modules", "_states", "_runners") for path in sorted((ROOT / kind).glob("*.py"))

@@ -35,14 +35,14 @@ def member(real_binaries, authorities, tmp_path_factory):
 def ask(node, rows, real_binaries, member):
     """Return a function: what is said of these etcd servers, for the material that the pillar has by now."""
 
-    def asked(*servers, function="node.preflight.etcd.access", serves=True, managed=False, **material):
+    def asked(*servers, function="node.preflight.etcd_safety.access", serves=True, managed=False, **material):
         node.opts["pillar"]["kubernetes_controller_pki"] |= material
         node.fake("node.clients.readiness.serves", return_value=serves)
         components = rows({"etcd": {"managed": managed, "servers": list(servers or [member])}})
         row = components["kube-apiserver"] = {**components["kube-apiserver"], "etcdctl": str(real_binaries["etcdctl"])}
         directory = node.core["node.generation.build.draft"](row)
         try:
-            if function == "node.preflight.etcd.access":
+            if function == "node.preflight.etcd_safety.access":
                 return node.core[function](components, directory)
             return node.core[function](row, directory=directory)
         finally:

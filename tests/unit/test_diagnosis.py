@@ -11,7 +11,7 @@ from k8s_core.node.probe import checks, damage, extensions, rbac
 ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
 WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "said": ""}, {"said": "connection refused"}
 LEADERLESS = {**WELL, "state": State.ANSWERS, "healthy": False, "said": "it knows no leader"}
-ALARMED = {**WELL, "healthy": False, "said": "memberID:1 alarm:CORRUPT "}
+ALARMED = {**WELL, "healthy": False, "said": "memberID:1 alarm:CORRUPT ", "errors": ["memberID:1 alarm:CORRUPT "]}
 
 
 @pytest.fixture

@@ -33,7 +33,9 @@ OLD, NEW, NONE = [entry(box("key1"), PLAIN)], [entry(box("key2"), PLAIN)], [entr
 def encryption(core):
     class Encryption:
         def __getattr__(self, name):
-            return core[f"model.encryption.configuration.{name}" if name in ("parse", "plan") else f"node.cluster.stored.{name}"]
+            return core[
+                f"model.encryption.configuration.{name}" if name in ("parse", "plan") else f"node.cluster.encrypted.{name}"
+            ]
 
         def plan(self, declared, lives):
             answer = core["model.encryption.configuration.plan"](declared, lives)
@@ -297,7 +299,7 @@ def test_where_nobody_tells_the_key_of_a_kms_it_is_not_called_done(encryption, e
     held.config.write_text(yaml.safe_dump({"resources": kms("one")}))
     assert encryption.left(held.row) == {}
     held.held[b"/registry/secrets/a/b"] = under(b"a")
-    with pytest.raises(CommandExecutionError, match="^the API server does not tell the key of KMS one in /metrics"):
+    with pytest.raises(CommandExecutionError, match="^the API server's /metrics has no key of KMS one"):
         encryption.left(held.row)
 
 
@@ -314,13 +316,14 @@ class Etcd:
         providers = [{"secretbox": {"keys": [{"name": "key2", "secret": "x"}, {"name": "key1", "secret": "y"}]}}, PLAIN]
         self.config.write_text(yaml.safe_dump({"resources": [{"resources": resources, "providers": providers}]}))
         node.fake("node.generation.disk.flags", return_value={"encryption-provider-config": str(self.config)})
-        node.fake("node.clients.etcdctl.environment", return_value={})
+        node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": ""})
+        node.fake("node.clients.etcdctl.reach", return_value={"state": "answers"})
         node.fake("node.clients.apiserver.request", self.api)
         self.row = {"home": str(home), "etcdctl": "etcdctl"}
 
     def run(self, command, *_, **__):
-        begin, end = command[2:4]
-        limit = int(command[4].partition("=")[2])
+        begin, end = command[4:6]
+        limit = int(command[6].partition("=")[2])
         found = [(key, value) for key, value in sorted(self.held.items()) if begin <= key < end][:limit]
         kvs = [
             {what: base64.b64encode(text).decode() for what, text in zip(("key", "value"), pair, strict=True)} for pair in found
@@ -330,7 +333,7 @@ class Etcd:
     def put(self, key, name="key1"):
         self.held[key.encode()] = f"k8s:enc:secretbox:v1:{name}:…".encode()
 
-    def api(self, row, path, method="GET", body=None, session=None):
+    def api(self, row, path, method="GET", body=None, session=None, probe=False):
         self.asked.append(f"{method} {path}")
         if path == "/metrics":
             return {"status": 200, "body": self.metrics}

@@ -47,7 +47,7 @@ class Etcd:
             case ["endpoint", "hashkv"]:
                 return json.dumps([{"Endpoint": url, "HashKV": digest} for url in urls if (digest := self.hash(url, revision))])
             case ["get", "compact_rev_key"] if revision in self.compactions:
-                return json.dumps({"kvs": [{"value": base64.b64encode(b"%d" % self.compactions[revision]).decode()}]})
+                return json.dumps({"kvs": [{"key": "", "value": base64.b64encode(b"%d" % self.compactions[revision]).decode()}]})
         if revision < self.members[urls[0]].compacted and revision:
             raise EtcdError("etcdserver: mvcc: required revision has been compacted")
         return "{}"
@@ -100,7 +100,7 @@ def findings(node, resolve, etcd, monkeypatch):
         node.fake(name, return_value=value)
     node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
     node.fake("node.clients.etcdctl.ask", side_effect=etcd.ask)
-    node.fake("node.cluster.stored._stored", side_effect=etcd.range)
+    node.fake("node.cluster.encrypted._stored", side_effect=etcd.range)
     node.fake("node.probe.storage._list_error", side_effect=lambda *_: etcd.range() or "")
 
     def check(failing=(), log=(), may_fail=False, **options):
@@ -161,12 +161,12 @@ def test_nothing_is_hashed_before_two_compactions_are_known(findings, etcd, comp
 @pytest.mark.parametrize(
     "function",
     [
-        "node.cluster.stored._stored",
+        "node.cluster.encrypted._stored",
         "node.probe.storage._stuck_caches",
         "node.probe.rbac.missing_rbac",
         "node.probe.extensions.blocking_webhook",
         "node.probe.extensions.unavailable_apis",
-        "node.probe.consensus.problems",
+        "node.probe.consensus.judge",
         "node.etcd.quota.state",
     ],
 )
@@ -186,7 +186,7 @@ def test_a_member_that_gives_no_hash_is_unknown(findings, etcd, monkeypatch):
 
 
 def test_a_scan_that_is_cut_short_is_unknown(findings, node):
-    node.fake("node.cluster.stored._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
+    node.fake("node.cluster.encrypted._stored", return_value=[(b"/registry/secrets/a/b", b"k8s\0")])
     assert causes(findings(scan_s=-1)) == {Cause.TIMEOUT}
 
 

@@ -93,8 +93,8 @@ class Cluster:
 @pytest.fixture
 def cluster(monkeypatch, tmp_path):
     fake = Cluster({"home": str(tmp_path), "minion": "c1", "files": {"encryption.yaml": {"encryption": rules("old")}}})
-    monkeypatch.setattr(storage.stored, "configured", lambda _: rules("old"))
-    monkeypatch.setattr(storage.stored, "_stored", fake.range)
+    monkeypatch.setattr(storage.encrypted, "configured", lambda _: rules("old"))
+    monkeypatch.setattr(storage.encrypted, "_stored", fake.range)
     monkeypatch.setattr(storage.apiserver, "request", fake.request)
     monkeypatch.setattr(storage.neighbours, "read", fake.neighbours)
     monkeypatch.setattr(storage.etcdctl, "environment", lambda _: {})

@@ -195,7 +195,9 @@ def test_failed_drain_starts_everything(node, failing):
     node.failing = failing
     with pytest.raises(FormulaError):
         reboot.reboot(None, "first", {})
-    assert {"start", "etcd", "kube-apiserver", "kube-scheduler", "kubernetes-keepalived"} <= {*node.commands[-1].split()}
+    assert {"start", "etcd", "kube-apiserver", "kube-scheduler", "kubernetes-keepalived"} <= {
+        *node.commands[-1].replace(".service", "").split()
+    }
     assert reboot.status() == {"boot_id": "first", "pending": False}
 
 

@@ -45,6 +45,7 @@ def state(subject: str = "") -> Callable[[Callable[..., Outcome]], Callable[...,
                 **outcome,
             }
 
+        run.__signature__ = inspect.signature(function)  # type: ignore[attr-defined]  # by which Salt passes arguments
         return run
 
     return decorate

@@ -2,7 +2,7 @@
 
 from k8s_core.model.config.types import Instance
 from k8s_core.node.clients import apiserver
-from k8s_core.node.cluster.stored import BUILT_IN
+from k8s_core.node.cluster.encrypted import BUILT_IN
 from k8s_core.system import observations
 
 DISCOVERY_S = 32  # an API server renews the discovery of its admission plugins every 30 s, and retries policies every second

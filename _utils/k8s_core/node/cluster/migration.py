@@ -11,7 +11,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.upgrade import Migration
 from k8s_core.node.clients import apiserver
 from k8s_core.node.clients.apiserver import Client
-from k8s_core.node.cluster import inventory, stored
+from k8s_core.node.cluster import encrypted, inventory
 from k8s_core.system import observations
 
 # Served by default since 1.37, as v1. In 1.35 and 1.36 it is v1beta1, behind the feature gate StorageVersionMigrator.
@@ -29,7 +29,7 @@ MAX_ERRORS = 10  # for each resource: behind a webhook that is down, every objec
 def migrate(api: Component, test: bool) -> Migration:
     """Raises FormulaError if the API server cannot list its resources."""
     result: Migration = {"migrated": [], "rewritten": [], "warnings": [], "errors": []}
-    with Client(api, stored.TRIES) as client:
+    with Client(api, encrypted.TRIES) as client:
         paths = _collections(client)
         migrator, resources = paths.get(MIGRATIONS), []
         if migrator and not test:
@@ -142,7 +142,7 @@ def _rewrite(client: Client, path: str) -> list[str]:
         if len(errors) == MAX_ERRORS:
             return [*errors, f"{path.rpartition('/')[2]}: {len(places) - index} more were not tried."]
         try:
-            stored.put_back(client, path, place)
+            encrypted.put_back(client, path, place)
         except FormulaError as exc:
             errors.append(str(exc).strip())
     return errors

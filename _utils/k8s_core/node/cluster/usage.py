@@ -6,7 +6,7 @@ from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.clients import apiserver, readiness
-from k8s_core.node.cluster import stored
+from k8s_core.node.cluster import encrypted
 from k8s_core.node.generation import disk
 
 
@@ -14,7 +14,7 @@ def collect(api: Component) -> upgrade.Usage:
     """Raises FormulaError if the API server cannot be asked."""
     if not readiness.serves(api):
         raise FormulaError("it is not ready")
-    with apiserver.Client(api, stored.TRIES) as client:
+    with apiserver.Client(api, encrypted.TRIES) as client:
         metrics = client.send("/metrics", accept="text/plain")
         kubelets = {
             node["metadata"]["name"]: node.get("status", {}).get("nodeInfo", {}).get("kubeletVersion", "").removeprefix("v")

@@ -10,7 +10,7 @@ from k8s_core.model.config.types import Component, Components
 from k8s_core.model.encryption import configuration
 from k8s_core.node.backup import transfer
 from k8s_core.node.clients.etcdctl import Access
-from k8s_core.node.cluster import stored
+from k8s_core.node.cluster import encrypted
 from k8s_core.node.etcd import snapshot
 from k8s_core.node.rehearsal import sandbox, steps
 from k8s_core.node.rehearsal.exercises import Failed
@@ -23,8 +23,8 @@ def run(components: Components, order: transfer.Order) -> dict[str, Any]:
     """Read all that is encrypted, and return the facts of the snapshot."""
     path = transfer.received(components, order)
     facts = snapshot.facts(components[API], path)
-    if not stored.file_name(components[API]):
-        raise FormulaError(f"its API server has no --{stored.FLAG}, so it cannot try the keys of a backup")
+    if not encrypted.file_name(components[API]):
+        raise FormulaError(f"its API server has no --{encrypted.FLAG}, so it cannot try the keys of a backup")
     with with_keys(components, path, "the backup lacks") as (staged, require_keys):
         steps.on_snapshot(staged, path, require_keys, [])
     return facts
@@ -36,14 +36,14 @@ def with_keys(components: Components, path: str, lack: str) -> Iterator[tuple[Co
     Yield the components to start on the snapshot at ``path``, and a check that its keys suffice, whose error ends in ``lack``.
     """
     live, text = components[API], files.text(f"{path}{ENCRYPTION}")
-    entries, file = stored.without_secrets(configuration.parse(text, "the backup")), stored.file_name(live)
+    entries, file = encrypted.without_secrets(configuration.parse(text, "the backup")), encrypted.file_name(live)
     api: Component = (
         {**live, "files": {**live["files"], file: {"encryption": entries}}, "replaced": {file: text}} if file else live
     )
 
     def require_keys(access: Access) -> None:
-        if missing := sandbox.inside(stored.unread, live, access, configuration.flat(entries) if file else None):
-            cause = lack if file else f"an API server without --{stored.FLAG} cannot use"
+        if missing := sandbox.inside(encrypted.unread, live, access, configuration.flat(entries) if file else None):
+            cause = lack if file else f"an API server without --{encrypted.FLAG} cannot use"
             raise FormulaError(f"the data are encrypted with {', '.join(missing)}, which {cause}.")
 
     try:

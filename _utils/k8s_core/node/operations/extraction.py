@@ -18,7 +18,7 @@ from k8s_core.model.resources import Object, Resource
 from k8s_core.node.backup import transfer
 from k8s_core.node.clients.apiserver import NO_ANSWER, ApiError, Client
 from k8s_core.node.clients.etcdctl import Access
-from k8s_core.node.cluster import inventory, stored
+from k8s_core.node.cluster import encrypted, inventory
 from k8s_core.node.operations import drill
 from k8s_core.node.rehearsal import sandbox, steps
 from k8s_core.system import backups, files
@@ -84,7 +84,7 @@ class _Backup:
                 return
         except ApiError as exc:
             _raise_if_down(exc)
-        values = stored.values(self._api, resource, namespace, self._access, self._revision)
+        values = encrypted.values(self._api, resource, namespace, self._access, self._revision)
         while entry := sandbox.inside(next, values, None):
             own_namespace, _, own_name = entry[0].rpartition("/")
             if name in ("", own_name) and (own_namespace, own_name) not in seen:

@@ -19,7 +19,7 @@ from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.job import Job
 from k8s_core.node.backup import part, scheduled, source, transfer
 from k8s_core.node.backup.transfer import Order
-from k8s_core.node.cluster import stored
+from k8s_core.node.cluster import encrypted
 from k8s_core.node.etcd import exchange, members, snapshot
 from k8s_core.node.generation import disk
 from k8s_core.node.operations import drill, extraction, restoration
@@ -85,7 +85,7 @@ def save(components: Components, order: Order) -> dict[str, Any]:
         facts = source.save(clients[0], path, sources)
     binaries = {name: disk.binary(component["home"]) for name, component in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
-        facts["encryption"] = stored.configured(components[API])
+        facts["encryption"] = encrypted.configured(components[API])
     return {
         **facts,
         **transfer.compress(path),

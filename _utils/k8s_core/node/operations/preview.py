@@ -5,7 +5,7 @@ from typing import Any
 
 from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
-from k8s_core.node.cluster.stored import PLACES
+from k8s_core.node.cluster.encrypted import PLACES
 
 MOST_MIB, TIMEOUT_S = 1024, 300
 NAMED = 8  # objects that would be lost

@@ -14,7 +14,7 @@ from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.node.backup import transfer
 from k8s_core.node.backup.transfer import Order
 from k8s_core.node.clients import etcdctl, progress, readiness
-from k8s_core.node.cluster import identity, stored
+from k8s_core.node.cluster import encrypted, identity
 from k8s_core.node.etcd import exchange, hold, members, quota, snapshot
 from k8s_core.node.generation import disk, keys, service
 from k8s_core.node.operations import preview
@@ -51,7 +51,7 @@ def known(components: Components, order: Order) -> dict[str, Any]:
     live = _live(components)
     listens, declared = (_peer_urls(flags) for flags in (disk.flags(etcd["home"]), etcd["settings"]))
     whole = len(live) == len(components) and bool(listens & declared)
-    joins = whole and API in components and stored.joins(components[API])
+    joins = whole and API in components and encrypted.joins(components[API])
     facts: dict[str, Any] = {"revision": _revision(etcd), "keys": keys.in_use(components)}
     facts["touched"] = exchange.is_touched(etcd, order["name"])
     return {**hold.noted(etcd, order["name"]), "live": live, "whole": whole, "joins": joins, **facts}
@@ -64,7 +64,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
     """
     api, etcd = components["kube-apiserver"], members.managed(components)
     copied: preview.Stored = {}
-    path, joins = transfer.received(components, order), stored.joins(api)
+    path, joins = transfer.received(components, order), encrypted.joins(api)
     if joins:
         pillar.refresh(etcd["job"])  # it has the keys
 
@@ -72,7 +72,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
         copied.update(sandbox.inside(preview.listed, etcd, access))
         lacking: list[str] = []
         with suppress(CommandExecutionError, ValueError):  # then the rehearsal alone judges
-            lacking = sandbox.inside(stored.unread, api, access, stored.declared(api) if joins else None)
+            lacking = sandbox.inside(encrypted.unread, api, access, encrypted.declared(api) if joins else None)
         if lacking:
             raise FormulaError(UNREADABLE.format(keys=", ".join(lacking)))
 

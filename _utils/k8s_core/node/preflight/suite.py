@@ -19,8 +19,8 @@ from k8s_core.node.preflight import (
     capacity,
     certificates,
     clients,
-    data,
-    etcd,
+    continuity,
+    etcd_safety,
     peers,
     published,
     trust,
@@ -82,7 +82,7 @@ def check(changing: Components, components: Components, test: bool = False) -> l
 
 def problems(component: Component, directory: str) -> list[Finding]:
     """Return what does not fit in a generation that is drafted in ``directory``: certificates, keys, unit and flags."""
-    findings = _run(etcd.moved_ports, component) + _run(units.unwritable, component)
+    findings = _run(etcd_safety.moved_ports, component) + _run(units.unwritable, component)
     for refusals in (certificates.unfit_pairs, trust.lost_keys, clients.cut_off, units.misread, outside.unreached):
         findings += _run(refusals, component, directory)
     for warnings in (certificates.unrooted, certificates.passes_as_apiserver, clients.bind_address_warnings):
@@ -96,7 +96,7 @@ def _against_cluster(changing: Components, components: Components, drafts: dict[
     others = neighbours.neighbours(client, drafts.get(API))
     yield from _run(versions.refusals, components, others) + _run(usage.refusals, changing)
     if API in components:
-        yield from _run(etcd.access, components, drafts.get(API))
+        yield from _run(etcd_safety.access, components, drafts.get(API))
     remedy, message = quota.outlook(member or client)
     if remedy == "full" and "etcd" not in client["ignore"] and readiness.serves(client):
         yield Finding(Cause.ETCD_FULL, message).with_advice(messages.override("etcd"))
@@ -105,8 +105,8 @@ def _against_cluster(changing: Components, components: Components, drafts: dict[
     if member and "etcd" in drafts:
         yield from _run(quota.too_small, member) + _run(peers.refusals, member, drafts["etcd"])
     if member and ("etcd" in drafts or disk.is_installed(member)):
-        yield from _run(etcd.refusals, member, drafts.get("etcd"))
-    yield from _run(data.refusals, changing, drafts) + _run(published.not_accepted, changing, others, drafts, test)
+        yield from _run(etcd_safety.refusals, member, drafts.get("etcd"))
+    yield from _run(continuity.refusals, changing, drafts) + _run(published.not_accepted, changing, others, drafts, test)
     yield from _run(published.unlike_others, changing, others, drafts) + _run(clients.untrusted_by_pods, components, drafts)
     yield from clock_refusals(others, client["preflight"]["max_clock_skew_s"], client["minion"])
     for minion, neighbour in others.items():

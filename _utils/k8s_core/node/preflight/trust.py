@@ -18,7 +18,7 @@ from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.encryption import configuration
 from k8s_core.model.pki import pem
 from k8s_core.model.status import ROTATED_KINDS, TrustReport, trust_fingerprint
-from k8s_core.node.cluster import stored
+from k8s_core.node.cluster import encrypted
 from k8s_core.node.generation import adoption, disk
 from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig
@@ -128,7 +128,7 @@ def before_adoption(component: Component) -> dict[str, list[str]]:
     if not flags:
         return {}
     known = accepts({component["name"]: component})
-    return {kind: known[kind] for kind in SHARED if known[kind] or kind == "encryption" and stored.FLAG not in flags}
+    return {kind: known[kind] for kind in SHARED if known[kind] or kind == "encryption" and encrypted.FLAG not in flags}
 
 
 def encryption(component: Component, directory: str | None = None) -> dict[str, list[Key]]:
@@ -138,7 +138,7 @@ def encryption(component: Component, directory: str | None = None) -> dict[str, 
     The first of a resource is what it writes with. Raises FormulaError if the declared file is not an
     EncryptionConfiguration. If the live one is not, the answer is {}.
     """
-    path = _flags(component, directory).get(stored.FLAG, "")
+    path = _flags(component, directory).get(encrypted.FLAG, "")
     text, name = files.text(path), os.path.basename(path)
     by_resource: dict[str, list[Key]] = {}
     where = f"kubernetes_controller:{component['key']}:files:{name}" if directory and name in component["files"] else path

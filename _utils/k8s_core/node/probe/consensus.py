@@ -32,9 +32,10 @@ def findings(components: Components, timeout_s: float = 0, scan: bool = True) ->
     deadline = time.monotonic() + timeout_s
     while True:
         try:
-            results = judge(etcd, survey.survey(etcd, hashes=True, scan=scan))
+            cluster = survey.survey(etcd, hashes=True, scan=scan)
         except CommandExecutionError as exc:
             return [Finding(Cause.MEMBERS, f"etcd: the members could not be asked: {exc}.", needs=(ETCD,))]
+        results = judge(etcd, cluster)
         if any(map(is_persistent, results)) or not known(results) or time.monotonic() >= deadline:
             return results
         observations.pause(1)

@@ -20,7 +20,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.encryption import configuration
 from k8s_core.node.clients import apiserver, etcdctl, neighbours
 from k8s_core.node.clients.apiserver import ApiError, Client
-from k8s_core.node.cluster import inventory, stored
+from k8s_core.node.cluster import encrypted, inventory
 from k8s_core.node.generation import live
 from k8s_core.node.probe import checks
 from k8s_core.system import https, processes
@@ -76,9 +76,9 @@ def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> 
     Raises FormulaError or OSError if this API server cannot tell.
     """
     resource, paths = _paths(api, key, resource)
-    lacks_key = not stored.has_key(configuration.flat(stored.configured(api)), resource, value)
-    is_encrypted = value.startswith(stored.MARK)
-    if lacks_key and stored.has_key(stored.declared(api), resource, value):
+    lacks_key = not encrypted.has_key(configuration.flat(encrypted.configured(api)), resource, value)
+    is_encrypted = value.startswith(encrypted.MARK)
+    if lacks_key and encrypted.has_key(encrypted.declared(api), resource, value):
         return Finding(Cause.DAMAGED_FILES, f"{schema.API} lacks the key of {key}, which the pillar declares.")
     if lacks_key and value.startswith(PLAIN_OBJECT):
         return Finding(Cause.MISSING_KEY, f"{key} is not encrypted: add the provider `identity` for {resource}, last.")
@@ -113,12 +113,12 @@ def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> 
 def _paths(api: Component, key: str, guess: str) -> tuple[str, list[str]]:
     """Return the resource of a key in etcd, and the object's path for each version that is served."""
     discover = functools.partial(apiserver.peek, api)  # an aggregated API that is down stores nothing here
-    located = stored.locate(api, key, [guess]) or stored.locate(api, key, inventory.names(discover))
+    located = encrypted.locate(api, key, [guess]) or encrypted.locate(api, key, inventory.names(discover))
     if not located:
         return "*.*", []
     resource, place = located
     paths = inventory.collections(resource, functools.partial(Client(api).find, probe=True))
-    return resource, [stored.object_path(collection, place) for collection in paths]
+    return resource, [encrypted.object_path(collection, place) for collection in paths]
 
 
 def _blames_bytes(response: https.Answer) -> bool:
@@ -127,7 +127,7 @@ def _blames_bytes(response: https.Answer) -> bool:
 
 
 def _is_plugin_down(api: Component, value: bytes) -> bool:
-    return value.startswith(stored.MARK + b"kms:") and not apiserver.is_ready(api, "/kms-providers")
+    return value.startswith(encrypted.MARK + b"kms:") and not apiserver.is_ready(api, "/kms-providers")
 
 
 def _innermost(error: str) -> str:
@@ -135,7 +135,7 @@ def _innermost(error: str) -> str:
 
 
 def _without_key(api: Component, deadline: float) -> Finding | None:
-    for key, value in stored.without_key(api, deadline):
+    for key, value in encrypted.without_key(api, deadline):
         if finding := judge(api, key, value):
             return finding
     return None
@@ -163,7 +163,7 @@ def _suspects(api: Component, resource: str, error: str, deadline: float) -> Ite
         root = schema.prefix(live.flags(api))
         yield match[1] if match[1].startswith(f"{root}/") else root + match[1]
         return
-    for key in stored.keys(api, resource):
+    for key in encrypted.keys(api, resource):
         if time.monotonic() > deadline:
             raise TimeoutError
         yield key

@@ -19,7 +19,7 @@ from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.status import same_data
 from k8s_core.node.clients import etcdctl, progress, readiness
 from k8s_core.node.clients.etcdctl import Access
-from k8s_core.node.cluster import identity, stored
+from k8s_core.node.cluster import encrypted, identity
 from k8s_core.node.etcd import quota, snapshot
 from k8s_core.node.generation import disk, live, store
 from k8s_core.node.probe import gate, storage
@@ -385,7 +385,7 @@ def _encrypted(component: Component, wildcards: bool = False) -> list[str]:
     listed = [
         name for file in component["files"].values() for entry in file.get("encryption") or [] for name in entry["resources"]
     ]
-    listed += stored.resources(component)
+    listed += encrypted.resources(component)
     return [name for name in dict.fromkeys(["secrets", *listed]) if ("*" in name) == wildcards]
 
 
