@@ -20,8 +20,9 @@ areas:
     tests: [tests/unit/test_plan.py]
   membership:
     code:
-      model/etcd/transition.py: [changes, hindrance, whose, are_others, is_gone, addresses, heard_of, _unwell]
-      model/etcd/faults.py: [first_start, _join, _cleared, _may_exist, founding_forbidden, quorum_faults, of_another]
+      model/etcd/transition.py: [changes, hindrance, whose, are_others, is_gone, addresses, heard_of, _unwell, interruption_risks]
+      model/etcd/first_start.py: [decide, _join, _cleared, _may_exist, forbidden]
+      model/etcd/faults.py: [of_another]
     tests: [tests/unit/test_transition.py, tests/unit/test_membership.py]
   pruning:
     code:

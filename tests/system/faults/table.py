@@ -111,7 +111,7 @@ REFUSED = [
     ),
     Fault(
         "binary that crashes 5 seconds after it was ready", (2,), "rehearsal",
-        ("The rehearsal failed: kube-scheduler: was ready and ended again",),
+        ("The rehearsal failed: kube-scheduler: exited after it was ready",),
         FAULTY, binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=5)),
     ),
     Fault(
