@@ -18,7 +18,7 @@ def status() -> dict[str, Any]:
     """
     Return a health table for this node. It shows each component's own health check, queried at the address that it binds to, and
     anything that would break the component at its next restart. It also lists certificates that expire within
-    ``pki:days_warning`` days (short-lived ones only in the last sixth of their lifetime). Each failing row gives the cause and
+    ``pki:days_warning`` days (short-lived ones only in the last sixth of their lifetime). Each failing check gives the cause and
     the command to run next.
 
     The return code is non-zero if anything is unhealthy. Use this instead of ``kubectl get componentstatuses``, which queries
@@ -33,14 +33,14 @@ def status() -> dict[str, Any]:
         salt '*' k8s_health.status
     """
     try:
-        answers = health.answers(pillar.valid(JOB, fresh=True))
+        results = health.run(pillar.valid(JOB, fresh=True))
     except ConfigError as exc:
         __context__["retcode"] = 1
         return {"pillar": exc.errors}
-    __context__["retcode"] = int(not all(answer.ok for answer in answers.values()))
+    __context__["retcode"] = int(not all(check.ok for check in results.values()))
     return {
-        name: f"NOT OK  {answer.finding.explain(__opts__['id'], answer.message)}" if answer.finding else f"ok  {answer.message}"
-        for name, answer in answers.items()
+        name: f"NOT OK  {check.finding.explain(__opts__['id'], check.message)}" if check.finding else f"ok  {check.message}"
+        for name, check in results.items()
     }
 
 

@@ -386,7 +386,7 @@ def test_a_run_killed_after_its_promotion_is_finished_by_the_next(scheduler, tes
     time.sleep(0.02)  # the times of links are coarser than the clock
     live = scheduler.promote(changed)
     ret = scheduler.try_(testmode, changed)
-    assert ret.changes == {"generation": {"old": good, "new": live}, "process": "restart (an earlier run was cut off)"}
+    assert ret.changes == {"generation": {"old": good, "new": live}, "process": "restart (an earlier run was interrupted)"}
     assert ret.result is expected(testmode)
     assert scheduler.systemd.log == ["restart"] * (1 if testmode else 2)
     assert scheduler.links()["good"] == (good if testmode else live)
@@ -455,7 +455,7 @@ def test_a_declaration_changed_after_a_killed_run_is_a_restart(apiserver, author
     apiserver.promote(apiserver.declare({"settings": {"v": 4}}))
     apiserver.minion.opts["pillar"]["kubernetes_controller_pki"]["front-proxy-ca.crt"] += authorities["etcd"].crt
     ret = apiserver.try_(testmode, apiserver.declare({"settings": {"v": 4}}))
-    assert ret.changes["process"] == "restart (file front-proxy-ca.crt, and an earlier run was cut off)"
+    assert ret.changes["process"] == "restart (file front-proxy-ca.crt, and an earlier run was interrupted)"
     assert ret.result is expected(testmode)
 
 
@@ -688,7 +688,7 @@ def test_manual_mode_ends_a_run_that_was_cut_off_but_promotes_nothing_that_was_n
     ret = scheduler.try_(testmode, wanted[pillar_says])
     if pillar_says == "another":
         assert (ret.result, ret.changes) == (True, {})
-        assert "as rollout:mode is manual (restart (flag v, and an earlier run was cut off))" in ret.comment
+        assert "as rollout:mode is manual (restart (flag v, and an earlier run was interrupted))" in ret.comment
         assert scheduler.links() == before
         assert scheduler.systemd.log == ["restart"]
         return
@@ -707,7 +707,7 @@ def test_a_failed_gate_fails_with_the_reason_and_leaves_good(scheduler):
     ret = scheduler.run(changed)
     assert ret.result is False
     assert f"{scheduler.digest(changed)} (restart (flag v)) did not pass its gate in 90.0 s: no process" in ret.comment
-    assert f"Generation {good} is back, but does not serve either" in ret.comment
+    assert f"Rolled back to generation {good}, which does not serve either" in ret.comment
     assert ret.changes == {}
     assert scheduler.links() == {"live": good, "good": good}
     scheduler.systemd.sick = None
@@ -719,7 +719,7 @@ def test_a_first_start_that_misses_its_gate_tells_the_others_what_it_accepts(sch
     """It may serve a moment later. The next run asked for that, and refused to go on with the founding."""
     scheduler.systemd.sick = "no answer"
     ret = scheduler.run()
-    assert "There is no other generation to go back to." in ret.comment
+    assert "There is no previous generation to roll back to." in ret.comment
     scheduler.systemd.published.assert_called_once()
 
 
@@ -742,17 +742,17 @@ def test_what_fails_while_going_back_does_not_hide_why(scheduler, step):
     fake = scheduler.minion.fake(f"node.generation.store.{step}", side_effect=full)
     ret = scheduler.run(changed)
     assert (ret.result, "did not pass its gate in 1.0 s: no answer." in ret.comment) == (False, True), ret.comment
-    assert f"No space left on device: '{scheduler.home}'" in ret.comment
+    assert f"{scheduler.home}: No space left on device" in ret.comment
     if step == "promote":
-        assert f"Generation {good} could not be put back: " in ret.comment
+        assert f"Cannot roll back to generation {good}: " in ret.comment
         assert scheduler.links() == {"live": scheduler.digest(changed), "good": good}
     else:
-        assert f"Generation {good} is back and serves: fine. The next run tries the failed one again" in ret.comment
+        assert f"Rolled back to generation {good}, which serves: fine. The next run tries the failed one again" in ret.comment
     fake.side_effect = real
     scheduler.minion.fake(
         "node.probe.gate.wait", side_effect=[answer._replace(message="no answer", finding=failed("no answer").finding), answer]
     )
-    assert f"Generation {good} is back and serves: fine" in scheduler.run(changed).comment
+    assert f"Rolled back to generation {good}, which serves: fine" in scheduler.run(changed).comment
     assert scheduler.links() == {"live": good, "good": good}
 
 
@@ -768,7 +768,7 @@ def test_a_failure_is_remembered_unless_the_turn_was_lost_meanwhile(scheduler, h
     )
     ret = scheduler.run(changed)
     assert ret.result is False
-    assert "is back and serves: fine" in ret.comment
+    assert "which serves: fine" in ret.comment
     assert [scheduler.systemd.tell.call_args.kwargs[name] for name in ("seconds", "away_s")] == [2.0, 1.0], "with the way back"
     assert ("The restart lock was lost meanwhile" in ret.comment) is not held
     known = scheduler.minion.core["node.generation.store.failures"](str(scheduler.home))
@@ -785,7 +785,7 @@ def test_going_back_keeps_the_turn_until_load_balancers_use_the_api_server_again
     )
     changed = apiserver.rows({"apiserver": {"settings": {"v": 4}}, "rollout": {"turn": {"settle_s": 0.01}}})["kube-apiserver"]
     apiserver.systemd.steps.clear()
-    assert "is back and serves: fine" in apiserver.run(changed).comment
+    assert "which serves: fine" in apiserver.run(changed).comment
     assert apiserver.systemd.steps[-4:] == ["go_back", "settle", "failed", "release"]
 
 
@@ -812,7 +812,7 @@ def test_a_failed_gate_after_a_reload_is_a_reload_of_the_good_generation(apiserv
     apiserver.systemd.sick = "it serves a certificate other than the live one"
     ret = apiserver.run()
     assert ret.result is False
-    assert f"Generation {good} is back" in ret.comment
+    assert f"Rolled back to generation {good}" in ret.comment
     assert apiserver.links() == {"live": good, "good": good}
     assert apiserver.systemd.pid == pid
 
@@ -825,7 +825,7 @@ def test_a_gate_that_breaks_is_no_pass_and_no_reason_to_stay(apiserver):
     ret = apiserver.run(changed)
     assert ret.result is False
     assert "no number" in ret.comment
-    assert f"Generation {good} is back" in ret.comment
+    assert f"Rolled back to generation {good}" in ret.comment
     assert apiserver.links() == {"live": good, "good": good}
 
 
@@ -896,7 +896,7 @@ def test_an_error_after_the_promotion_is_a_way_back_and_not_remembered(scheduler
     changed = scheduler.declare({"unit": {"Service": {"Nice": 5}}})
     ret = scheduler.run(changed)
     assert (ret.result, ret.changes) == (False, {})
-    assert f"{scheduler.systemd.refuses}. Generation {good} is back and serves: fine" in ret.comment
+    assert f"{scheduler.systemd.refuses}. Rolled back to generation {good}, which serves: fine" in ret.comment
     assert "the next run tries it again" in ret.comment
     assert scheduler.links() == {"live": good, "good": good}
     scheduler.systemd.refuses = None
@@ -1023,7 +1023,7 @@ def test_they_go_back_with_a_failed_gate(logging):
 
     apiserver.minion.fake("node.probe.gate.wait", gate)
     ret = apiserver.run(apiserver.declare(BIN))
-    assert f"Generation {good} is back and serves" in ret.comment
+    assert f"Rolled back to generation {good}, which serves" in ret.comment
     assert given == ["bin", "daemon"]
     assert [(path.owner(), path.group()) for path in (log.parent, log)] == [("daemon", "daemon")] * 2
     assert apiserver.links() == {"live": good, "good": good}
@@ -1036,7 +1036,7 @@ def test_what_cannot_be_given_back_keeps_nobody_from_starting_the_good_generatio
         "node.generation.owners.fix_ownership", side_effect=CommandExecutionError(f"{log}: Operation not permitted")
     )
     ret = apiserver.run(apiserver.declare(BIN))
-    assert f"Generation {good} could not be put back: {log}: Operation not permitted" in ret.comment
+    assert f"Cannot roll back to generation {good}: {log}: Operation not permitted" in ret.comment
     assert apiserver.links() == {"live": good, "good": good}
     assert apiserver.systemd.log == ["restart", "restart"]
 
@@ -1047,7 +1047,7 @@ def test_a_run_killed_between_promotion_and_owners_is_finished_or_taken_back(log
     row = apiserver.declare(BIN)
     apiserver.promote(row)
     ret = apiserver.try_(testmode, row if pillar == "as it was killed" else apiserver.row)
-    assert "an earlier run was cut off" in ret.changes["process"]
+    assert "an earlier run was interrupted" in ret.changes["process"]
     assert "owners" not in ret.changes  # the process may still be the former account's
     owner = "bin" if pillar == "as it was killed" and not testmode else "daemon"
     assert [(path.owner(), path.group()) for path in (log.parent, log)] == [(owner, owner)] * 2

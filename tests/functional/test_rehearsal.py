@@ -214,10 +214,10 @@ def test_a_lack_of_memory_is_no_fault_of_a_generation(node, stage, live, declare
     stage.sick["kube-scheduler"], stage.without_memory = "no process", ["kubernetes-rehearsal-kube-scheduler.service"]
     ret = node.state(STATE, NAME, components=declare(CHANGED))
     assert ret.result is False
-    said = "The rehearsal failed: kubernetes-rehearsal-kube-scheduler.service was killed, as there was no memory left: "
+    said = "The rehearsal failed: kubernetes-rehearsal-kube-scheduler.service ran out of memory and was killed: "
     assert ret.comment.startswith(said)
     assert "2048 MiB (kubernetes_controller:rollout:rehearsal:memory_max_mib;" in ret.comment
-    assert ret.comment.endswith(f"the generation itself was not judged. Nothing was touched. {OFF}")
+    assert ret.comment.endswith(f"The generation itself was not tested. Nothing was touched. {OFF}")
 
 
 @pytest.mark.parametrize("error", ["etcd gives no copy", "no place"])

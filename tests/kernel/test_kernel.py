@@ -145,7 +145,7 @@ def test_rehearsal_hits_memory_limit(controller, machine, limit_mib, victim):
     finally:
         controller.declare_flag("apiserver", "audit-log-maxage", days)
     assert result.returncode != 0
-    message = f"{victim} was killed, as there was no memory left: the rehearsal may use {limit_mib} MiB"
+    message = f"{victim} ran out of memory and was killed: the rehearsal may use {limit_mib} MiB"
     assert re.search(message, result.errors[REHEARSAL])
     assert int(machine.run(kills).stdout) > earlier_kills
     assert {unit: main_pid(machine, unit) for unit in pids} == pids

@@ -209,7 +209,7 @@ def test_backup_metrics(node, controller, recipients, proven, expected):
     controller.values[records.MASTER] = '{"renewal": {"schedule": "daily", "succeeded": 5, "due": 9, "failed": 7}}'
     node.fake("system.pillar.refresh")
     node.fake("system.pillar.valid", return_value=controller.config(recipients=recipients))
-    node.fake("node.report.health.answers", return_value={})
+    node.fake("node.report.health.run", return_value={})
     node.fake("node.report.metrics._of_generations", return_value=[])
     node.fake("system.pki.expiry.expiry", return_value={})
     values = {(metric.name, *metric.labels.values()): metric.value for metric in metrics._collected(None)}

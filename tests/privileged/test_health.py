@@ -150,16 +150,16 @@ def test_the_certificates_of_what_goes_on_though_it_is_switched_off_do_not_end_u
     (home / "live/server.crt").write_text(authorities["etcd"].issue("etcd", days=(-300, 9)).crt)
     cfg = {**resolve({key: {**off, "conf_dir": str(home)}}), "pki": {"days_warning": 60}}
     running = node.fake("system.processes.of_unit", return_value=Process("inactive"))
-    assert node.core["node.report.health._ending"](cfg) == {}, "it was stopped"
+    assert node.core["node.report.health._expiring_certificates"](cfg) == {}, "it was stopped"
     with subprocess.Popen(["sleep", "60"]) as other:
         running.return_value = Process("active", other.pid)
-        assert node.core["node.report.health._ending"](cfg) == {}, "another one runs"
+        assert node.core["node.report.health._expiring_certificates"](cfg) == {}, "another one runs"
         other.kill()
     command = [sys.executable, "-c", "import time; print(1, flush=True); time.sleep(60)", f"--cert-file={home}/live/server.crt"]
     with subprocess.Popen(command, stdout=subprocess.PIPE) as own:
         own.stdout.readline()
         running.return_value = Process("active", own.pid)
-        found = node.core["node.report.health._ending"](cfg)
+        found = node.core["node.report.health._expiring_certificates"](cfg)
         own.kill()
     assert found[name]["server.crt"]["days"] == 8
 

@@ -14,7 +14,7 @@ def told(node, monkeypatch):
     def ask(components, **cfg):
         config = {"components": components, "endpoint": {"managed": False}, "backups": {"schedule": ""}, **cfg}
         node.fake("system.pillar.load", return_value=config)
-        node.fake("node.report.health.answers", return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
+        node.fake("node.report.health.run", return_value={NAME: Check("ok"), "members of etcd (1)": failed("a")})
         ending = {"days": 9, "until": "2026-12-03", "subject": "CN=a"}
         node.fake("system.pki.expiry.expiry", return_value={NAME: {"tls.crt": ending, "broken.crt": dict.fromkeys(ending)}})
         text = node.core["node.report.metrics.text"]()

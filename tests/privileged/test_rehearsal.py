@@ -207,7 +207,7 @@ def test_who_has_a_kms_plugin_that_does_not_run_is_told_to_start_it(node, status
         node.core["node.rehearsal.exercises.kms"]({"name": A, "user": "kube"})
     assert type(found.value) is told
     said = node.core["node.rehearsal.steps.explain"](found.value)
-    assert said.startswith(f"{A}: its KMS does not answer: dial unix /a: {why}")
+    assert said.startswith(f"{A}: its KMS plugin does not respond: dial unix /a: {why}")
     assert said.endswith(ends)
     assert ("The account kube may not write to this socket. Name the socket's group in" in said) is (why == "permission denied")
 

@@ -269,7 +269,7 @@ def test_the_good_generation_comes_back_if_the_gate_fails(endpoint, edit, name, 
     links, _ = running(holder)
     edit(name, old, new)
     (said,) = applied(endpoint, holder).failures
-    assert [words for words in ("did not pass its gate", why, "is back and serves") if words not in said] == [], said
+    assert [words for words in ("did not pass its gate", why, "which serves") if words not in said] == [], said
     assert running(holder)[0] == links
     assert endpoint.kubectl("get", "--raw", "/readyz").stdout == "ok"
     (said,) = applied(endpoint, holder).failures

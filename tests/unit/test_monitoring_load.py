@@ -106,7 +106,7 @@ def findings(node, resolve, etcd, monkeypatch):
     def check(failing=(), log=(), may_fail=False, **options):
         node.fake("node.probe.gate.probe", side_effect=lambda row: (failed if row["name"] in failing else Check)(""))
         node.fake("system.processes.journal", return_value=[*log])
-        answers = node.core["node.report.health.answers"](resolve(), **options)
+        answers = node.core["node.report.health.run"](resolve(), **options)
         results = [answer.finding for answer in answers.values() if answer.finding]
         assert may_fail or [finding for finding in results if finding.cause == Cause.CHECK_FAILED] == []
         return results

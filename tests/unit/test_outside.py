@@ -143,9 +143,9 @@ def denying(rows, tmp_path, **more):
 def test_a_webhook_that_every_request_waits_for_has_to_answer_before_the_rollout(unreached, rows, tmp_path, silent):
     (said,) = unreached(silent, **blocking(rows))
     assert said.startswith("kubernetes_controller:apiserver:settings:audit-webhook-mode: with blocking each request waits for")
-    assert f"{silent}, which does not answer (Connection refused)" in said
+    assert f"{silent}, which does not respond (Connection refused)" in said
     (said,) = unreached(silent, **denying(rows, tmp_path))
-    assert "authorization-config: with failurePolicy Deny" in said and said.endswith("or write NoOpinion.")
+    assert "authorization-config: with failurePolicy Deny" in said and said.endswith("or use NoOpinion.")
     with socket.create_server(("127.0.0.1", 0)) as server:
         url = f"https://127.0.0.1:{server.getsockname()[1]}"
         assert unreached(url, **blocking(rows)) == unreached(url, **denying(rows, tmp_path)) == []

@@ -271,5 +271,5 @@ def test_overdue_backup_is_no_problem(monkeypatch):
         monkeypatch.setattr(health, name, lambda *_: ())
     monkeypatch.setattr(health, "_machine", lambda cfg: [("disk", failed("full", Cause.DISK_FULL))])
     monkeypatch.setattr(health.scheduled, "checks", lambda cfg: {"last backup": failed("overdue", Cause.BACKUP)})
-    assert list(health.answers({"components": {}})) == ["disk", "last backup"]
+    assert list(health.run({"components": {}})) == ["disk", "last backup"]
     assert health.before_reboot({"components": {}}) == ["disk: full"]

@@ -148,7 +148,7 @@ class ApiServer:
     def __init__(self):
         self.objects = {"configmaps": ["a", "b", "c"], "secrets": ["s"], "pods": [], "events": ["e"]}
         self.conditions, self.rejected = None, set()
-        self.migrations, self.written, self.now = [], [], 0
+        self.migrations, self.written, self.events, self.now = [], [], [], 0
 
     def sleep(self, seconds):
         self.now += seconds
@@ -159,6 +159,7 @@ class ApiServer:
         if method == "PUT":
             status = 422 if name in self.rejected else 200
             self.written += [name] * (status == 200)
+            response = {"message": f'ConfigMap "{name}" is invalid'} if status == 422 else {}
         elif method == "POST":
             migration, status = json.loads(body), 201
             types = self.conditions.get(migration["spec"]["resource"]["resource"], ())
@@ -194,6 +195,7 @@ def server(monkeypatch):
     monkeypatch.setattr(apiserver, "request", server)
     monkeypatch.setattr(migration, "time", SimpleNamespace(monotonic=lambda: server.now, sleep=server.sleep))
     monkeypatch.setattr(observations, "time", migration.time)
+    monkeypatch.setattr(migration.progress, "tell", lambda job, name, step, text: server.events.append(text))
     return server
 
 
@@ -210,7 +212,7 @@ def server(monkeypatch):
 )
 def test_rewrites_what_the_migrator_leaves(server, conditions, migrated, written, warnings, seconds):
     server.conditions = conditions
-    result = migration.migrate({}, test=False)
+    result = migration.migrate({"job": None}, test=False)
     assert (result["migrated"], server.written, len(result["warnings"]), server.now) == (migrated, [*written], warnings, seconds)
     assert (sorted(migrated + result["rewritten"]), result["errors"], server.migrations) == (["configmaps", "secrets"], [], [])
 
@@ -218,22 +220,31 @@ def test_rewrites_what_the_migrator_leaves(server, conditions, migrated, written
 @pytest.mark.parametrize(("conditions", "way"), [(None, "rewritten"), ({}, "migrated")])
 def test_dry_run_writes_nothing(server, conditions, way):
     server.conditions = conditions
-    assert migration.migrate({}, test=True)[way] == ["configmaps", "secrets"]
+    assert migration.migrate({"job": None}, test=True)[way] == ["configmaps", "secrets"]
     assert (server.written, server.now) == ([], 0)
 
 
 def test_rejected_object_holds_up_no_other(server):
     server.rejected = {"b"}
-    result = migration.migrate({}, test=False)
+    result = migration.migrate({"job": None}, test=False)
     assert (server.written, result["rewritten"]) == (["a", "c", "s"], ["secrets"])
     assert ["configmaps default/b" in error for error in result["errors"]] == [True]
 
 
-def test_errors_are_limited(server):
+def test_wait_names_the_unfinished_resources(server):
+    server.conditions = {"configmaps": ["Running"], "secrets": ["Succeeded"]}
+    migration.migrate({"job": None}, test=False)
+    message = "waiting for Kubernetes' migrator: configmaps (it is Running)"
+    assert server.events == [message] * (migration.STALL_S // migration.REPORT_S)
+
+
+def test_errors_are_grouped_and_limited(server):
     server.objects["configmaps"] = [str(number) for number in range(25)]
     server.rejected = {*server.objects["configmaps"]}
-    errors = migration.migrate({}, test=False)["errors"]
-    assert (len(errors), "15" in errors[-1], server.written) == (migration.MAX_ERRORS + 1, True, ["s"])
+    errors = migration.migrate({"job": None}, test=False)["errors"]
+    names = ", ".join(f"default/{number}" for number in range(5))
+    error = f"configmaps {names} and 5 more cannot be rewritten: 422 ConfigMap is invalid"
+    assert (errors, server.written) == ([error, "configmaps: 15 more were not tried."], ["s"])
 
 
 @pytest.mark.parametrize(

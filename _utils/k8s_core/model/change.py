@@ -8,9 +8,7 @@ Changes = dict[str, Any]  # as a state has them
 
 
 class Plan(NamedTuple):
-    """
-    What happens to a process, and why. ``str`` gives the words for an operator, for instance ``restart (flag v)``.
-    """
+    """What happens to a process, and why. ``str`` gives the operator's text, such as ``restart (flag v)``."""
 
     how: Literal["start", "restart", "reload", "none"]
     why: str = ""
@@ -18,7 +16,7 @@ class Plan(NamedTuple):
     adopted: bool = False  # the process was not started by this formula
 
     def __str__(self) -> str:
-        reasons = [self.why, "an earlier run was cut off" if self.cut_off else "", "adopted" if self.adopted else ""]
+        reasons = [self.why, "an earlier run was interrupted" if self.cut_off else "", "adopted" if self.adopted else ""]
         because = ", and ".join(filter(None, reasons))
         return f"{self.how} ({because})" if because else self.how
 

@@ -140,14 +140,14 @@ REFUSED = [
 SURVIVED = [
     Fault(
         "binary that dies only in earnest", (5,), "gate",
-        ("kube-scheduler: generation", "did not pass its gate", "is back and serves"),
+        ("kube-scheduler: generation", "did not pass its gate", "which serves"),
         over(FAULTY, QUICK_GATE, NO_REHEARSAL),
         binary("kube-scheduler", script(inject.SHORT_LIVED, seconds=0, condition=f"{inject.IN_EARNEST} || exit;")),
         part("scheduler"), touched=SCHEDULER,
     ),
     Fault(
         "garbage in the encryption configuration, without a rehearsal", (5, 6), "gate, after a reload",
-        ("kube-apiserver: generation", "(reload (file encryption.yaml)) did not pass its gate", "is back and serves"),
+        ("kube-apiserver: generation", "(reload (file encryption.yaml)) did not pass its gate", "which serves"),
         over(
             NO_REHEARSAL,
             {"rollout": {"drop_encryption_keys": True, "ignore": ["overlap"], "gate": {"timeout_s": 10}}},
@@ -157,7 +157,7 @@ SURVIVED = [
     ),
     Fault(
         "another account and garbage in the audit policy, without a rehearsal", (5,), "gate",
-        ("did not pass its gate", "audit", "is back and serves"),
+        ("did not pass its gate", "audit", "which serves"),
         over(ACCOUNT, NO_REHEARSAL, file_of("apiserver", "audit-policy.yaml", yaml={"kind": "NoSuchKind"})),
         touched=WITH_API,
     ),
@@ -178,7 +178,7 @@ SURVIVED = [
 CHAINED = [
     Fault(
         "minion killed before a rollback", (5, 7), "the next run",
-        ("did not pass its gate", "/readyz said 500 [-]", "is back and serves"),
+        ("did not pass its gate", "/readyz said 500 [-]", "which serves"),
         over(NO_REHEARSAL, QUICK_GATE, file_of("scheduler", "kubeconfig", kubeconfig={"server": "https://10.8.0.101:1"})),
         deaths.hooked, deaths.killed_going_back, touched=SCHEDULER, outage=True,
     ),

@@ -6,10 +6,11 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model.config.schema import FORMULA
+from k8s_core.model import messages
+from k8s_core.model.config.schema import API, FORMULA
 from k8s_core.model.config.types import Component
 from k8s_core.model.upgrade import Migration
-from k8s_core.node.clients import apiserver
+from k8s_core.node.clients import apiserver, progress
 from k8s_core.node.clients.apiserver import Client
 from k8s_core.node.cluster import encrypted, inventory
 from k8s_core.system import observations
@@ -22,7 +23,8 @@ EVENTS = ("events", "events.events.k8s.io")  # they expire, and the migrator doe
 START_S = 30  # until a migrator that has touched no migration counts as disabled
 STALL_S = 300  # in which no migration ends. The migrator waits a minute or two for its cache, and retries some errors forever.
 CLEANUP_S = 10  # for the migrator to update the status of CustomResourceDefinitions after the last migration
-POLL_S = 1
+POLL_S, REPORT_S = 1, 30
+NAMED = 5  # resources or objects in a message
 MAX_ERRORS = 10  # for each resource: behind a webhook that is down, every object would wait for its timeout
 
 
@@ -75,11 +77,11 @@ def _run_migrator(client: Client, path: str, resources: Collection[str]) -> tupl
     finally:
         _delete_migrations(client, path)
     migrated = [resource for resource in resources if "Succeeded" in conditions.get(resource, {})]
-    return migrated, [
-        f"Kubernetes' migrator did not finish {resource}: {_reason(conditions.get(resource, {}))}"
-        for resource in resources
-        if resource not in migrated
-    ]
+    unfinished: dict[str, list[str]] = {}  # the resources, by reason
+    for resource in resources:
+        if resource not in migrated:
+            unfinished.setdefault(_reason(conditions.get(resource, {})), []).append(resource)
+    return migrated, [f"Kubernetes' migrator did not finish {', '.join(names)}: {reason}" for reason, names in unfinished.items()]
 
 
 def _reason(conditions: Mapping[str, str]) -> str:
@@ -100,18 +102,24 @@ def _create_migration(client: Client, path: str, resource: str) -> None:
 def _await_migrations(client: Client, path: str) -> dict[str, dict[str, str]]:
     """Return the messages of the true conditions, by resource and type. Raises FormulaError if no migrator runs."""
     ended, since = 0, time.monotonic()
+    reported = since
     while True:
         migrations = client.call(f"{path}?{SELECTOR}")["items"]
         conditions = {_resource(migration): _conditions(migration) for migration in migrations}
-        count = sum("Succeeded" in types or "Failed" in types for types in conditions.values())
+        pending = [resource for resource, types in conditions.items() if not {"Succeeded", "Failed"} & {*types}]
+        count = len(conditions) - len(pending)
         if count > ended:
             ended, since = count, time.monotonic()
         idle_s = time.monotonic() - since
         if idle_s > START_S and not any(migration.get("status") for migration in migrations):
             raise FormulaError(f"its controller in kube-controller-manager did not respond within {START_S} s.")
         running = any("Running" in types for types in conditions.values())
-        if idle_s > STALL_S or (count == len(conditions) and (not running or idle_s > CLEANUP_S)):
+        if idle_s > STALL_S or (not pending and (not running or idle_s > CLEANUP_S)):
             return conditions
+        if pending and time.monotonic() - reported >= REPORT_S:
+            reported = time.monotonic()
+            message = f"waiting for Kubernetes' migrator: {messages.some(pending, NAMED)} ({_reason(conditions[pending[0]])})"
+            progress.tell(client.api["job"], API, "migrate", message)
         observations.pause(POLL_S)
 
 
@@ -137,12 +145,24 @@ def _rewrite(client: Client, path: str) -> list[str]:
         places = ["/".join(filter(None, (fields.get("namespace"), fields["name"]))) for fields in metadata]
     except FormulaError as exc:
         return [str(exc)]
-    errors: list[str] = []
+    failures: dict[str, list[str]] = {}  # the objects, by error
+    resource, skipped = path.rpartition("/")[2], 0
     for index, place in enumerate(places):
-        if len(errors) == MAX_ERRORS:
-            return [*errors, f"{path.rpartition('/')[2]}: {len(places) - index} more were not tried."]
+        if sum(map(len, failures.values())) == MAX_ERRORS:
+            skipped = len(places) - index
+            break
         try:
             encrypted.put_back(client, path, place)
         except FormulaError as exc:
-            errors.append(str(exc).strip())
-    return errors
+            failures.setdefault(_without_name(exc, place), []).append(place)
+    errors = [f"{resource} {messages.some(names, NAMED)} cannot be rewritten: {error}" for error, names in failures.items()]
+    return errors + [f"{resource}: {skipped} more were not tried."] * bool(skipped)
+
+
+def _without_name(error: FormulaError, place: str) -> str:
+    """Return why a request failed, in the same words for each object. The API server quotes the object's name."""
+    cause = error.__cause__
+    if not isinstance(cause, apiserver.ApiError):
+        return str(error).strip()
+    reason = cause.reason.replace(f' "{place.rpartition("/")[2]}"', "")[:300].strip()
+    return f"{cause.status} {reason}" if cause.status else f"the API server does not respond: {reason}"

@@ -1,7 +1,7 @@
 """
-What each component must do in a rehearsal: a piece of the work that it exists for.
+What each component must do in a rehearsal: a sample of its real work.
 
-``api`` is the API server in the sandbox; see ``sandbox.adapt``.
+``api`` is the API server in the sandbox, and ``revision`` the one at which etcd has all objects (``sandbox.leave_out``).
 """
 
 import base64
@@ -30,12 +30,12 @@ from k8s_core.system import observations, processes
 PAGES = 40  # see ``Client.items``
 ACCOUNT = "/api/v1/namespaces/kube-system/serviceaccounts/default"
 REVIEWS = "/apis/authentication.k8s.io/v1/tokenreviews"
-TOKEN_S = 600  # the least that Kubernetes takes
-LOSES_TOKENS = {"issuers", "audiences", "service-account-key"}  # refusals of the preflight that were overruled
+TOKEN_S = 600  # Kubernetes' minimum
+TOKEN_OVERRIDES = {"issuers", "audiences", "service-account-key"}  # with these, the operator gives up the tokens in use
 CSRS = "/apis/certificates.k8s.io/v1/certificatesigningrequests"
 CLASSES = "/apis/scheduling.k8s.io/v1/priorityclasses"
 HIGHEST = 10**9  # that a PriorityClass of one's own can have
-# Names of controllers, and the former ones, which --controllers takes, too (cmd/kube-controller-manager/names).
+# Names of controllers, and the old ones, which --controllers accepts, too (cmd/kube-controller-manager/names).
 ACCOUNTS = ("serviceaccount-controller", "serviceaccount")
 SIGNING = ("certificatesigningrequest-signing-controller", "csrsigning")
 RESTRICTED = {  # what the strictest Pod Security level asks for
@@ -49,7 +49,7 @@ CLOSED_KMS = (
     "kubernetes_controller:apiserver:unit:Service:SupplementaryGroups"
 )
 START_KMS = "Start the plugin on this node, so that it listens there, and run this again"
-Check = tuple[str, str, Callable[[], Any]]  # who has to do it, what to say if it is not done, and whether it is
+Check = tuple[str, str, Callable[[], Any]]  # the component, its error, and whether the work is done
 
 
 class Failed(FormulaError):
@@ -62,15 +62,9 @@ class Failed(FormulaError):
 
 def apiserver(api: Component, resources: list[str], revision: int) -> None:
     """
-    Let the API server read every stored object of some resources, and let an operator write and read.
+    Read every stored object of ``resources``, then write and read as an operator. Raises Failed.
 
-    resources
-        Resources as an EncryptionConfiguration names them, for instance ``secrets`` or ``deployments.apps``. A wrong encryption
-        key shows here and nowhere else.
-    revision
-        Of etcd, at which all of them are there; see ``sandbox.leave_out``.
-
-    Raises Failed.
+    ``resources`` are named as in an EncryptionConfiguration (``deployments.apps``). A wrong encryption key shows only here.
     """
     name = _name()
     for resource in resources:
@@ -79,17 +73,13 @@ def apiserver(api: Component, resources: list[str], revision: int) -> None:
     for kind, plural in (("ConfigMap", "configmaps"), ("Secret", "secrets")):
         path = f"/api/v1/namespaces/{name}/{plural}"
         body = {"apiVersion": "v1", "kind": kind, "metadata": {"name": name}}
-        _ask(api, "POST", path, body, f"a {kind} cannot be created")
-        _ask(api, "GET", f"{path}/{name}", None, f"a {kind} cannot be read")
-        _ask(api, "DELETE", f"{path}/{name}", None, f"a {kind} cannot be deleted")
+        _request(api, "POST", path, body, f"a {kind} cannot be created")
+        _request(api, "GET", f"{path}/{name}", None, f"a {kind} cannot be read")
+        _request(api, "DELETE", f"{path}/{name}", None, f"a {kind} cannot be deleted")
 
 
 def unreadable(api: Component, resources: list[str], revision: int) -> str | None:
-    """
-    Return why stored objects cannot be read, or None if they can or nothing is known.
-
-    An API server that cannot decrypt what is stored is alive, but never ready; its answer to a list says why.
-    """
+    """Return why stored objects cannot be read. An API server that cannot decrypt them is alive, but never ready."""
     for resource in resources:
         try:
             _read_all(api, resource, revision)
@@ -102,7 +92,7 @@ def unreadable(api: Component, resources: list[str], revision: int) -> str | Non
 
 def wildcards(api: Component, patterns: list[str], revision: int) -> None:
     """Read all objects of the resources that patterns such as ``*.apps`` cover. Raises Failed if one cannot be decrypted."""
-    names = inventory.names(functools.partial(_found, api)) if patterns else []
+    names = inventory.names(functools.partial(_get, api)) if patterns else []
     covered = [name for name in names if configuration.is_among(patterns, name)]
     if reason := unreadable(api, covered, revision):
         raise Failed(api["name"], reason)
@@ -110,32 +100,24 @@ def wildcards(api: Component, patterns: list[str], revision: int) -> None:
 
 def kms(api: Component) -> None:
     """
-    Ask an API server that does not become ready whether its KMS answers. Without that it takes all that is stored for damaged.
+    Check the KMS plugin of an API server that does not become ready. Without it, all stored objects look corrupt.
 
-    Raises FormulaError if the plugin has to be started: no declaration helps then. Raises Failed if it is the API server
-    that may not ask it.
+    Raises FormulaError if the plugin has to be started, which no declaration can fix, and Failed if its socket denies access.
     """
     try:
         Client(api).send("/readyz/kms-providers")
     except ApiError as exc:
         if exc.status != 500:
             return
-        error = f"its KMS does not answer: {exc.reason[:500]}"
+        error = f"its KMS plugin does not respond: {exc.reason[:500]}"
         if "permission denied" in exc.reason:
             raise Failed(api["name"], f"{error.rstrip('.')}. {CLOSED_KMS.format(api['user'])}") from exc
         raise FormulaError(f"{api['name']}: {error.rstrip('.')}. {START_KMS}") from exc
 
 
 def tokens(api: Component, component: Component) -> None:
-    """
-    Let the API server judge a token that the live one signs now, as clients hold them.
-
-    component
-        That of the live one. If it gives no token, or tokens are to be lost (``rollout:ignore``), nothing is asked.
-
-    Raises Failed.
-    """
-    if LOSES_TOKENS & set(component["ignore"]):
+    """Raise Failed if ``api`` rejects a new token of the live API server ``component``. Skipped if that issues none."""
+    if TOKEN_OVERRIDES & set(component["ignore"]):
         return
     try:
         token = Client(component).call(f"{ACCOUNT}/token", "POST", {"spec": {"expirationSeconds": TOKEN_S}})["status"]["token"]
@@ -143,27 +125,20 @@ def tokens(api: Component, component: Component) -> None:
         log_ignored(exc)
         return
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
-    status = _ask(api, "POST", REVIEWS, body, "a token cannot be judged")["status"]
+    status = _request(api, "POST", REVIEWS, body, "a TokenReview cannot be created")["status"]
     if not status.get("authenticated"):
-        why = status.get("error", "it is not known")
-        raise Failed(api["name"], f"it refuses a service account token that the live one signed just now: {why}")
+        reason = status.get("error", "it is not known")
+        raise Failed(api["name"], f"it refuses a service account token that the live one signed just now: {reason}")
 
 
 def controllers(api: Component, components: Components, timeout_s: float) -> None:
-    """
-    Let the controller-manager make an account and sign a certificate, and the scheduler judge a pod.
-
-    components
-        The rows that stand for the components which take part (dict by name). Only those are checked.
-
-    Raises Failed.
-    """
+    """Check that the controller manager creates an account and signs a certificate, and that the scheduler tries a pod."""
     deadline = time.monotonic() + timeout_s
     checks = _checks(api, components, _name(), deadline)
     while checks:
         try:
             checks = [check for check in checks if not check[2]()]
-        except Failed as exc:  # on a busy node one answer may come too late
+        except Failed as exc:  # on a busy node a response may come too late
             log_ignored(exc)
             if time.monotonic() > deadline:
                 raise
@@ -175,7 +150,7 @@ def controllers(api: Component, components: Components, timeout_s: float) -> Non
 
 
 def _checks(api: Component, components: Components, name: str, deadline: float) -> list[Check]:
-    """Give them work. Return who must do it, the sentence if it is not done, and a function that tells whether it is."""
+    """Give the components work, and return the checks that they have done it."""
     if MANAGER not in components and SCHEDULER not in components:
         return []
     _create_namespace(api, name)
@@ -184,20 +159,20 @@ def _checks(api: Component, components: Components, name: str, deadline: float) 
     flags = disk.flags(components[MANAGER]["home"]) if MANAGER in components else None
     makes_accounts = flags is not None and _controls(flags, ACCOUNTS)
     if makes_accounts:
-        checks.append((MANAGER, "it made no default ServiceAccount in a new Namespace", lambda: _found(api, account)))
+        checks.append((MANAGER, "it created no default ServiceAccount in a new Namespace", lambda: _get(api, account)))
     if flags is not None and "cluster-signing-cert-file" in flags and _controls(flags, SIGNING):
         _request_certificate(api, name)
         checks.append((MANAGER, "it signed no approved CertificateSigningRequest", lambda: _is_signed(api, name)))
     if SCHEDULER in components:
         _create_pod(api, name, _profile(components[SCHEDULER]), None if makes_accounts else account, deadline)
-        checks.append((SCHEDULER, "it did not try to schedule a new Pod", lambda: _is_judged(api, name)))
+        checks.append((SCHEDULER, "it did not try to schedule a new Pod", lambda: _was_attempted(api, name)))
     return checks
 
 
 def _create_namespace(api: Component, name: str) -> None:
     """Create a Namespace of the rehearsal's own: there is no quota in it, and no policy for it."""
     body = {"apiVersion": "v1", "kind": "Namespace", "metadata": {"name": name}}
-    _ask(api, "POST", "/api/v1/namespaces", body, "a Namespace cannot be created")
+    _request(api, "POST", "/api/v1/namespaces", body, "a Namespace cannot be created")
 
 
 def _controls(flags: Settings, names: tuple[str, ...]) -> bool:
@@ -218,14 +193,14 @@ def _request_certificate(api: Component, name: str) -> None:
         "usages": ["client auth"],
     }
     head = {"apiVersion": "certificates.k8s.io/v1", "kind": "CertificateSigningRequest", "metadata": {"name": name}}
-    made = _ask(api, "POST", CSRS, {**head, "spec": spec}, "a CertificateSigningRequest cannot be created")
+    created = _request(api, "POST", CSRS, {**head, "spec": spec}, "a CertificateSigningRequest cannot be created")
     approval = {"type": "Approved", "status": "True", "reason": "Rehearsal", "message": "by a rehearsal"}
-    made["status"] = {"conditions": [approval]}
-    _ask(api, "PUT", f"{CSRS}/{name}/approval", made, "a CertificateSigningRequest cannot be approved")
+    created["status"] = {"conditions": [approval]}
+    _request(api, "PUT", f"{CSRS}/{name}/approval", created, "a CertificateSigningRequest cannot be approved")
 
 
 def _is_signed(api: Component, name: str) -> bool:
-    return bool((_found(api, f"{CSRS}/{name}") or {}).get("status", {}).get("certificate"))
+    return bool((_get(api, f"{CSRS}/{name}") or {}).get("status", {}).get("certificate"))
 
 
 def _create_pod(api: Component, name: str, profile: str, account: str | None, deadline: float) -> dict[str, Any]:
@@ -235,10 +210,10 @@ def _create_pod(api: Component, name: str, profile: str, account: str | None, de
     Its priority brings it before all pods that wait already. After an outage, the scheduler may need minutes for those.
     """
     first = {"apiVersion": "scheduling.k8s.io/v1", "kind": "PriorityClass", "metadata": {"name": name}, "value": HIGHEST}
-    _ask(api, "POST", CLASSES, {**first, "preemptionPolicy": "Never"}, "a PriorityClass cannot be created")
+    _request(api, "POST", CLASSES, {**first, "preemptionPolicy": "Never"}, "a PriorityClass cannot be created")
     if account:
         body = {"apiVersion": "v1", "kind": "ServiceAccount", "metadata": {"name": "default"}}
-        _ask(api, "POST", account.rpartition("/")[0], body, "a ServiceAccount cannot be created")
+        _request(api, "POST", account.rpartition("/")[0], body, "a ServiceAccount cannot be created")
     spec = {
         "containers": [{"name": "none", "image": "none.invalid/none", "securityContext": RESTRICTED}],
         "nodeSelector": {"rehearsal": name},
@@ -249,17 +224,17 @@ def _create_pod(api: Component, name: str, profile: str, account: str | None, de
     pod = {"apiVersion": "v1", "kind": "Pod", "metadata": {"name": name}, "spec": spec}
     while True:
         try:
-            return _ask(api, "POST", f"/api/v1/namespaces/{name}/pods", pod, "a Pod cannot be created")
+            return _request(api, "POST", f"/api/v1/namespaces/{name}/pods", pod, "a Pod cannot be created")
         except Failed as exc:
             log_ignored(exc)
-            told_late = "serviceaccount" in exc.reason or "PriorityClass" in exc.reason  # admission learns of both a bit later
-            if not told_late or time.monotonic() > deadline:
+            is_transient = "serviceaccount" in exc.reason or "PriorityClass" in exc.reason  # admission learns of both a bit later
+            if not is_transient or time.monotonic() > deadline:
                 raise
         observations.pause(0.2)
 
 
-def _is_judged(api: Component, name: str) -> bool:
-    pod = _found(api, f"/api/v1/namespaces/{name}/pods/{name}") or {}
+def _was_attempted(api: Component, name: str) -> bool:
+    pod = _get(api, f"/api/v1/namespaces/{name}/pods/{name}") or {}
     return any(condition["type"] == "PodScheduled" for condition in pod.get("status", {}).get("conditions", []))
 
 
@@ -272,7 +247,7 @@ def _profile(component: Component) -> str:
 
 
 def _read_all(api: Component, resource: str, revision: int) -> None:
-    if path := inventory.collection(resource, functools.partial(_found, api)):
+    if path := inventory.collection(resource, functools.partial(_get, api)):
         with _failing(api, f"stored {resource} cannot be read"):
             try:
                 collections.deque(Client(api).items(path, revision=revision, pages=PAGES, accept=HEADS), maxlen=0)
@@ -285,7 +260,7 @@ def _name() -> str:
     return f"rehearsal-{uuid.uuid4().hex[:10]}"
 
 
-def _found(api: Component, path: str) -> dict[str, Any] | None:
+def _get(api: Component, path: str) -> dict[str, Any] | None:
     try:
         return Client(api).call(path)
     except ApiError as exc:
@@ -294,7 +269,7 @@ def _found(api: Component, path: str) -> dict[str, Any] | None:
         return None
 
 
-def _ask(api: Component, method: str, path: str, body: dict[str, Any] | None, failure: str) -> dict[str, Any]:
+def _request(api: Component, method: str, path: str, body: dict[str, Any] | None, failure: str) -> dict[str, Any]:
     with _failing(api, failure):
         return Client(api).call(path, method, body)
 

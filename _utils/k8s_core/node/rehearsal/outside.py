@@ -1,8 +1,8 @@
 """
-What an API server asks outside of its node, and how a rehearsal does without it.
+The API server's calls to other machines, and how a rehearsal does without them.
 
-The sandbox has no network to the outside, but Unix sockets work in it. Settings that need an answer from outside are changed in
-the copy of the generation; all others stay as declared. What a rehearsal cannot notice for that reason is asked before it.
+The sandbox has no outside network, but Unix sockets work. Settings that need an outside response are changed in the copy of the
+generation; all others stay as declared. What a rehearsal misses for that reason is checked before it.
 """
 
 import copy
@@ -28,20 +28,16 @@ PORTS = {"https": 443, "http": 80}
 
 
 def changed(flags: Settings) -> Settings:
-    """Return the flags that differ in a rehearsal, so that no request waits for an audit webhook that cannot answer."""
+    """Return the flags that differ in a rehearsal, so that no request waits for an audit webhook that cannot respond."""
     return {AUDIT: "batch"} if str(flags.get(AUDIT, "")).startswith("blocking") else {}
 
 
 def shut(api: Component) -> Component:
     """
-    Keep an API server in the sandbox from asking anybody outside. Returns the row to start it with.
+    Change the files of the copy (``sandbox.adapt``) so that the API server needs nobody outside. Returns the component to start.
 
-    api
-        What ``sandbox.adapt`` returned; the files of that copy are changed.
-
-    An authorization webhook that does not answer has no opinion there, and one for images admits all, whatever is declared. The
-    sockets by which an egress selector leads to the cluster's network are hidden; it leads directly to the etcd on the sandbox.
-    The socket of a KMS plugin stays: without it nobody could read the data.
+    An unreachable authorization webhook has no opinion there, and an image policy webhook admits all. The sockets of an egress
+    selector are hidden, and etcd is reached directly. The socket of a KMS plugin stays: the data cannot be read without it.
     """
     flags = live.flags(api)
     authorization = _document(flags.get(AUTHORIZATION, ""))
@@ -67,42 +63,36 @@ def shut(api: Component) -> Component:
 
 def unreached(component: Component, directory: str) -> list[str]:
     """
-    Return a sentence for each webhook that does not answer, and without which the declared API server would serve nobody.
+    Return an error for each unreachable webhook without which the API server drafted in ``directory`` would serve nobody.
 
-    directory
-        Where its generation is drafted, and its files name each other.
-
-    Nothing is known of webhooks that it reaches by a proxy or an egress selector.
+    Webhooks behind a proxy or an egress selector are not checked.
     """
     flags = disk.staged_flags(component, directory)
-    if (
-        component["name"] != schema.API
-        or flags.get(EGRESS)
-        or "proxy" in str(component["unit"]["Service"].get("Environment")).lower()
-    ):
+    has_proxy = "proxy" in str(component["unit"]["Service"].get("Environment")).lower()
+    if component["name"] != schema.API or flags.get(EGRESS) or has_proxy:
         return []
-    asked = []
+    required = []
     if changed(flags):
-        asked.append((flags.get("audit-webhook-config-file", ""), AUDIT, flags[AUDIT], "batch"))
+        required.append((flags.get("audit-webhook-config-file", ""), AUDIT, flags[AUDIT], "batch"))
     for webhook in _webhooks(_document(flags.get(AUTHORIZATION, "")), before="RBAC"):
         if webhook.get("failurePolicy") == "Deny" and not webhook.get("matchConditions"):
             file = (webhook.get("connectionInfo") or {}).get("kubeConfigFile")
-            asked.append((str(file), AUTHORIZATION, "failurePolicy Deny", "NoOpinion"))
+            required.append((str(file), AUTHORIZATION, "failurePolicy Deny", "NoOpinion"))
     return [
         f"kubernetes_controller:apiserver:settings:{flag}: with {setting} each request waits for the webhook at {server}, which "
-        f"does not answer ({why}). The API server would serve nobody. Let the webhook answer first, or write {instead}."
-        for file, flag, setting, instead in asked
-        for server, why in _silent(file)
+        f"does not respond ({reason}). The API server would serve nobody. Start the webhook first, or use {alternative}."
+        for file, flag, setting, alternative in required
+        for server, reason in _unreachable(file)
     ]
 
 
-def _silent(kubeconfig: str) -> Iterator[tuple[str, str]]:
-    """Yield each server to which a kubeconfig (path) leads and where nobody listens, and why; one without a URL is not asked."""
+def _unreachable(kubeconfig: str) -> Iterator[tuple[str, str]]:
+    """Yield each server of a kubeconfig (path) that refuses a connection, with the reason. One without a URL is skipped."""
     for entry in _entries(_document(kubeconfig), "clusters"):
         with suppress(ValueError, KeyError, TypeError, AttributeError):
             options = entry["cluster"]
-            where = urllib.parse.urlsplit(options["server"])
-            place = where.hostname, where.port or PORTS[where.scheme]
+            url = urllib.parse.urlsplit(options["server"])
+            place = url.hostname, url.port or PORTS[url.scheme]
             if "proxy-url" in options:
                 continue
             try:
@@ -123,10 +113,9 @@ def _document(path: str) -> dict[str, Any]:
 
 def _webhooks(authorization: dict[str, Any], before: str = "") -> list[dict[str, Any]]:
     """Return the webhooks of an authorization configuration: all, or those that are asked before an authorizer of this type."""
-    asked = itertools.takewhile(
-        lambda authorizer: not before or authorizer.get("type") != before, _entries(authorization, "authorizers")
-    )
-    return [authorizer["webhook"] for authorizer in asked if isinstance(authorizer.get("webhook"), dict)]
+    authorizers = _entries(authorization, "authorizers")
+    earlier = itertools.takewhile(lambda authorizer: not before or authorizer.get("type") != before, authorizers)
+    return [authorizer["webhook"] for authorizer in earlier if isinstance(authorizer.get("webhook"), dict)]
 
 
 def _entries(document: dict[str, Any], key: str) -> list[dict[str, Any]]:
@@ -135,17 +124,14 @@ def _entries(document: dict[str, Any], key: str) -> list[dict[str, Any]]:
 
 
 def _admit_images(api: Component, path: str) -> None:
-    """Let an ImagePolicyWebhook that does not answer admit each pod, in the admission configuration or the file that it names."""
+    """Let an unreachable ImagePolicyWebhook admit each pod, in the admission configuration or the file that it names."""
     admission = _document(path)
     for plugin in _entries(admission, "plugins"):
         own = str(plugin.get("path")).replace(f"{api['stands_for']}/live", f"{api['home']}/live")
         options = plugin.get("configuration") or _document(own)
-        if (
-            plugin.get("name") == "ImagePolicyWebhook"
-            and isinstance(options, dict)
-            and isinstance(options.get("imagePolicy"), dict)
-        ):
-            options["imagePolicy"]["defaultAllow"] = True
+        policy = options.get("imagePolicy") if isinstance(options, dict) else None
+        if plugin.get("name") == "ImagePolicyWebhook" and isinstance(policy, dict):
+            policy["defaultAllow"] = True
             _rewrite(api, *((path, admission) if plugin.get("configuration") else (own, options)))
 
 

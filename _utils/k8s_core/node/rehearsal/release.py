@@ -21,7 +21,7 @@ AGGREGATED = "aggregated APIs store their objects elsewhere"
 WEBHOOK = "the sandbox cannot reach their conversion webhooks"
 UNREADABLE = "the live API server cannot read them either"
 NO_TIME = "kubernetes_controller:rollout:rehearsal:timeout_s has passed"
-NO_LIVE = "the live API server does not answer"
+NO_LIVE = "the live API server does not respond"
 
 
 def changes(api: Component, live: Component) -> bool:

@@ -3,7 +3,7 @@ The sandbox of a rehearsal: a network namespace with the node's addresses and no
 the data. Units run the prepared generations in it as the real ones run. Everything is below /run; see ``scratch`` for the data.
 
 Everything in it runs in one slice with bounded memory and a low weight, so what serves comes first. If the machine runs out of
-memory, the kernel ends the rehearsal. ``clear`` removes whatever an earlier rehearsal left.
+memory, the kernel kills the rehearsal. ``clear`` removes whatever an earlier rehearsal left.
 """
 
 import copy
@@ -37,7 +37,7 @@ NETWORK = f"/run/netns/{NAMESPACE}"
 UNIT = "kubernetes-rehearsal-{}"
 UNITS = "/run/systemd/system"
 SLICE = "kubernetes_rehearsal.slice"  # beside system.slice: one with a hyphen would be within another
-SPARE_S = 60  # beyond the rehearsal's own deadlines; an abandoned process ends by itself
+SPARE_S = 60  # beyond the rehearsal's own deadlines; an abandoned process exits by itself
 ETCD_URL = "http://127.0.0.1:12379"
 PEER_URL = "http://127.0.0.1:12380"
 ADMIN_URL = "https://127.0.0.1:12381"
@@ -51,10 +51,10 @@ LEFT_OUT = (
 )
 # Most of the data are in these, and components keep all of them in memory. They need those of kube-system only.
 BULKY = ("configmaps", "secrets")
-BUT_THE_SYSTEMS = (("/", "/kube-system/"), ("/kube-system0", "0"))  # ranges without their ends; "0" follows "/"
+OUTSIDE_KUBE_SYSTEM = (("/", "/kube-system/"), ("/kube-system0", "0"))  # ranges without their ends; "0" follows "/"
 START_S = 50  # until an etcd has opened a large copy
 DELETE_S = 60  # one request may delete some 100,000 objects
-# Flags of an etcd that nobody keeps. A copy of full data has room for what a rehearsal writes.
+# Flags of an etcd that nobody keeps. A copy of full data has space for what a rehearsal writes.
 THROW_AWAY: dict[str, str | None] = {"unsafe-no-fsync": "true", "quota-backend-bytes": "-1"}
 # What the node's kernel lets an account bind: ports below 1024, addresses that the node lacks. A new network has the defaults.
 BINDING = ("ipv4/ip_unprivileged_port_start", "ipv4/ip_nonlocal_bind", "ipv6/ip_nonlocal_bind")
@@ -104,13 +104,9 @@ def sweep() -> None:
 
 def build(addresses: Iterable[str], timeout_s: float, directory: str = "") -> str:
     """
-    Make an empty sandbox: the directory, and the network namespace with ``addresses`` on its loopback. Returns the directory for
-    a snapshot of the data.
+    Create an empty sandbox with ``addresses`` on its loopback. Returns the directory for a snapshot.
 
-    timeout_s
-        One rehearsal has the sandbox at a time. Another one of this node waits for it for so many seconds, and ``SPARE_S`` more.
-    directory
-        Where the copy of the data is to lie (default: in memory).
+    A node has one sandbox, for which this waits ``timeout_s`` plus ``SPARE_S``. Without ``directory``, the data are in memory.
     """
     _lock(timeout_s + SPARE_S)
     clear()
@@ -118,7 +114,7 @@ def build(addresses: Iterable[str], timeout_s: float, directory: str = "") -> st
         os.makedirs(PLACE)
         os.chmod(PLACE, owners.PASSABLE)  # what lies below is for its component alone
         _checked(["ip", "netns", "add", NAMESPACE])
-        inside(_allow, {path: files.text(path) for path in map("/proc/sys/net/{}".format, BINDING)})
+        inside(_write_sysctls, {path: files.text(path) for path in map("/proc/sys/net/{}".format, BINDING)})
         _checked(["ip", "-n", NAMESPACE, "link", "set", "lo", "up"])
         with open(f"{PLACE}/addresses", "w", encoding="ascii") as batch:  # a node with kube-ipvs0 has thousands
             batch.writelines(f"addr add {address}/{128 if ':' in address else 32} dev lo\n" for address in addresses)
@@ -132,19 +128,17 @@ def build(addresses: Iterable[str], timeout_s: float, directory: str = "") -> st
 
 
 def bound(memory_max_mib: int) -> None:
-    """
-    Limit memory, CPU and disk of everything that runs in the sandbox. What takes more memory is killed; nothing is swapped out.
-    """
+    """Limit memory, CPU and I/O of everything in the sandbox. What needs more memory is killed; nothing is swapped out."""
     limits = {"CPUWeight": run.LITTLE, "IOWeight": run.LITTLE, "MemoryMax": f"{memory_max_mib}M", "MemorySwapMax": 0}
     text = script.unit_text({"Unit": {"Description": "Rehearsal"}, "Slice": limits})
     _install(SLICE, text)
 
 
 def out_of_memory() -> list[str]:
-    """Return what of the sandbox, units and programs, was ended as there was no memory left, for it or on the machine."""
+    """Return the units and programs that were killed because the sandbox or the machine ran out of memory."""
     names = [os.path.basename(path) for path in sorted(glob.glob(f"{UNITS}/{UNIT.format('*')}.service"))]
-    shown = {name: run.program(["systemctl", "show", "--value", "-p", "Result", name]).stdout.strip() for name in names}
-    return [*_STATE.killed, *(name for name, result in shown.items() if result == "oom-kill")]
+    results = {name: run.program(["systemctl", "show", "--value", "-p", "Result", name]).stdout.strip() for name in names}
+    return [*_STATE.killed, *(name for name, result in results.items() if result == "oom-kill")]
 
 
 def leave() -> None:
@@ -156,12 +150,7 @@ def leave() -> None:
 
 
 def restore(component: Component, snapshot: str | None, member: str, peer_url: str = PEER_URL) -> str:
-    """
-    Make the data directory of the rehearsal's etcd from a snapshot (None: an empty one).
-
-    component
-        The row of the component as whose user that etcd will run.
-    """
+    """Create the data directory of the rehearsal's etcd, owned by the component's user; empty without a ``snapshot``."""
     account, place = run.Account(*owners.ids(owners.Account(component["user"], component["group"]))), f"{scratch.WHERE}/copy"
     os.mkdir(place, mode=0o700)
     os.chown(place, *account)
@@ -178,34 +167,23 @@ def restore(component: Component, snapshot: str | None, member: str, peer_url: s
 
 def leave_out(environment: etcdctl.Access, program: str, prefix: str, leases: list[str]) -> int:
     """
-    Remove from the copy what must not be in a rehearsal: admission webhooks and policies, leader leases, and the alarm of a full
-    etcd; and most ConfigMaps and Secrets, so that time and memory do not grow with them. Returns the revision of etcd at which
-    all of it can still be read.
+    Remove from the copy admission webhooks and policies, leader ``leases`` (NAMESPACE/NAME), and the alarm of a full etcd.
 
-    prefix
-        What precedes the keys of the API server's objects; see ``schema.prefix``.
-    leases
-        The leases of leaders, each as NAMESPACE/NAME.
+    Most ConfigMaps and Secrets go too, so that time and memory do not grow with them. ``prefix`` is that of the API server's
+    keys. Returns the revision at which they can still be read.
     """
     _etcdctl(program, ["alarm", "disarm"], environment, timeout_s=DELETE_S)
     keys = [f"--prefix '{prefix}/{part}'" for part in (*LEFT_OUT, *(f"leases/{lease}" for lease in leases))]
-    done = _delete(program, environment, keys)
-    bulk = [f"--range '{prefix}/{kind}{first}' '{prefix}/{kind}{end}'" for kind in BULKY for first, end in BUT_THE_SYSTEMS]
+    result = _delete(program, environment, keys)
+    bulk = [f"--range '{prefix}/{kind}{first}' '{prefix}/{kind}{end}'" for kind in BULKY for first, end in OUTSIDE_KUBE_SYSTEM]
     with suppress(etcdctl.EtcdError):  # if a busy node takes too long, components read more than they need
         _delete(program, environment, bulk)
-    deleted = any(response["Response"]["response_delete_range"].get("deleted") for response in done["responses"])
-    return int(done["header"]["revision"]) - deleted
+    deleted = any(response["Response"]["response_delete_range"].get("deleted") for response in result["responses"])
+    return int(result["header"]["revision"]) - deleted
 
 
 def adapt(component: Component, generation: str, changed: dict[str, str | None]) -> Component:
-    """
-    Put a copy of a prepared generation on the sandbox, its flags changed as asked. Returns the row that stands for it.
-
-    changed
-        Flags to change (dict of str; None takes one away).
-
-    The row that is returned can be asked with ``gate.probe`` and started with ``start``.
-    """
+    """Copy a generation into the sandbox with ``changed`` flags (None removes one). Returns the component for ``start``."""
     home = f"{PLACE}/{component['name']}"
     source, target = f"{component['home']}/generations/{generation}", f"{home}/generations/{generation}"
     os.makedirs(f"{home}/generations")
@@ -228,25 +206,20 @@ def adapt(component: Component, generation: str, changed: dict[str, str | None])
 
 def start(component: Component, data: str | None = None, environment: dict[str, str] | None = None) -> str:
     """
-    Start a component on the sandbox, without waiting for it.
+    Start a component's own unit with the sandbox's home, log directories and network, and do not wait for it.
 
-    data
-        Path of etcd's data (see ``restore``), for etcd itself.
-    environment
-        Flags of etcd that it takes from its environment, in the place of those of its unit.
-
-    The unit is the component's own, with the sandbox in the place of its home, its log directories and its network.
+    For etcd, ``data`` comes from ``restore``, and ``environment`` has flags that replace those in its unit's environment.
     """
     unit = copy.deepcopy(dict(component["unit"]))
     service = dict(unit["Service"])
     binds, replaced = [systemd.bind(component["home"], component["stands_for"])], list(component["directories"])
     if data:
-        kept = disk.flags(component["home"])["data-dir"]
-        service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), systemd.bind(data, kept)]
-        replaced = [path for path in replaced if path != kept]
+        data_dir = disk.flags(component["home"])["data-dir"]
+        service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), systemd.bind(data, data_dir)]
+        replaced = [path for path in replaced if path != data_dir]
     if environment:
-        ours = [systemd.literal(f"ETCD_{flag.upper().replace('-', '_')}={value}") for flag, value in environment.items()]
-        service["Environment"] = [*schema.listed(service.get("Environment", [])), *ours]  # the last of a name counts
+        variables = [systemd.literal(f"ETCD_{flag.upper().replace('-', '_')}={value}") for flag, value in environment.items()]
+        service["Environment"] = [*schema.listed(service.get("Environment", [])), *variables]  # the last of a name counts
         service["EnvironmentFile"] = schema.listed(service.get("EnvironmentFile", []))[:-1]  # without that of a first start
     service |= {
         "BindReadOnlyPaths": [*schema.listed(service.get("BindReadOnlyPaths", [])), *binds],
@@ -269,10 +242,7 @@ def start(component: Component, data: str | None = None, environment: dict[str, 
 
 def start_plain_etcd(component: Component, data: str) -> str:
     """
-    Start a throw-away etcd without TLS on the sandbox's loopback, for a cluster whose etcd this formula does not manage.
-
-    component
-        The row of kube-apiserver: its user and its sandbox are used.
+    Start a throw-away etcd without TLS as the API server ``component``'s user, for a cluster with an external etcd.
 
     A snapshot carries etcd's users and whether it authenticates them, and a client without TLS has no user. So authentication is
     disabled in the copy, through a second listener, as the user root, which every etcd with authentication has.
@@ -323,8 +293,8 @@ def _root_credentials(group: str) -> tuple[str, str]:
     return certificate, key
 
 
-def _allow(settings: dict[str, str]) -> None:
-    """Write settings of the kernel (path: value) for the network that this runs in; without those that it lacks."""
+def _write_sysctls(settings: dict[str, str]) -> None:
+    """Write kernel settings (path: value) for the current network namespace, skipping those that it lacks."""
     for path, value in settings.items():
         with suppress(OSError), open(path, "w", encoding="ascii") as handle:
             handle.write(value)
@@ -340,7 +310,7 @@ def _low_priority(component: Component) -> dict[str, Any]:
 def _lock_file() -> IO[bytes]:
     """Open the file of the lock, which root alone may: whoever can read a file can hold its lock, and all rehearsals with it."""
     handle = os.open(f"{PLACE}.lock", os.O_WRONLY | os.O_CREAT | os.O_NOFOLLOW | os.O_CLOEXEC, 0o600)
-    os.fchmod(handle, 0o600)  # one of a former release was for all to read
+    os.fchmod(handle, 0o600)  # an earlier release left it world-readable
     return os.fdopen(handle, "wb")
 
 

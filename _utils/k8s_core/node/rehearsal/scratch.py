@@ -1,5 +1,5 @@
 """
-The room for the copy of the data in a rehearsal: a file system of its own, in memory, or in a directory of the operator's choice.
+The space for the copy of the data in a rehearsal: its own file system, in memory or in a directory of the operator's choice.
 /run is often too small for it, and whatever serves needs /run, too.
 """
 
@@ -19,33 +19,28 @@ WHERE = "/run/kubernetes-rehearsal/data"
 UNIT = r"run-kubernetes\x2drehearsal-data.mount"  # as systemd wants it for that path
 NAME = "kubernetes-rehearsal"  # in the operator's directory
 SHARE = 0.5  # of the memory that is available: whatever serves may want more of it meanwhile
-GIVE_BACK, BLOCK = 0x01 | 0x02, 4096  # FALLOC_FL_KEEP_SIZE and FALLOC_FL_PUNCH_HOLE; the size of the smallest hole
+PUNCH_HOLE, BLOCK = 0x01 | 0x02, 4096  # FALLOC_FL_KEEP_SIZE and FALLOC_FL_PUNCH_HOLE; the size of the smallest hole
 LIBC = ctypes.CDLL(None, use_errno=True)
 LIBC.fallocate.argtypes = [ctypes.c_int, ctypes.c_int, ctypes.c_int64, ctypes.c_int64]
 
 
 def unit(directory: str) -> str:
-    """
-    Return the text of the unit that mounts the room; what an earlier rehearsal left in the directory goes.
-
-    directory
-        On a disk; "" for memory.
-    """
+    """Return the unit that mounts ``directory``, emptied, or memory for ""."""
     if directory:
-        held = os.path.join(directory, NAME)
-        shutil.rmtree(held, ignore_errors=True)
-        os.mkdir(held, mode=0o700)
-        os.chmod(held, owners.PASSABLE)
-        mount = {"What": held, "Type": "none", "Options": "bind"}
+        path = os.path.join(directory, NAME)
+        shutil.rmtree(path, ignore_errors=True)
+        os.mkdir(path, mode=0o700)
+        os.chmod(path, owners.PASSABLE)
+        mount = {"What": path, "Type": "none", "Options": "bind"}
     else:
-        most_mib = int(SHARE * (processes.available_mib() or 0))
-        mount = {"What": "tmpfs", "Type": "tmpfs", "Options": f"mode=0{owners.PASSABLE:o},size={most_mib or 1}M,nosuid,nodev"}
+        size_mib = int(SHARE * (processes.available_mib() or 0))
+        mount = {"What": "tmpfs", "Type": "tmpfs", "Options": f"mode=0{owners.PASSABLE:o},size={size_mib or 1}M,nosuid,nodev"}
     mount |= {"Where": WHERE, "LazyUnmount": "yes"}
     return script.unit_text({"Unit": {"Description": "Data of a rehearsal"}, "Mount": mount})
 
 
 def clear(units: str) -> bool:
-    """Unmount the room, and remove what is in it. Returns whether there was one. ``units`` is the directory of its unit."""
+    """Unmount the file system and remove its content. Returns whether there was one. ``units`` is the directory of its unit."""
     path = os.path.join(units, UNIT)
     if not os.path.exists(path):
         return False
@@ -59,23 +54,23 @@ def clear(units: str) -> bool:
 @contextlib.contextmanager
 def moved(source: str, target: str) -> Iterator[None]:
     """
-    While another program copies ``source`` to ``target``, give back the room of what it has copied: both lie in memory.
+    While another program copies ``source`` to ``target``, free the space of what it has copied: both are in memory.
 
-    If ever more were given back than was read, the copy would not fit the sum at its end, and that program would refuse it.
+    If more were freed than was read, the copy would not match the checksum at its end, and that program would refuse it.
     """
-    over = threading.Event()
+    finished = threading.Event()
 
-    def give_back(handle: int) -> None:
-        while not over.wait(0.02):
+    def free_copied(handle: int) -> None:
+        while not finished.wait(0.02):
             with suppress(OSError):  # it is not there yet
                 copied = os.stat(target).st_size // BLOCK * BLOCK
-                LIBC.fallocate(handle, GIVE_BACK, 0, copied)  # a disk that cannot keeps both
+                LIBC.fallocate(handle, PUNCH_HOLE, 0, copied)  # a disk that cannot keeps both
 
     with open(source, "r+b") as handle:
-        helper = threading.Thread(target=give_back, args=(handle.fileno(),))
+        helper = threading.Thread(target=free_copied, args=(handle.fileno(),))
         helper.start()
         try:
             yield
         finally:
-            over.set()
+            finished.set()
             helper.join()

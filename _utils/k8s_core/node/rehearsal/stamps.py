@@ -55,12 +55,12 @@ def needed(component: Component, generation: str) -> bool:
 
 
 def with_neighbours(component: Component) -> Components:
-    """Return the configuration's rows of components with this one as it is given."""
+    """Return the node's components, with this one as it is given."""
     return {**pillar.components(component["job"]), component["name"]: component}
 
 
 def sources(components: Components) -> list[Component]:
-    """Return the rows by which the real data can be copied: the API server's, and etcd's if it is managed."""
+    """Return the components through which the real data can be copied: the API server, and etcd if it is managed."""
     staged = [components[name] for name in (API, "etcd") if name in components]
     return [component for component in staged if disk.is_installed(component)]
 
@@ -104,10 +104,7 @@ def _stamps(home: str) -> dict[str, Stamp]:
 
 
 def _stamp_of(component: Component, generation: str) -> Stamp:
-    """
-    Return how a generation passed: ``generations``, the digests of all that took part, ``live``, of those that were live, and
-    ``data``: snapshot or empty.
-    """
+    """Return the digests that took part (``generations``), those that were ``live``, and the ``data``: snapshot or empty."""
     return _stamps(component["home"]).get(disk.digest_in(generation), {"generations": {}, "live": {}})
 
 
@@ -120,19 +117,19 @@ def _still_holds(components: Components, stamp: Stamp) -> bool:
     for no other, while the API server does not serve (what is down is to be repaired), and once it is live and serves them.
     """
     if not stamp["generations"] or not all(
-        name in components and _is_as_then(components[name], generation, stamp["live"].get(name))
+        name in components and _is_unchanged(components[name], generation, stamp["live"].get(name))
         for name, generation in stamp["generations"].items()
     ):
         return False
-    asked = next(iter(components.values()))["rehearsal"]["data"]
-    if stamp.get("data") == "snapshot" or asked == "empty":
+    data = next(iter(components.values()))["rehearsal"]["data"]
+    if stamp.get("data") == "snapshot" or data == "empty":
         return True
     if API not in components:
         return not data_serves(components)
     return stamp["generations"].get(API) == live_name(components[API]) or not readiness.serves(components[API])
 
 
-def _is_as_then(component: Component, generation: str, before: str | None) -> bool:
+def _is_unchanged(component: Component, generation: str, before: str | None) -> bool:
     live = live_name(component)
     if live == generation or live != before or _failed(component, generation):
         return live == generation

@@ -27,14 +27,14 @@ from k8s_core.node.rehearsal import exercises, outside, release, sandbox, stamps
 from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import observations, processes
 
-LEAST_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
+BASE_MIB, FOR_DATA, MIB = 2048, 4, 1 << 20  # four processes take 700 to 900 MiB, and of some kinds several times their size
 CORRECT = (
     "Correct the declaration: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
     "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
 GATEWAY_TIMEOUT = 504
 BUSY = "The request timed out, which a node without a free processor core can cause. Check its load, and run this again."
-SLOW_S = 12  # a copy of large data takes longer to be ready; until then it is looked why
+SLOW_S = 12  # a copy of large data takes longer to be ready; at this interval, the cause is looked for
 
 
 class Passed(TypedDict):
@@ -44,15 +44,11 @@ class Passed(TypedDict):
 
 
 class NoSandbox(FormulaError):
-    """The rehearsal could not be held, and nothing was judged."""
+    """The machine could not run the rehearsal, so the generations were not tested."""
 
 
 def alone(component: Component) -> Passed:
-    """
-    Rehearse the declared generation of one component, with the others as they are live.
-
-    Returns and raises what ``perform`` does.
-    """
+    """Like ``perform``, for one component."""
     passed = perform(stamps.with_neighbours(component), [component["name"]])
     for warning in passed["warnings"]:  # no state of the rehearsal's own reports them
         progress.tell(component["job"], component["name"], "rehearsal", warning)
@@ -61,29 +57,24 @@ def alone(component: Component) -> Passed:
 
 def perform(components: Components, names: list[str]) -> Passed:
     """
-    Rehearse the declared generations of ``names`` together, the other components as they are live.
+    Prepare the declared generations of ``names``, and rehearse them together with the live ones of the node's other components.
 
-    components
-        Rows of the configuration's ``components``: all of this node.
-    names
-        Components whose declared generation is rehearsed; it is prepared first.
-
-    Raises Failed if a component is at fault, NoSandbox if the machine could not hold it, and FormulaError for any other reason.
+    Raises Failed if a component is at fault, NoSandbox if the machine is, and FormulaError for any other reason.
     """
-    generations = _taking_part(components, names)
+    generations = _generations(components, names)
     try:
-        held, data = _rehearse(components, generations, names, lambda place: _data(components, generations, names, place))
+        result, data = _rehearse(components, generations, names, lambda place: _data(components, generations, names, place))
     except Failed as exc:
         if reason := _fails_as_live(components, exc.component):
             raise FormulaError(f"{exc.component}: the cluster is the cause, not the pillar. {reason}") from exc
         raise
     stamps.record(components, generations, names, data)
-    return held
+    return result
 
 
 def _fails_as_live(components: Components, name: str) -> str:
     """Return why the component would fail with its live generation, too; "" if it would not, or if that is not known."""
-    live = _taking_part(components, [])
+    live = _generations(components, [])
     if name not in live or not readiness.serves(components[name]):  # then the change may be meant to repair it
         return ""
     if name == API and (finding := storage.unreadable_object(components[API])):
@@ -98,36 +89,31 @@ def _fails_as_live(components: Components, name: str) -> str:
     return ""
 
 
-def on_snapshot(components: Components, path: str, look: Callable[[Access], None], names: list[str]) -> Passed:
+def on_snapshot(components: Components, path: str, inspect: Callable[[Access], None], names: list[str]) -> Passed:
     """
-    Rehearse the live generations of this node on a snapshot of etcd, before a cluster is restored from it.
+    Like ``perform``, but on the snapshot at ``path``, which is not modified. It precedes a restore.
 
-    names
-        Components of which the declared generation takes part, not the live one.
-    path
-        Of the snapshot, which stays as it is.
-    look
-        Is called with the environment in which etcdctl reaches the copy, before anything writes to it.
-
-    Returns and raises what ``perform`` does.
+    ``inspect`` is called with the access to the copy before anything writes to it.
     """
-    generations = _taking_part(components, names)
-    return _rehearse(components, generations, list(generations), lambda place: shutil.copy(path, f"{place}/snapshot.db"), look)[0]
+    generations = _generations(components, names)
+    return _rehearse(
+        components, generations, list(generations), lambda place: shutil.copy(path, f"{place}/snapshot.db"), inspect
+    )[0]
 
 
 @contextlib.contextmanager
 def serving(
-    components: Components, path: str, look: Callable[[Access], None], flags: Settings
+    components: Components, path: str, inspect: Callable[[Access], None], flags: Settings
 ) -> Iterator[tuple[Component, Access, int]]:
     """
-    Run the live API server on a snapshot with other ``flags``, and check nothing but that it is ready.
+    Run the live API server on a snapshot with other ``flags``, and check only that it is ready.
 
-    Yields its row, the access to its etcd, and the revision at which that has all objects. See ``on_snapshot`` for the rest.
+    Yields the component, the access to its etcd, and the revision at which that has all objects. See ``on_snapshot``.
     """
-    generations, staged = _taking_part(components, []), dict[str, Component]()
+    generations, staged = _generations(components, []), dict[str, Component]()
     with _sandbox(components, API, lambda place: shutil.copy(path, f"{place}/snapshot.db")) as (data, deadline):
         access = _start_etcd(components, generations, data, deadline, staged)
-        look(access)
+        inspect(access)
         api, revision = _start_apiserver(components[API], generations[API], access, [], deadline, staged, flags)
         yield api, access, revision
 
@@ -135,19 +121,19 @@ def serving(
 @contextlib.contextmanager
 def _sandbox(components: Components, name: str, copy: Callable[[str], str | None]) -> Iterator[tuple[str | None, float]]:
     """Hold the sandbox with the limits of the component ``name``. Yields the path of the data, and the deadline for starts."""
-    asked, memory_max_mib = components[name]["rehearsal"], 0
-    place = _build(_addresses(components), asked["timeout_s"] + asked["window_s"], asked["directory"])
-    deadline = time.monotonic() + asked["timeout_s"]
+    settings, memory_max_mib = components[name]["rehearsal"], 0
+    place = _build(_addresses(components), settings["timeout_s"] + settings["window_s"], settings["directory"])
+    deadline = time.monotonic() + settings["timeout_s"]
     try:
         data = copy(place)
-        memory_max_mib = asked["memory_max_mib"] or _enough_mib(data)
+        memory_max_mib = settings["memory_max_mib"] or _default_memory_mib(data)
         sandbox.bound(memory_max_mib)
         yield data, deadline
-    except OSError as exc:  # no room in /run, for instance
+    except OSError as exc:  # no space in /run, for instance
         raise NoSandbox(f"{exc.filename or place}: {exc.strerror or exc}") from exc
     except CommandExecutionError as exc:
-        if short := sandbox.out_of_memory():
-            raise NoSandbox(_out_of_memory(short, memory_max_mib)) from exc
+        if killed := sandbox.out_of_memory():
+            raise NoSandbox(_out_of_memory(killed, memory_max_mib)) from exc
         raise
     finally:
         sandbox.leave()
@@ -158,21 +144,17 @@ def _rehearse(
     generations: dict[str, str],
     names: list[str],
     copy: Callable[[str], str | None],
-    look: Callable[[Access], None] | None = None,
+    inspect: Callable[[Access], None] | None = None,
     quiet: bool = False,
 ) -> tuple[Passed, str | None]:
-    """
-    Hold a rehearsal on the data that ``copy`` puts into the sandbox's directory, and clear up. Returns what ``perform`` does, and
-    the path of the data.
-    """
-    tell: Callable[..., bool] = (
-        (lambda *_, **__: False) if quiet else functools.partial(progress.tell, components[names[0]]["job"])
-    )
+    """Rehearse on the data that ``copy`` puts into the sandbox's directory, and clean up. Also returns the path of the data."""
+    job = components[names[0]]["job"]
+    tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else functools.partial(progress.tell, job)
     started = time.monotonic()
     tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
     try:
         with _sandbox(components, names[0], copy) as (data, deadline):
-            outcome, warnings = _run(components, generations, names, data, deadline, look)
+            outcome, warnings = _run(components, generations, names, data, deadline, inspect)
     except CommandExecutionError as exc:
         tell(getattr(exc, "component", names[0]), "rehearsal", f"failed: {exc}", result="failed")
         raise
@@ -183,8 +165,9 @@ def _rehearse(
 
 def explain(error: Exception) -> str:
     """
-    Return the sentences that tell why a rehearsal failed and what leads on. An override is among them only where the machine had
-    no sandbox for it: what failed there by its own fault, or on this cluster's data, would fail beside them, too.
+    Return why a rehearsal failed and what to do.
+
+    An override is offered only if the machine had no sandbox: a generation that failed there would fail in the cluster, too.
     """
     message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
@@ -193,7 +176,7 @@ def explain(error: Exception) -> str:
 
 
 def data_mib(components: Components) -> int:
-    """Return the size in MiB of the data that a rehearsal would copy to memory; 0 for none, also if etcd does not say."""
+    """Return the size of the data that a rehearsal would copy to memory; 0 for none, or if etcd does not respond."""
     for component in stamps.sources(components):
         if component["rehearsal"]["data"] == "empty" or component["rehearsal"]["directory"]:
             return 0
@@ -203,8 +186,8 @@ def data_mib(components: Components) -> int:
     return 0
 
 
-def _taking_part(components: Components, names: list[str]) -> dict[str, str]:
-    """Return the generation of each component that takes part: {component: name of the generation}."""
+def _generations(components: Components, names: list[str]) -> dict[str, str]:
+    """Return the generation with which each component takes part."""
     generations: dict[str, str] = {}
     for name in ORDER:
         if name in names:
@@ -232,38 +215,34 @@ def _build(addresses: list[str], timeout_s: float, directory: str) -> str:
 
 
 def _data(components: Components, generations: dict[str, str], names: list[str], place: str) -> str | None:
-    """
-    Return the path of a copy of the data that the declared API server will read, or None for none.
-
-    A cluster that is down has none to give.
-    """
-    asked, reasons = components[names[0]]["rehearsal"], []
-    if asked["data"] == "empty":
+    """Return the path of a copy of the data that the declared API server will read; None if the cluster is down."""
+    settings, reasons = components[names[0]]["rehearsal"], []
+    if settings["data"] == "empty":
         return None
-    for component in stamps.sources(components):  # if the API server's identity has ended, a member's own may serve
+    for component in stamps.sources(components):  # if the API server's certificate has expired, the member's own may work
         declared = f"{component['home']}/generations/{generations[API]}" if component["name"] == API and API in names else None
         try:
-            return snapshot.save(component, f"{place}/snapshot.db", asked["max_mib"], directory=declared)
+            return snapshot.save(component, f"{place}/snapshot.db", settings["max_mib"], directory=declared)
         except CommandExecutionError as exc:
             log_ignored(exc)
             reasons.append(exc)
     if reasons and stamps.data_serves(components):
-        given = [reason for reason in reasons if not isinstance(reason, snapshot.Unanswered)]
-        once = messages.override({"rehearsal": {"data": "empty"}})
-        raise FormulaError(f"{str(given[0]).rstrip('.')}. {once}" if given else str(reasons[0])) from reasons[0]
+        refusals = [reason for reason in reasons if not isinstance(reason, snapshot.Unanswered)]
+        override = messages.override({"rehearsal": {"data": "empty"}})
+        raise FormulaError(f"{str(refusals[0]).rstrip('.')}. {override}" if refusals else str(reasons[0])) from reasons[0]
     return None  # nothing serves here: a cluster that is down can always be repaired
 
 
-def _enough_mib(data: str | None) -> int:
-    """Return the MiB of memory that no rehearsal needs on this data (path of a snapshot, or None), its copy included."""
-    return LEAST_MIB + FOR_DATA * math.ceil(os.path.getsize(data) / MIB if data else 0)
+def _default_memory_mib(data: str | None) -> int:
+    """Return more memory than any rehearsal needs on the snapshot at ``data``, its copy included."""
+    return BASE_MIB + FOR_DATA * math.ceil(os.path.getsize(data) / MIB if data else 0)
 
 
 def _out_of_memory(units: list[str], memory_max_mib: int) -> str:
     return (
-        f"{', '.join(units)} was killed, as there was no memory left: the rehearsal may use {memory_max_mib} MiB "
-        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 for a number that grows with etcd's data), and must find "
-        "it on this node. Free memory here, or raise it; the generation itself was not judged"
+        f"{', '.join(units)} ran out of memory and was killed: the rehearsal may use {memory_max_mib} MiB "
+        "(kubernetes_controller:rollout:rehearsal:memory_max_mib; 0 scales it with etcd's data), if this node has that much. "
+        "Free memory here, or raise the limit. The generation itself was not tested"
     )
 
 
@@ -273,30 +252,30 @@ def _run(
     names: list[str],
     data: str | None,
     deadline: float,
-    look: Callable[[Access], None] | None = None,
+    inspect: Callable[[Access], None] | None = None,
 ) -> tuple[str, list[str]]:
     """Start the generations in their order and check each. Returns what passed, and warnings. Raises Failed with the reason."""
     staged: Components = {}
     ready, warnings, read_all = {}, list[str](), ""
     environment = _start_etcd(components, generations, data, deadline, staged)
     ready["etcd"] = time.monotonic()
-    if look:
-        look(environment)
-    if "kube-apiserver" in generations:
+    if inspect:
+        inspect(environment)
+    if API in generations:
         leases = _leases(components, generations)
-        live = components["kube-apiserver"]
-        api, revision = _start_apiserver(live, generations["kube-apiserver"], environment, leases, deadline, staged)
-        ready["kube-apiserver"] = time.monotonic()
+        live = components[API]
+        api, revision = _start_apiserver(live, generations[API], environment, leases, deadline, staged)
+        ready[API] = time.monotonic()
         for name in [name for name in API_CLIENTS if name in generations]:
             staged[name] = {**sandbox.adapt(components[name], generations[name], {}), "api": api}
             sandbox.start(staged[name])
         if data:
-            _serves_the_same(components["kube-apiserver"], api)
-        if data and not look:  # in a copy of the present data are the accounts that have tokens now
-            exercises.tokens(api, components["kube-apiserver"])
-        exercises.apiserver(api, _encrypted(components["kube-apiserver"]), revision)
-        if look:  # a snapshot has to be readable as a whole
-            exercises.wildcards(api, _encrypted(components["kube-apiserver"], wildcards=True), revision)
+            _check_identity(live, api)
+        if data and not inspect:  # in a copy of the present data are the accounts that have tokens now
+            exercises.tokens(api, live)
+        exercises.apiserver(api, _encrypted(live), revision)
+        if inspect:  # a snapshot has to be readable as a whole
+            exercises.wildcards(api, _encrypted(live, wildcards=True), revision)
         for name in [name for name in API_CLIENTS if name in generations]:
             _wait(staged[name], deadline)
             ready[name] = time.monotonic()
@@ -304,10 +283,10 @@ def _run(
         if data and release.changes(api, live):
             warnings = release.read_all(api, live, revision, deadline)
             read_all = "; the new release read the stored objects" + " that could be checked" * bool(warnings)
-    _stay(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
+    _watch(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
     others = [name for name in generations if name not in names]
-    beside = f", with {', '.join(others)} as live" if others else ""
-    return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{beside}{read_all}", warnings
+    companions = f", with {', '.join(others)} as live" if others else ""
+    return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{companions}{read_all}", warnings
 
 
 def _start_etcd(
@@ -315,7 +294,7 @@ def _start_etcd(
 ) -> Access:
     """Start the throw-away etcd: from etcd's own generation if it is managed. Return what etcdctl needs to reach it."""
     if "etcd" not in generations:
-        component = components["kube-apiserver"]
+        component = components[API]
         sandbox.start_plain_etcd(component, sandbox.restore(component, data, "default"))
         return etcdctl.access_to(sandbox.ETCD_URL)
     component = components["etcd"]
@@ -327,10 +306,8 @@ def _start_etcd(
     staged["etcd"] = copy = quota.with_its_alarms(sandbox.adapt(component, generations["etcd"], changed))
     sandbox.start(copy, environment=alone, data=sandbox.restore(component, data, member, peer))
     _wait(copy, deadline)
-    files = [
-        flags[name].replace(component["home"], copy["home"], 1) for name in ("trusted-ca-file", "peer-cert-file", "peer-key-file")
-    ]
-    return etcdctl.access_to(flags["advertise-client-urls"], *files)
+    tls = [flags[name] for name in ("trusted-ca-file", "peer-cert-file", "peer-key-file")]
+    return etcdctl.access_to(flags["advertise-client-urls"], *(path.replace(component["home"], copy["home"], 1) for path in tls))
 
 
 def _start_apiserver(
@@ -342,10 +319,7 @@ def _start_apiserver(
     components: Components,
     extra: Settings | None = None,
 ) -> tuple[Component, int]:
-    """
-    Start the API server against the throw-away etcd and wait until it is ready. Return the row to ask it by, and the revision
-    at which etcd still has what was left out.
-    """
+    """Start the API server and wait until it is ready. Also returns the revision at which etcd still has all objects."""
     declared = disk.flags(component["home"], link=f"generations/{generation}")
     changed = {
         "etcd-servers": ",".join(etcdctl.servers(environment)),
@@ -356,7 +330,7 @@ def _start_apiserver(
     staged = outside.shut(sandbox.adapt(component, generation, changed))
     flags = disk.flags(staged["home"])
     revision = sandbox.leave_out(environment, component["etcdctl"], schema.prefix(flags), leases)
-    components["kube-apiserver"] = staged
+    components[API] = staged
     sandbox.start(staged)
     while True:
         try:
@@ -364,18 +338,18 @@ def _start_apiserver(
             return staged, revision
         except Failed as exc:
             log_ignored(exc)
-            # One that cannot decrypt what is stored is alive and never ready: its answer to a list says why.
+            # One that cannot decrypt what is stored is alive and never ready: its response to a list tells why.
             if not processes.of_unit(staged["unit_name"]).pid:
                 raise
             exercises.kms(staged)
             if time.monotonic() > deadline:
                 raise
-            if why := exercises.unreadable(staged, _encrypted(component), revision):
-                raise Failed(staged["name"], why) from None
+            if reason := exercises.unreadable(staged, _encrypted(component), revision):
+                raise Failed(staged["name"], reason) from None
 
 
 def _leases(components: Components, generations: dict[str, str]) -> list[str]:
-    """Return the leases that the copy has of who leads the cluster: the generations would wait until they end."""
+    """Return the leader election leases. The components would wait until those in the copy expire."""
     leases = [live.lease(components[name], f"generations/{generations[name]}") for name in API_CLIENTS if name in generations]
     return [lease for lease in leases if lease]
 
@@ -389,25 +363,22 @@ def _encrypted(component: Component, wildcards: bool = False) -> list[str]:
     return [name for name in dict.fromkeys(["secrets", *listed]) if ("*" in name) == wildcards]
 
 
-def _serves_the_same(component: Component, api: Component) -> None:
-    """Raise Failed if the copy of the data, as the API server on the sandbox reads it, is not that of this cluster."""
-    known = identity.remembered(component)
-    served = sandbox.inside(identity.served, api)
-    if "identity" not in component["ignore"] and not same_data(known, served):
-        raise Failed(
-            component["name"], f"on a copy of the data it serves other data than this cluster's: {served} instead of {known}"
-        )
+def _check_identity(component: Component, api: Component) -> None:
+    """Raise Failed if the API server in the sandbox serves the data of another cluster."""
+    expected, served = identity.remembered(component), sandbox.inside(identity.served, api)
+    if "identity" not in component["ignore"] and not same_data(expected, served):
+        difference = f"{identity.describe(served)} instead of {identity.describe(expected)}"
+        raise Failed(component["name"], f"on a copy of the data it serves other data than this cluster's: {difference}")
 
 
 def _wait(component: Component, deadline: float) -> None:
-    """Wait until a component passes the gate on the sandbox."""
     timeout_s = max(1, deadline - time.monotonic())
-    answer = sandbox.inside(gate.wait, component, since=component["since"], timeout_s=timeout_s, consecutive=1, thorough=True)
-    if not answer.ok:
-        raise Failed(component["name"], answer.message)
+    check = sandbox.inside(gate.wait, component, since=component["since"], timeout_s=timeout_s, consecutive=1, thorough=True)
+    if not check.ok:
+        raise Failed(component["name"], check.message)
 
 
-def _stay(components: Components, names: list[str], until: float) -> None:
+def _watch(components: Components, names: list[str], until: float) -> None:
     """Watch the rehearsed components for a while: some faults show only after a component was ready."""
     while True:
         for name in names:

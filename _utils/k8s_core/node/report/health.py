@@ -43,7 +43,7 @@ STAGGER_S = 0.5  # after which a check counts as slow
 
 
 @observations.once()
-def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = None, tasks: bool = True) -> dict[str, Check]:
+def run(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = None, tasks: bool = True) -> dict[str, Check]:
     """
     Return what each check of this node found, by its name. One that fails has a ``finding``, and so has one that could not
     run, unless another finding of this node explains that. ``tasks`` are the scheduled ones, such as backups.
@@ -99,9 +99,8 @@ def answers(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | Non
         thread.join(deadline and max(deadline - time.monotonic(), 0))
         is_late, table, needs = thread.is_alive(), tables[name].copy(), probes[name][1]
         if is_late:  # a check that asks other controllers waits for one that is gone
-            record_unknown(
-                name, table, causes.unknown(name, needs=(*needs, *(peers if needs and name not in components else ())))
-            )
+            awaited = peers if needs and name not in components else ()
+            record_unknown(name, table, causes.unknown(name, needs=(*needs, *awaited)))
         results |= table
     return _without_explained(results)
 
@@ -148,10 +147,10 @@ def _component(component: Component, scan: bool) -> Results:
 
 
 def _machine(cfg: NodeConfig) -> Results:
-    if wanting := space.wanting(cfg["components"]):
-        yield "disk", _merged(wanting)
-    for name, ending in _ending(cfg).items():
-        message = "; ".join(f"{file}: {expiry.said(facts)}" for file, facts in ending.items())
+    if shortages := space.wanting(cfg["components"]):
+        yield "disk", _merged(shortages)
+    for name, expiring in _expiring_certificates(cfg).items():
+        message = "; ".join(f"{file}: {expiry.said(facts)}" for file, facts in expiring.items())
         yield f"certificates of {name}", Check(message, Finding(Cause.CERTIFICATE, f"{name}: {message}"))
     yield from _numbered("host", _host(cfg))
 
@@ -220,16 +219,16 @@ def _clock(cfg: NodeConfig, on_request: bool = False) -> Results:
             yield "clock", _failed(causes.unknown("clocks", "no other API server tells its time", needs))
 
 
-def _ending(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:
-    """Return which certificates end soon, by component: also those of a component that goes on although it is switched off."""
+def _expiring_certificates(cfg: NodeConfig) -> dict[str, dict[str, expiry.End]]:
+    """Return which certificates expire soon, by component: also those of a disabled component that still runs."""
     days = cfg["pki"]["days_warning"]
-    expiring = expiry.expiry(cfg["components"], within_days=days, short_lived=True)
+    by_component = expiry.expiry(cfg["components"], within_days=days, short_lived=True)
     for key, home in certificates.switched_off(cfg).items():
         name, directory = schema.CONTROL_PLANE[key], f"{home}/live"
-        ending = expiry.ends(directory, days, short_lived=True)
-        if ending and f"{directory}/" in files.text(f"/proc/{processes.of_unit(name).pid}/cmdline"):
-            expiring[name] = ending
-    return expiring
+        expiring = expiry.ends(directory, days, short_lived=True)
+        if expiring and f"{directory}/" in files.text(f"/proc/{processes.of_unit(name).pid}/cmdline"):
+            by_component[name] = expiring
+    return by_component
 
 
 def of_members(job: Job, name: str = "etcd") -> dict[str, Any]:
@@ -247,5 +246,5 @@ def of_members(job: Job, name: str = "etcd") -> dict[str, Any]:
 
 def before_reboot(config: NodeConfig) -> list[str]:
     """Return what the health check finds or could not tell. Overdue tasks and broken extensions keep no node from returning."""
-    results = answers(config, scan_s=math.inf, tasks=False).items()
+    results = run(config, scan_s=math.inf, tasks=False).items()
     return [f"{name}: {check.message}" for name, check in results if check.finding and check.finding.cause not in OF_EXTENSIONS]

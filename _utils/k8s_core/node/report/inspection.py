@@ -162,7 +162,7 @@ def cluster(components: Components) -> dict[str, Any]:
 
 
 def kubelets(places: Mapping[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
-    """Return issuer and serial of the certificate at each worker's address and port. One that does not answer is left out."""
+    """Return issuer and serial of the certificate at each worker's address and port. One that does not respond is left out."""
     identities = observations.parallel(lambda worker: _served(places[worker]), places, KUBELETS_AT_ONCE)
     return {worker: facts for worker, facts in identities.items() if facts}
 
@@ -178,18 +178,15 @@ def _served(place: tuple[str, int]) -> dict[str, str]:
 
 def standing(job: Job, known: transition.Known, lost: Collection[str]) -> MemberStatus:
     """
-    Return, for the master, whether this node's member leads (``leads``) or knows no leader (``isolated``), whether etcd is
-    full (``full``), whether a certificate that the member runs with has ended (``ended``), and the changes of membership
-    that lead to the declared controllers (``changes``: list of dicts with ``how``, ``minion``, and ``said`` for the operator).
+    Return the state of this node's etcd member, and the changes of membership that lead to the declared controllers.
 
-    known, lost
-        See ``transition.changes``. The pillar that a minion keeps may have an older mark than the master.
+    See ``transition.changes`` for ``known`` and ``lost``. The pillar that a minion caches may have an older mark than the master.
     """
     etcd, changes = pillar.components(job).get("etcd"), []
-    ending = expiry.ends(os.path.join(etcd["home"], "live"), within_days=0) if etcd else {}
-    ended = any(expiry.days_left(facts) is not None for facts in ending.values())
-    if not etcd or ended:  # nobody would answer
-        return {"leads": False, "full": False, "ended": ended, "changes": []}
+    expiring = expiry.ends(os.path.join(etcd["home"], "live"), within_days=0) if etcd else {}
+    has_expired = any(expiry.days_left(facts) is not None for facts in expiring.values())
+    if not etcd or has_expired:  # nobody would respond
+        return {"leads": False, "full": False, "ended": has_expired, "changes": []}
     with suppress(CommandExecutionError):
         changes = transition.changes(cluster_mark.controllers(etcd), etcd_survey.survey(etcd), known, lost)
     return {

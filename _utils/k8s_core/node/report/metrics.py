@@ -49,7 +49,7 @@ class Metric(NamedTuple):
 
 @observations.once()
 def text(job: Job) -> str:
-    """Ask this node's components and return the answers as metrics; see ``k8s_health.metrics``."""
+    """Return this node's health as metrics; see ``k8s_health.metrics``."""
     return formatted([*_collected(job), Metric("asked_timestamp_seconds", {}, round(time.time()))])
 
 
@@ -69,8 +69,8 @@ def _collected(job: Job) -> Iterable[Metric]:
         yield Metric("healthy", {"check": "pillar"}, False)
         return
     yield Metric("healthy", {"check": "pillar"}, True)
-    for check, answer in health.answers(cfg).items():
-        yield Metric("healthy", {"check": check}, answer.ok)
+    for name, check in health.run(cfg).items():
+        yield Metric("healthy", {"check": name}, check.ok)
     if cfg["endpoint"]["managed"]:
         address = cfg["endpoint"]["address"]
         with suppress(OSError):  # the check "endpoint" reports it

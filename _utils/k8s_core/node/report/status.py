@@ -37,7 +37,7 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
     cfg = pillar.valid(job, pillar=present)
     components, remaining_s = cfg["components"], timeout_s and max(timeout_s - (time.monotonic() - started), LEAST_S)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        future = pool.submit(contextvars.copy_context().run, health.answers, cfg, remaining_s, (remaining_s or math.inf) / 2)
+        future = pool.submit(contextvars.copy_context().run, health.run, cfg, remaining_s, (remaining_s or math.inf) / 2)
         report: Diagnosis = {
             "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
             "releases": {name: release for name, component in components.items() if (release := disk.release(component["home"]))},
@@ -49,9 +49,9 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
             report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
         if "etcd" in components and (member := _member(components["etcd"])):
             report["etcd"] = member
-        answers = future.result()
-    report["components"] = {name: _state(name, answers[name], report.get("etcd")) for name in components}
-    report["findings"] = [answer.finding for answer in answers.values() if answer.finding] + findings
+        results = future.result()
+    report["components"] = {name: _state(name, results[name], report.get("etcd")) for name in components}
+    report["findings"] = [check.finding for check in results.values() if check.finding] + findings
     return report
 
 

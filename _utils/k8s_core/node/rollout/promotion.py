@@ -1,8 +1,7 @@
 """
-Bring a component to the generation that the pillar declares. This is the whole story of a change on a node.
+Bring a component to the generation that the pillar declares.
 
-What is refused and what differs is found first. Then each ``Step`` is one function. Each tells the master its name when it
-begins, so the same names are in the output of a rollout, in the tests and in the docs.
+After the comparison and the refusals, each ``Step`` is one function, which reports to the master when it begins.
 """
 
 import contextlib
@@ -14,7 +13,7 @@ from typing import Any, Literal, NamedTuple, TypedDict
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, NotYetAvailable, log_ignored, suppress
+from k8s_core.errors import FormulaError, NotYetAvailable, describe, log_ignored, suppress
 from k8s_core.model import causes, messages, restore
 from k8s_core.model.causes import Cause, Check, Finding, failed
 from k8s_core.model.change import Changes, Plan
@@ -31,7 +30,7 @@ from k8s_core.node.rollout import decision
 from k8s_core.system import observations, pillar, processes
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
-SILENCE_S = 15  # longer than an election of etcd, and enough for two answers that hang (https.TIMEOUT_S) and a third
+SILENCE_S = 15  # longer than an election of etcd, and enough for two requests that hang (https.TIMEOUT_S) and a third
 
 
 class Step(str, enum.Enum):
@@ -66,24 +65,23 @@ class Outcome(TypedDict, total=False):
 class Lock(NamedTuple):
     """The restart lock, while something that serves is interrupted."""
 
-    holder: restart_lock.Holder | None  # None if the operator said to ignore it
+    holder: restart_lock.Holder | None  # None if it is overridden
 
 
 def run(component: Component, test: bool) -> Outcome:
-    """Bring one component to its declared generation."""
     if error := restore.refusal(hold.last_note({component["name"]: component})) or foreign.process(component):
         return {"result": False, "comment": error}
-    owned, fault = _fix_owners(component, test)
-    if fault:
-        return {"result": False, "comment": f"{component['name']}: {fault}"}
-    answer: Outcome = {"result": True, "changes": {}, **_run(component, owned, test)}
-    if owned and answer["result"] and test:
-        answer["result"] = None
-    return {**answer, "changes": {**owned, **answer["changes"]}}
+    ownership, error = _fix_owners(component, test)
+    if error:
+        return {"result": False, "comment": f"{component['name']}: {error}"}
+    outcome: Outcome = {"result": True, "changes": {}, **_run(component, ownership, test)}
+    if ownership and outcome["result"] and test:
+        outcome["result"] = None
+    return {**outcome, "changes": {**ownership, **outcome["changes"]}}
 
 
 def restart(component: Component) -> str:
-    """Restart the live generation as a rollout would, and return what its gate says. Raises FormulaError if it fails."""
+    """Restart the live generation as a rollout would, and return the gate's message. Raises FormulaError if it fails."""
     plan = Plan("restart", "repair")
     with _lock(component, plan, disk.links(component["home"])["live"] or "") as lock:
         before, since = _facts(component), time.monotonic()
@@ -99,10 +97,10 @@ def restart(component: Component) -> str:
 
 def _fix_owners(component: Component, test: bool) -> tuple[Changes, str]:
     """
-    Give the live generation's files the declared owners and modes, whatever else is declared or refused. No restart is needed.
+    Give the live generation's files the declared owners and modes, even if the change is refused. No restart is needed.
 
-    Returns them for ``changes``, and what prevented it. Owners change with a promotion. So a promotion that was cut off, whose
-    process may still be the former account's, is completed first.
+    Returns the changes and the error. Owners change with a promotion, so an interrupted one is completed first: its process may
+    still run as the previous account.
     """
     links = disk.links(component["home"])
     if links["live"] != links["good"]:
@@ -112,20 +110,19 @@ def _fix_owners(component: Component, test: bool) -> tuple[Changes, str]:
         if drift and not test:
             owners.fix_ownership(component)
     except (CommandExecutionError, OSError) as exc:
-        return {}, str(exc)
+        return {}, describe(exc)
     return ({"owners": drift} if drift else {}), ""
 
 
-def _run(component: Component, owned: Changes, test: bool) -> Outcome:
-    """Compare, refuse, change; return what is then known of a state's answer."""
+def _run(component: Component, ownership: Changes, test: bool) -> Outcome:
     name = component["name"]
     try:
         plan, changes = decision.compare(component)
     except (CommandExecutionError, OSError) as exc:
         if test and isinstance(exc, NotYetAvailable):
             return {"result": None, "unknown": True, "comment": f"Not known yet: {exc}"}
-        return {"result": False, "comment": f"{name}: {exc}"}
-    if plan is None and not owned:
+        return {"result": False, "comment": f"{name}: {describe(exc)}"}
+    if plan is None and not ownership:
         return _still_serves(component, test)
     plan = plan or Plan("none", "owners")
     changes = {**changes, "process": str(plan)}
@@ -139,7 +136,7 @@ def _run(component: Component, owned: Changes, test: bool) -> Outcome:
         return _change(component, plan, changes)
     except (CommandExecutionError, OSError) as exc:
         moved = disk.links(component["home"])["live"] != before
-        return {"result": False, "changes": changes if moved else {}, "comment": f"{name}: {exc}"}
+        return {"result": False, "changes": changes if moved else {}, "comment": f"{name}: {describe(exc)}"}
 
 
 def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
@@ -161,7 +158,7 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
 
 
 def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: Lock | None) -> Check:
-    """Let the process run from the generation, and return what the gate says; an error on the way is a failed gate, too."""
+    """Run the process from the generation, and return the gate's result. An error on the way counts as a failed gate."""
     try:
         since = _promote(component, generation)
         _activate(component, plan, since, lock)
@@ -173,8 +170,8 @@ def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: L
         raise  # a rollback would restart it, too; the next run completes the promotion
     except Exception as exc:  # noqa: BLE001 (whatever it is, what did not pass its gate must not stay)
         if disk.links(component["home"])["live"] != generation:
-            raise  # nothing was promoted, and the former process runs
-        return failed(str(exc), Cause.CHECK_FAILED)
+            raise  # nothing was promoted, and the previous process runs
+        return failed(describe(exc), Cause.CHECK_FAILED)
 
 
 def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> None:
@@ -184,19 +181,19 @@ def _refuse(component: Component, plan: Plan, changes: Changes, test: bool) -> N
     newer = "release" in changes and not waits and versions.newer_than_api(component)
     if newer:
         raise FormulaError(newer)
-    wanted = changes.get("generation", {}).get("new") or ""
-    reason = store.failures(component["home"]).get(disk.digest_in(wanted))
+    declared = changes.get("generation", {}).get("new") or ""
+    reason = store.failures(component["home"]).get(disk.digest_in(declared))
     if reason:
         revived = None if test else _revive(component)
         raise FormulaError(
-            f"generation {wanted} failed before and is not tried again: {reason}. Change the declaration, or run "
+            f"generation {declared} failed before and is not tried again: {reason}. Change the declaration, or run "
             f"`salt {component['minion']} k8s_component.retry {component['name']}`. "
             f"{revived.message if revived else 'The good generation keeps running.'}"
         )
 
 
 def _revive(component: Component) -> Check | None:
-    """Start the good generation if nothing runs, whatever is declared; return what its gate says, or None if it runs."""
+    """Start the good generation if nothing runs, whatever is declared. Returns the gate's result; None if it was running."""
     present, links = processes.of_unit(component["name"]), disk.links(component["home"])
     good = links["good"] or links["live"]
     if present.pid or present.state == "activating" or not good:
@@ -210,7 +207,7 @@ def _revive(component: Component) -> Check | None:
 
 
 def _still_serves(component: Component, test: bool) -> Outcome:
-    """Answer for a component that is as declared: it must also pass a short gate. A test run only waits out a stall."""
+    """A component that is as declared must also pass a short gate. A test run only waits out a stall."""
     timeout_s = SILENCE_S if test else CATCH_UP_S
     check = gate.wait(component, timeout_s=timeout_s, consecutive=1)
     if check.ok:
@@ -222,28 +219,25 @@ def _still_serves(component: Component, test: bool) -> Outcome:
     reason = check.message + ". Next: `salt-run k8s_rollout.status`" * check.blames_generation
     message = f"{component['name']} is as declared but does not serve: {reason}"
     if test and not (check.finding and causes.TABLE[check.finding.cause].final) and _dependency_is_down(component):
-        return {
-            "result": None,
-            "comment": f"{message}. Nor does a component that it needs; a real run would start that one first.",
-        }
+        message += ". Nor does a component that it needs; a real run would start that one first."
+        return {"result": None, "comment": message}
     return {"result": False, "comment": message}
 
 
 def _dependency_is_down(component: Component) -> bool:
-    """Tell whether a component does not serve because something is missing that a real run would have repaired before."""
+    """Tell whether the component needs another one that is down, and that a real run would repair first."""
     try:
         if component["name"] == "etcd":
             return any(map(etcdctl.closed, etcdctl.neighbours(component)))
         if component["name"] == "kube-apiserver":
             return component["etcd_managed"] and any(error is not None for error in etcdctl.complaints(component).values())
         return component["api"] is not None and not apiserver.is_ready(component["api"])
-    except Exception as exc:  # noqa: BLE001 (whatever it is, what it needs does not answer)
+    except Exception as exc:  # noqa: BLE001 (whatever it is, the dependency does not respond)
         log_ignored(exc)
         return True
 
 
 def _begin(component: Component, step: Step, message: str = "") -> None:
-    """Tell the master at once that a step begins; the return of a run comes only at its end."""
     progress.tell(component["job"], component["name"], step.value, message)
 
 
@@ -252,7 +246,7 @@ def _facts(component: Component) -> dict[str, str | None]:
 
 
 def _report(component: Component, plan: Plan, check: Check, before: dict[str, str | None], result: Result, message: str) -> None:
-    """Tell the master how it ended: what from, what to, how long, and how long without serving."""
+    """Report the result of a change to the master, with its duration and downtime."""
     facts: dict[str, Any] = {"result": result, "process": str(plan), "from": before, "to": _facts(component)}
     facts |= {"seconds": check.seconds, "away_s": check.downtime_s}
     progress.tell(component["job"], component["name"], "done" if result == "new serving" else "failed", message, **facts)
@@ -276,7 +270,6 @@ def _rehearse(component: Component, generation: str) -> None:
 
 
 def _await_manual_promotion(component: Component, plan: Plan, changes: Changes, test: bool) -> Outcome:
-    """Answer for a generation that is ready, if only the operator promotes."""
     generation, verb = changes.get("generation", {}).get("new", "as live"), "would be" if test else "is"
     message = (
         f"{component['name']}: generation {generation} {verb} prepared and rehearsed, but not promoted, as rollout:mode is "
@@ -299,21 +292,15 @@ def _snapshot(component: Component, changes: Changes) -> None:
 
 @contextlib.contextmanager
 def _join(component: Component, generation: str) -> Iterator[None]:
-    """
-    Let a member of etcd without data join the cluster, as a learner, or found it with all others; raise if it must not start.
-
-    The permission lasts as long as this change, however it ends.
-    """
+    """Let an etcd member without data join as a learner, or bootstrap the cluster, during this change only. Raises if unsafe."""
     if component["name"] != "etcd":
         yield
         return
     try:
         tell = functools.partial(_begin, component, Step.JOIN)
-        how = members.allow_first_start(component, f"{component['home']}/generations/{generation}", tell)
-        if how != "data":
-            _begin(
-                component, Step.JOIN, {"join": "joining the existing members", "found": "all controllers create the cluster"}[how]
-            )
+        mode = members.allow_first_start(component, f"{component['home']}/generations/{generation}", tell)
+        if mode != "data":
+            tell({"join": "joining the existing members", "found": "all controllers create the cluster"}[mode])
         yield
     finally:
         members.forbid_first_start()
@@ -322,11 +309,11 @@ def _join(component: Component, generation: str) -> Iterator[None]:
 @contextlib.contextmanager
 def _lock(component: Component, plan: Plan, generation: str) -> Iterator[Lock | None]:
     """
-    Hold the restart lock while something that serves is interrupted, and only while all neighbours are ready.
+    Hold the restart lock while a serving component is interrupted, and only while all other controllers are ready.
 
-    What does not serve needs neither, so a cluster that is down can always be repaired. Yields None then. An adopted component
-    and its neighbours are asked with the identity of the generation that will replace it. A member that joins holds the restart
-    lock until it has its vote; it interrupts nobody, and whether the others are well is asked before each change of membership.
+    One that does not serve needs neither, so a cluster that is down can always be repaired; this yields None then. An adopted
+    component and its peers are probed with the identity of the generation that will replace it. A joining member holds the lock
+    until it votes. It interrupts nobody, and the others' health is checked before each change of membership.
     """
     directory = f"{component['home']}/generations/{generation}"
     change = members.pending_change(component, directory)
@@ -349,17 +336,14 @@ def _lock(component: Component, plan: Plan, generation: str) -> Iterator[Lock | 
 
 
 def _serves(component: Component, staged: str | None) -> bool:
-    """Tell whether there is something to protect: a component that runs and is silent for a moment is asked again."""
+    """Tell whether there is something to protect. A running component that does not respond is retried."""
     if staged:
         return readiness.foreign_serves(component, staged)
     return readiness.serves(component, timeout_s=SILENCE_S)
 
 
 def _promote(component: Component, generation: str) -> float:
-    """
-    Let ``live`` lead to the generation, and give its account what it writes to. Returns the time (of ``time.monotonic``) that the
-    new process must have started after.
-    """
+    """Point ``live`` to the generation. Returns the monotonic time after which the new process must have started."""
     _begin(component, Step.PROMOTE, generation)
     home = component["home"]
     since = disk.promoted_at(home)
@@ -412,46 +396,46 @@ def _gate(component: Component, plan: Plan, since: float) -> Check:
 def _rollback(
     component: Component, generation: str, plan: Plan, check: Check, before: dict[str, str | None], lock: Lock | None
 ) -> str:
-    """Put the good generation back and prove that it serves. Returns what was tried, why it failed, and what runs now."""
+    """Roll back to the good generation and gate it. Returns what was tried, why it failed, and what runs now."""
     home = component["home"]
     _begin(component, Step.ROLLBACK, check.message)
     good = disk.links(home)["good"]
-    tried = f"generation {generation} ({plan}) did not pass its gate in {check.seconds} s: {check.message}"
+    failure = f"generation {generation} ({plan}) did not pass its gate in {check.seconds} s: {check.message}"
     if good in (None, generation):
         _publish(component["job"])  # it may serve later, and the next run of the others has to know what it accepts
-        return f"{tried}. There is no other generation to go back to."
+        return f"{failure}. There is no previous generation to roll back to."
     since = None if plan.how == "reload" else time.monotonic()
     try:
         _restore_good(component, good, since)
     except (CommandExecutionError, OSError) as exc:
-        message = f"{tried}. Generation {good} could not be put back: {exc}. Repair that and run this again, which puts it back"
+        message = f"{failure}. Cannot roll back to generation {good}: {describe(exc)}. Fix that, and run this again to roll back"
         _report(component, plan, check, before, "not serving", message)
         return message
-    back = gate.wait(component, since=since)
-    both = back._replace(seconds=round(check.seconds + back.seconds, 1), downtime_s=round(check.downtime_s + back.downtime_s, 1))
-    if not back.ok:
-        message = f"{tried}. Generation {good} is back, but does not serve either: {back.message}"
-        _report(component, plan, both, before, "not serving", message)
+    recovery = gate.wait(component, since=since)
+    total = recovery._replace(
+        seconds=round(check.seconds + recovery.seconds, 1), downtime_s=round(check.downtime_s + recovery.downtime_s, 1)
+    )
+    if not recovery.ok:
+        message = f"{failure}. Rolled back to generation {good}, which does not serve either: {recovery.message}"
+        _report(component, plan, total, before, "not serving", message)
         return message
-    message = f"{tried}. Generation {good} is back and serves: {back.message}"
+    message = f"{failure}. Rolled back to generation {good}, which serves: {recovery.message}"
     if not check.blames_generation:
         message += ". It was not the generation's own fault, so the next run tries it again"
     elif lock and lock.holder and not lock.holder.runs():
-        message += (
-            ". The restart lock was lost meanwhile (was this node cut off from etcd?), so the next run tries the generation again"
-        )
+        message += ". The restart lock was lost meanwhile (was this node cut off from etcd?), so the next run retries the change"
     else:
         try:
             store.record_failure(home, generation, check.message)
         except OSError as exc:
-            message += f". The next run tries the failed one again, as its failure could not be recorded: {exc}"
+            message += f". The next run tries the failed one again, as its failure could not be recorded: {describe(exc)}"
     _settle(component, plan, lock)
-    _report(component, plan, both, before, "old serving", message)
+    _report(component, plan, total, before, "old serving", message)
     return message
 
 
 def _restore_good(component: Component, good: str, since: float | None) -> None:
-    """Let the process run from the good generation; without ``since`` it only has to read its files again."""
+    """Run the process from the good generation; without ``since``, it only has to reload its files."""
     store.promote(component["home"], good)
     service.install_unit(component)
     try:
@@ -466,7 +450,7 @@ def _restore_good(component: Component, good: str, since: float | None) -> None:
 
 
 def _mark_good(component: Component, generation: str) -> None:
-    """Let ``good`` lead to what passed its gate. Nothing else moves it."""
+    """Point ``good`` to the generation that passed its gate. Nothing else moves that link."""
     _begin(component, Step.MARK_GOOD)
     store.promote(component["home"], generation, link="good")
     store.prune(component["home"], component["keep_generations"])
@@ -475,7 +459,7 @@ def _mark_good(component: Component, generation: str) -> None:
 
 
 def _publish(job: Job) -> None:
-    """Tell the other controllers what this one accepts now. If etcd does not take it, the next run repeats it."""
+    """Tell the other controllers what this one accepts now. If the write to etcd fails, the next run repeats it."""
     with suppress(CommandExecutionError, OSError):
         published.publish(pillar.components(job))
 
@@ -491,7 +475,7 @@ def _settle(component: Component, plan: Plan, lock: Lock | None) -> None:
 def retry(job: Job, name: str) -> list[str]:
     """Let the next run try a generation again that failed its gate; see ``k8s_component.retry``."""
     cfg = pillar.valid(job, fresh=True)
-    homes = {component: subject["home"] for component, subject in cfg["components"].items()}
+    homes = {component: entry["home"] for component, entry in cfg["components"].items()}
     if cfg["endpoint"]["managed"]:
         homes["endpoint"] = vip.home(cfg["components"]["kube-apiserver"])
     if name not in homes:

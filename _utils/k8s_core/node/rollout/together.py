@@ -1,4 +1,4 @@
-"""A change that all controllers make together: each stands still with its next generation until all do, and then all start."""
+"""A change that all controllers make together: each stays stopped with its next generation until all are, and then all start."""
 
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.etcd import hold
@@ -10,7 +10,7 @@ def stop_and_promote(component: Component) -> str:
     """
     Stop a component and promote its declared generation, which passed its rehearsal; nothing starts. Returns the generation.
 
-    ``good`` stays where it is, so the next run gates what was started meanwhile, and knows the way back.
+    ``good`` stays where it is, so the next run gates what was started meanwhile, and can roll back.
     """
     generation = store.prepare(component)
     if disk.is_installed(component):
