@@ -1,5 +1,5 @@
 """
-Former versions of the master's irreplaceable files.
+Previous versions of the master's irreplaceable files.
 """
 
 import contextlib

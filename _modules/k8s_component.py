@@ -1,5 +1,5 @@
 """
-What an operator may tell a component.
+Retry and start the components of this node.
 """
 
 from typing import Any

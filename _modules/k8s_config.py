@@ -25,7 +25,7 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
     fresh
         Ask the master for the pillar (default False: a run of states has a new one anyway).
 
-    If the pillar is not in order, the answer has only ``errors`` (list of sentences).
+    If the pillar is invalid, the result has only ``errors`` (list of messages).
 
     CLI Example:
 
@@ -39,17 +39,13 @@ def load(defaults: dict[str, Any] | bool | None = None, fresh: bool = False) -> 
 
 
 def leaving() -> dict[str, Any]:
-    """
-    Internal. Return the configuration that a former controller would have if it still was one; for ``clean.sls``. The answer has
-    only ``errors`` if the minion is declared.
-    """
+    """Internal. The configuration that a removed controller had, for ``clean.sls``. Only ``errors`` if it is still declared."""
     return pillar.leaving(JOB)
 
 
 def masterless() -> dict[str, Any]:
     """
-    Internal. Return the configuration of the cluster on a controller that has no master; for ``certificates.sls``. The answer has
-    only ``errors`` if there is a master.
+    Internal. The cluster's configuration on a masterless controller, for ``certificates.sls``. Only ``errors`` with a master.
     """
     return pillar.masterless(JOB)
 
@@ -61,11 +57,11 @@ def endpoint(left: Sequence[str] = ()) -> dict[str, Any]:
     left
         Addresses (list) that no machine with a load balancer has any more (default: none).
 
-    A dictionary: ``peers``, the addresses of these machines, former controllers among them; ``unknown``, whether they may not
+    A dictionary: ``peers``, the addresses of these machines, removed controllers among them; ``unknown``, whether they may not
     know this one yet; ``port``, where its load balancer listens now (None if it has none).
     """
-    row = pillar.api_server(JOB)
-    return {"peers": vip.peers(row, left), "unknown": vip.is_unknown(row), "port": vip.live(row).get("port")}
+    api = pillar.api_server(JOB)
+    return {"peers": vip.peers(api, left), "unknown": vip.is_unknown(api), "port": vip.live(api).get("port")}
 
 
 # Aliases that keep callers of release 0.1.0 working.

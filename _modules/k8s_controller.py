@@ -46,7 +46,7 @@ def survey(
     test
         False: also do what a rollout does where nothing changes, such as removing what interrupted runs left.
     wait
-        True: unless ``test``, first let a state run end that is under way here (default False).
+        True: unless ``test``, first wait for running state jobs (default False).
     pending
         True: also name what a rollout would change here (default False).
     """
@@ -98,7 +98,7 @@ def trust() -> TrustReport:
 
 
 def pods(signed: dict[str, str | None]) -> dict[str, Any]:
-    """Internal. The pods that depend on a former CA or key. ``signed`` tells for each rotation since when the new one signs."""
+    """Internal. The pods that depend on an old CA or key. ``signed`` tells for each rotation since when the new one signs."""
     pillar.refresh(JOB)
     return running.survey(pillar.api_server(JOB), signed)
 

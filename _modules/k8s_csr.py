@@ -13,10 +13,7 @@ from k8s_core.system.loader import JOB
 
 
 def waiting() -> list[Any]:
-    """
-    Internal. Return the approved requests that nobody has signed yet: a list of dictionaries, without any secret. Raises
-    FormulaError if this node's API server does not answer.
-    """
+    """Internal. The approved requests that are not signed yet. Raises FormulaError if this node's API server does not respond."""
     return csr.waiting(pillar.api_server(JOB))
 
 

@@ -37,14 +37,14 @@ def members(name: str = "etcd") -> dict[str, Any]:
 def quarantine(key: str, test: bool = False, force: bool = False) -> str:
     """
     Save an object that no API server can read to a file on this node, then delete it from etcd. The output has the command that
-    puts it back.
+    restores it.
 
     key
         The object's etcd key, as reported by ``k8s_rollout.status``. It is refused unless its stored bytes are the cause.
     test
         True: dry run; only show what would be done (default False).
     force
-        True: also if an API server that may have the key does not answer, or if a running KMS plugin or this release of
+        True: also if an API server that may have the key does not respond, or if a running KMS plugin or this release of
         Kubernetes rejects the object (default False).
 
     CLI Example:

@@ -28,7 +28,7 @@ def write(
 ) -> bool:
     """
     Deprecated. Write ``text`` atomically to the file ``name`` with ``mode``, ``user`` and ``group``. ``keep`` is the directory of
-    certificates in which to archive the former file (default: none).
+    certificates in which to archive the previous file (default: none).
     """
     kubeconfig.write(name, text, mode, user, group, keep)
     return True

@@ -16,5 +16,5 @@ def move_data_aside() -> list[str]:
 
 
 def restart_apiserver() -> list[str]:
-    """Internal. Restart the live generation of the API server, under the restart lock. Returns the answer of its gate."""
+    """Internal. Restart the live generation of the API server, under the restart lock. Returns the gate's message."""
     return [repair.restart_apiserver(pillar.components(JOB, fresh=True)["kube-apiserver"])]

@@ -74,7 +74,7 @@ def restored(name: str, cfg: Config, source: dict[str, str]) -> dict[str, Any]:
     cfg, source
         See ``tried``.
 
-    Applied again, it goes on where it was cut off, or does nothing if it has ended.
+    Applied again, it resumes where it was interrupted, or does nothing if it has finished.
     """
     steps = Plan(name, lambda run: restore.exchange(run, name, [AdoptKeys(name, name)]))
     return STANDALONE.states(name, [CheckConfirmation(name, name, source, repeatable=True), steps], cfg)

@@ -17,11 +17,11 @@ from k8s_core.system.loader import JOB, Outcome, state
 @state()
 def reachable(name: str, rows: list[Download]) -> Outcome:
     """
-    Ensure that a mirror answers if a file of it is missing, and that the formula is made for the release. So each of these faults
-    is reported once, not for each file.
+    Check that a mirror responds if one of its files is missing, and that the formula supports the release. This reports each
+    error once, not for each file.
 
     name
-        The pillar key of the mirror, for people.
+        The pillar key of the mirror; only for display.
     rows
         The entries of the configuration's ``downloads`` that come from it.
 
@@ -50,13 +50,13 @@ def installed(name: str, row: Download) -> Outcome:
     Ensure that the files of one download are in place, and are what was published or pinned.
 
     name
-        The file in the directory, for people; what is done stands in ``row``.
+        The file in the directory; only for display.
     row
         An entry of the configuration's ``downloads`` (see ``binaries.install``).
 
-    Nothing is fetched when the files are in place. A test run asks the mirror for the checksum only. What was closed to others
-    than root, as by a umask, is opened again. Links for people are moved later, by ``linked``; but a file where one of them is
-    to be is an error at once.
+    Nothing is fetched when the files are in place. A test run asks the mirror for the checksum only. Files that only root
+    can read, as after a umask, are made readable again. ``linked`` moves the links later, but a file in the place of one is an
+    error at once.
 
     .. code-block:: yaml
 
@@ -89,14 +89,14 @@ def installed(name: str, row: Download) -> Outcome:
 @state()
 def linked(name: str, row: Download) -> Outcome:
     """
-    Ensure that the links for people lead to the declared release as soon as it runs on this node.
+    Ensure that the links to the tools point to the declared release as soon as it runs on this node.
 
     name
-        The directory of the release, for people; what is done stands in ``row``.
+        The directory of the release; only for display.
     row
         An entry of the configuration's ``downloads`` (see ``binaries.links`` and ``binaries.awaited``).
 
-    A release that was refused, taken back, or in ``rollout:mode: manual`` not promoted, leaves the links as they are.
+    A release that was refused, rolled back, or in ``rollout:mode: manual`` not promoted, leaves the links as they are.
 
     .. code-block:: yaml
 
@@ -123,9 +123,9 @@ def pruned(name: str, row: Releases) -> Outcome:
     Remove the oldest releases beyond the number that the pillar keeps, and the remains of killed downloads.
 
     name
-        The directory of the releases, for people; what is done stands in ``row``.
+        The directory of the releases; only for display.
     row
-        An entry of the configuration's ``releases`` (see ``binaries.stale``). What runs or may be gone back to stays.
+        An entry of the configuration's ``releases`` (see ``binaries.stale``). Releases that run or that a rollback needs stay.
 
     .. code-block:: yaml
 
@@ -147,7 +147,7 @@ def removed(name: str, rows: list[Download]) -> Outcome:
     Ensure that all releases that the formula fetched are removed from this node, with the links to them.
 
     name
-        A sentence.
+        The ID of the state; not used.
     rows
         The configuration's ``downloads``.
 

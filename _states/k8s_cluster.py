@@ -26,7 +26,7 @@ def known(name: str, cfg: Config, changed: bool = False) -> dict[str, Any]:
     changed
         Whether this run has changed members of etcd, which may have other ids now (default False).
 
-    With that mark no controller ever founds an empty cluster in the place of this one. The controllers are asked; a mark
+    With that mark no controller ever bootstraps an empty cluster in the place of this one. The controllers are asked; a mark
     that says all is left as it is.
     """
     return STANDALONE.state(name, RecordCluster(members_changed=changed), cfg)

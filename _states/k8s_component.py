@@ -23,8 +23,8 @@ def running(name: str, component: Component) -> Outcome:
         Its entry in the configuration's ``components``: references only, no secrets.
 
     A declared generation that differs from the live one is written beside it, rehearsed if it has not passed yet, promoted by
-    one rename under the restart lock, and taken up by a reload if the component can reload it, otherwise by a restart. If it does
-    not pass its gate, the good one is put back and proven. A generation that failed by its own fault is not tried again until
+    one rename under the restart lock, and activated by a reload if the component supports that, otherwise by a restart. If it
+    does not pass its gate, it is rolled back. A generation that failed by its own fault is not tried again until
     ``k8s_component.retry``. With ``rollout:mode: manual`` nothing is promoted.
 
     .. code-block:: yaml
@@ -48,8 +48,8 @@ def switched(name: str, component: Component) -> Outcome:
     component
         Its entry in the configuration's ``components``.
 
-    For a change that all controllers have to make together. When all stand still ``k8s_component.start`` starts them, and
-    ``running`` asks whether they serve.
+    For a change that all controllers have to make together. When all are stopped, ``k8s_component.start`` starts them, and
+    ``running`` checks that they serve.
 
     .. code-block:: yaml
 

@@ -16,11 +16,11 @@ def rewritten(name: str, api: Component) -> Outcome:
     Ensure that every stored object of the encrypted resources is under the key that the API server writes with.
 
     name
-        A sentence.
+        The ID of the state; not used.
     api
         The entry of kube-apiserver in the configuration's ``components``.
 
-    What is under another key is read and put back; then etcd itself is asked whether anything is left.
+    Objects under another key are rewritten. Then etcd itself is checked for any that are left.
 
     .. code-block:: yaml
 

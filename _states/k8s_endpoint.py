@@ -18,14 +18,14 @@ def running(name: str, api: Component, words: dict[str, Any]) -> Outcome:
     Ensure that HAProxy and keepalived run the generation that the pillar declares.
 
     name
-        A sentence.
+        The ID of the state; not used.
     api
         This node's API server.
     words
         The values (dict) for the templates in ``files/endpoint``.
 
     Each program checks its configuration first. A new one is reloaded, under the restart lock; a new unit needs a restart. If the
-    generation does not pass its gate, the good one is put back. It is not tried again until ``k8s_component.retry endpoint``.
+    generation does not pass its gate, it is rolled back. It is not tried again until ``k8s_component.retry endpoint``.
 
     .. code-block:: yaml
 

@@ -22,11 +22,11 @@ def settled(name: str, component: Component, release: bool = False) -> Outcome:
     Ensure that no controller that left, or lost its data, is a member of etcd.
 
     name
-        A sentence.
+        The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
     release
-        Remove members that still answer, too: no API server names them any more (default False: those that are gone).
+        Remove members that still respond, too: no API server names them any more (default False: those that are gone).
 
     One member after another leaves, each under the restart lock, and only while that does not put the quorum at risk. A member
     that the cluster never had as a controller is left alone.
@@ -45,10 +45,10 @@ def settled(name: str, component: Component, release: bool = False) -> Outcome:
 @state("etcd accepts no writes")
 def writable(name: str, component: Component) -> Outcome:
     """
-    Ensure that etcd accepts writes. A full etcd takes them again as soon as all its members have room.
+    Ensure that etcd accepts writes. A full etcd accepts them again as soon as all members have free space.
 
     name
-        A sentence.
+        The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
 
@@ -74,15 +74,15 @@ def writable(name: str, component: Component) -> Outcome:
 @state("etcd")
 def defragmented(name: str, component: Component) -> Outcome:
     """
-    Ensure that this node's member of etcd gives back the room that its data do not use.
+    Ensure that this node's member of etcd frees the space that its data do not use.
 
     name
-        A sentence.
+        The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
 
-    The member answers nobody meanwhile, so it holds the restart lock, and another one leads. If etcd is full former versions are
-    given up first, and it takes writes again when the last member has room.
+    The member blocks meanwhile, so it holds the restart lock, and another one leads. A full etcd is compacted first, and accepts
+    writes again once the last member has free space.
 
     .. code-block:: yaml
 
@@ -104,11 +104,11 @@ def dispensable(name: str, component: Component) -> Outcome:
     Check that the cluster can do without this node's member of etcd, before anything is stopped here.
 
     name
-        A sentence.
+        The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
 
-    If its loss would cost the quorum it is an error, unless the operator says ``rollout:ignore: [quorum]``.
+    If its loss would cost the quorum it is an error, except with ``rollout:ignore: [quorum]``.
 
     .. code-block:: yaml
 
@@ -126,11 +126,11 @@ def left(name: str, component: Component) -> Outcome:
     Ensure that this node's member has left etcd, before the node is cleaned.
 
     name
-        A sentence.
+        The ID of the state; not used.
     component
         etcd's entry in the configuration's ``components``.
 
-    If its loss would cost the quorum it is an error, unless the operator says ``rollout:ignore: [quorum]``.
+    If its loss would cost the quorum it is an error, except with ``rollout:ignore: [quorum]``.
 
     .. code-block:: yaml
 

@@ -26,23 +26,23 @@ def ready(
     Check that the components of this node serve. Changes nothing.
 
     name
-        A sentence.
+        The ID of the state; not used.
     components
         The configuration's ``components``.
     timeout_s
-        How long to wait for each, in seconds (default 75: what lost its API server asks it again after at most 60 s; in
-        test mode each is asked once).
+        How long to wait for each, in seconds (default 75: a client that lost its API server retries after at most 60 s; in
+        test mode each is checked once).
     mended_before
         True: earlier steps of the same run start again what does not serve. Then a test run cannot know whether it would
-        serve by now, and answers None instead of False (default False).
+        serve by now, and returns None instead of False (default False).
     endpoint
-        The configuration's ``endpoint`` (dict). If it is managed, its address has to answer and have exactly one
+        The configuration's ``endpoint`` (dict). If it is managed, its address has to respond and have exactly one
         holder (default: none).
 
     The members of a managed etcd must be those that the pillar declares, vote, and hold the same data; the servers of an
-    external one must be of one cluster. What is not in order there and does not pass by itself, no step mends.
+    external one must be of one cluster. No step repairs a lasting problem there.
 
-    The answer tells, for the record of a rollout, how long the certificates last (``certificates``, as
+    The result tells, for the record of a rollout, how long the certificates last (``certificates``, as
     ``k8s_certificate.expiry`` returns it).
 
     .. code-block:: yaml

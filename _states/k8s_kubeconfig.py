@@ -28,7 +28,7 @@ def managed(
     mended_before: bool = False,
 ) -> dict[str, Any]:
     """
-    Ensure that the kubeconfig at ``name`` leads to ``server`` as the holder of ``certificate``.
+    Ensure that the kubeconfig at ``name`` points to ``server`` as the holder of ``certificate``.
 
     name
         Absolute path of the file. Its directory is made (0700) if it is missing.

@@ -25,7 +25,7 @@ def applied(name: str, api: Instance, document: dict[str, Any]) -> Outcome:
     Ensure that the cluster has ``document``, through this node's own API server.
 
     name
-        A sentence.
+        The ID of the state; not used.
     api
         The entry of kube-apiserver in the configuration's ``components``.
     document
@@ -55,7 +55,7 @@ def cluster_info(name: str, api: Instance) -> Outcome:
     Ensure that the ConfigMap ``kube-public/cluster-info`` has the CAs of this node's API server, if it exists.
 
     name
-        A sentence.
+        The ID of the state; not used.
     api
         The entry of kube-apiserver in the configuration's ``components``.
 

@@ -139,7 +139,7 @@ def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
 
 def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
     """
-    Ensure that CAs, or the service-account key, are exchanged on the master without overlap: no former one is trusted.
+    Ensure that CAs, or the service-account key, are replaced on the master without overlap: the old ones are not trusted.
 
     name
         The directory on the master.
@@ -148,12 +148,12 @@ def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:
     authorities
         Names of CAs, or ``service-account`` (list).
 
-    Only the master's files change. What runs with the former ones has to stop everywhere before anything starts with these;
+    Only the master's files change. What runs with the old ones has to stop everywhere before anything starts with these;
     ``rotated`` with the step ``end`` says that this is done.
 
     .. code-block:: yaml
 
-        The kubernetes CA is exchanged on the master:
+        The kubernetes CA is replaced on the master:
           k8s_pki.exchanged:
             - name: /srv/kubernetes_controller/pki
             - pki: {{ cfg.pki | json }}

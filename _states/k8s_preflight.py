@@ -22,18 +22,18 @@ def passed(name: str, components: Components, notes: Sequence[str] = (), shared:
     Check that what the pillar declares for this node fits together. Changes nothing.
 
     name
-        A sentence.
+        The ID of the state; not used.
     components
         The configuration's ``components``.
     notes
-        What else the operator is told (list of sentences, default none).
+        Further messages for the operator (default: none).
     shared
         What ``k8s_core.node.preflight.address.refusals`` takes on the shared address (default: there is none).
 
     Nothing may run in a component's place that this formula did not start, unless the operator says to adopt it. Every
     certificate, key and file must be there and fit its use, each binary must accept its flags, feature gates and plugins,
-    releases and clocks may not be too far from those of the other controllers, and disk and ports must be free. All that
-    is wrong is told at once. A component whose declared generation is already good is not asked again.
+    releases and clocks may not be too far from those of the other controllers, and disk and ports must be free. All
+    errors are reported at once. A component whose declared generation is already good is not checked again.
 
     .. code-block:: yaml
 

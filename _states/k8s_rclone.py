@@ -18,7 +18,7 @@ def configured(name: str) -> Outcome:
     Ensure that a configuration file of rclone has the remotes of ``kubernetes_controller:backups:remotes``, for root alone.
 
     name
-        Absolute path of the file. The credentials are read from the pillar, so they stand in no SLS and no output.
+        Absolute path of the file. The credentials are read from the pillar, so they appear in no SLS and no output.
 
     .. code-block:: yaml
 

@@ -21,7 +21,7 @@ def passed(name: str, components: Components) -> Outcome:
     Ensure that the declared generations of this node passed their rehearsal together; what runs is not touched.
 
     name
-        A sentence.
+        The ID of the state; not used.
     components
         The configuration's ``components``.
 

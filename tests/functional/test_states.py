@@ -343,7 +343,7 @@ def test_a_credential_that_no_step_mends_fails_in_test_mode_too(node, testmode, 
 
 def test_a_server_without_an_address_is_told_when_it_is_written(node, apply, testmode, kubeconfig):
     ret = apply(testmode, node, "k8s_kubeconfig.managed", **{**kubeconfig, "server": "https://k8s.invalid:6443"})
-    assert "leads to https://k8s.invalid:6443, but k8s.invalid has no address on this machine (" in ret.warnings[0]
+    assert "points to https://k8s.invalid:6443, but k8s.invalid has no address on this machine (" in ret.warnings[0]
     assert node.state("k8s_kubeconfig.managed", **kubeconfig).warnings == []
 
 
@@ -454,7 +454,7 @@ def test_one_part_of_the_preflight_that_cannot_go_on_leaves_the_others_their_sen
         "node.preflight.etcd_safety.access cannot",
         "node.preflight.continuity.refusals cannot",
         "node.preflight.published.not_accepted cannot",
-        "'/var/lib'",
+        "/var/lib: Input/output error",
     )
     assert [part for part in said if part not in ret.comment] == []
 

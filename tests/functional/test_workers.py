@@ -81,7 +81,7 @@ def test_another_server_is_told_before_it_is_written(master, config, made, testm
     assert (file.read_text() == before) is testmode
     assert ret.warnings == []
     (said,) = master.state("k8s_pki.worker", cfg=config(), server="https://k8s.invalid", test=True, **WORKER).warnings
-    assert said.startswith("The kubeconfig of worker-1 leads to https://k8s.invalid, but k8s.invalid has no address")
+    assert said.startswith("The kubeconfig of worker-1 points to https://k8s.invalid, but k8s.invalid has no address")
 
 
 def test_the_certificate_is_renewed_and_the_ca_exchanged_with_those_of_the_controllers(master, config, made):

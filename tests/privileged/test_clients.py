@@ -52,7 +52,7 @@ class Clients:
         row = self.rows(*layers)[name]
         directory = self.minion.core["node.generation.build.draft"](row)
         try:
-            return self.minion.core["node.preflight.clients.cut_off"](row, directory)
+            return self.minion.core["node.preflight.clients.refusals"](row, directory)
         finally:
             shutil.rmtree(directory)
 

@@ -105,7 +105,7 @@ def heard(*silent, members=(1, 2, 3)):
         (heard(1), [], "member 1111 of controller-1 has to leave (its node is cleaned)", None),
         (heard(2), [], None, "that would put the quorum at risk: not all other voting members"),
         (heard(2, 3), [], None, "1 of 3 voting members are healthy, 2 are needed"),
-        (heard(members=[1]), [], None, "is the last one: the cluster would end with it"),
+        (heard(members=[1]), [], None, "is the last one: removing it would destroy the cluster"),
         ({"members": None, "asked": {}}, [], None, "no member returns the list of members"),
         (heard(members=[1]), ["quorum"], None, None),
         (heard(members=[2, 3]), [], None, None),

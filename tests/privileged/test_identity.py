@@ -59,7 +59,7 @@ def test_another_prefix_is_named_by_its_key(judged):
     assert said.startswith("kubernetes_controller:etcd:servers: ")  # nothing was live: where it leads counts
     (said,) = judged(KNOWN, data(None, empty=True), LIVE, {"etcd-prefix": "/registry2"})
     assert said.startswith("kubernetes_controller:apiserver:settings:etcd-prefix: /registry2 (live: /registry): ")
-    assert "kubelets would end every pod" in said
+    assert "kubelets would terminate every pod" in said
 
 
 def test_resources_that_move_to_another_etcd_are_left_behind(judged):

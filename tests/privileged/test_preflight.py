@@ -320,7 +320,7 @@ def test_a_port_that_etcd_would_leave_is_refused_with_the_way_and_the_override(n
     assert etcd_ports(node, rows, {"client_port": 12379}) == [], "nothing is live yet"
     go_live(node, rows, {})
     client, peer = problems(node, rows({"etcd": {"client_port": 12379, "peer_port": 12380}})["etcd"])
-    assert "clients ask etcd at https://10.8.0.101:2379, where it would not listen any more" in client
+    assert "clients connect to etcd at https://10.8.0.101:2379, where it would not listen any more" in client
     assert "(declared: https://10.8.0.101:12379). Move it in three rollouts" in client
     assert "the other members know this one at https://10.8.0.101:2380" in peer
     assert "`etcdctl member update ID --peer-urls=URL`" in peer

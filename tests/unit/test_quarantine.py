@@ -158,7 +158,7 @@ def test_printed_command_puts_the_object_back(cluster, tmp_path):
     cluster.value = NEW
     cluster.move_aside(test=True)
     assert (cluster.value, [*tmp_path.glob("quarantine")]) == (NEW, [])
-    *command, path = shlex.split(cluster.move_aside().partition("To put it back: ")[2])
+    *command, path = shlex.split(cluster.move_aside().partition("To restore it: ")[2])
     assert command == ["salt", "c1", "k8s_etcd.unquarantine"]
     cluster.put_back(path, test=True)
     assert cluster.value is None

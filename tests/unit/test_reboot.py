@@ -167,7 +167,7 @@ def node(monkeypatch, tmp_path):
         (reboot, "REQUIRED", str(tmp_path / "required")),
         (reboot, "KERNELS", str(tmp_path / "vmlinuz-*")),
         (reboot, "CONTAINER", str(tmp_path / "container")),
-        (reboot, "_answers_elsewhere", lambda *_: node.failing != "address"),
+        (reboot, "_is_served_elsewhere", lambda *_: node.failing != "address"),
         (reboot, "HANDOVER_S", 0),
         (reboot.run, "program", node.program),
         (reboot.pillar, "present_pillar", lambda job: {}),

@@ -64,7 +64,7 @@ def test_object_that_only_the_live_release_reads_is_refused():
     ("new", "live", "warning"),
     [
         (server(NEW, {"pods": [500]}), server(OLD, {"pods": [200, 500]}), "either: pods."),
-        (server(NEW, {"pods": [500]}), server(OLD, down=True), "does not answer: pods."),
+        (server(NEW, {"pods": [500]}), server(OLD, down=True), "does not respond: pods."),
         (server(NEW, {"pods": [200, 410]}), server(OLD), "timeout_s has passed: pods."),
         (server(NEW, definitions=[DEFINITION]), server(OLD), "webhooks: gadgets.example.com."),
         (server(NEW, services=[{"spec": {"group": "m.io", "version": "v1", "service": {"name": "m"}}}]), server(OLD), "m.io/v1."),

@@ -17,11 +17,7 @@ SETTINGS = "kubernetes_controller:apiserver:settings"
 
 def held(flags: dict[str, Settings]) -> dict[str, list[str]]:
     """
-    Return what clients rely on if components run with ``flags``: a list of str for each of ``issuers`` (the first one signs),
-    ``audiences``, ``service-cidr`` and ``pod-cidr``.
-
-    flags
-        {component: flags}. Only kube-apiserver and kube-controller-manager count; one without flags is left out.
+    Return what clients rely on, by ``KINDS``, if components run with ``flags`` ({component: flags}). The first issuer signs.
     """
     promises: dict[str, list[str]] = {}
     api, manager = flags.get(schema.API), flags.get(schema.MANAGER)
@@ -41,24 +37,20 @@ def refusals(
     old: dict[str, list[str]], new: dict[str, list[str]], ignore: Collection[str] = (), where: str = "is live"
 ) -> list[str]:
     """
-    Return a sentence for each thing in ``old`` that clients rely on and ``new`` takes away. It names the way out and the
-    override.
+    Return an error for each guarantee (``held``) of ``old`` that ``new`` breaks. ``where`` says where ``old`` applies.
 
-    old, new
-        What ``held`` returned. Only keys that are in both are compared.
-    where
-        Where ``old`` applies, in words (default "is live").
+    Only kinds that are in both are compared.
     """
-    asked = [kind for kind in KINDS if kind in old and kind in new]
-    lost = {kind: [value for value in old[kind] if value not in new[kind]] for kind in asked}
+    kinds = [kind for kind in KINDS if kind in old and kind in new]
+    lost = {kind: [value for value in old[kind] if value not in new[kind]] for kind in kinds}
     errors = {}
     if lost.get("issuers"):
         errors["issuers"] = _lost_issuers(lost["issuers"], new["issuers"], where)
     if set(lost.get("audiences", [])) - set(lost.get("issuers", [])):  # one that is an issuer, too, is reported as that
         errors["audiences"] = _lost_audiences(lost["audiences"], new["audiences"], where)
-    if "service-cidr" in asked and not is_extended(old["service-cidr"], new["service-cidr"]):
+    if "service-cidr" in kinds and not is_extended(old["service-cidr"], new["service-cidr"]):
         errors["service-cidr"] = _moved_services(old["service-cidr"], new["service-cidr"], where)
-    if "pod-cidr" in asked and not _contains(old["pod-cidr"], new["pod-cidr"]):
+    if "pod-cidr" in kinds and not _contains(old["pod-cidr"], new["pod-cidr"]):
         errors["pod-cidr"] = _moved_pods(old["pod-cidr"], new["pod-cidr"], where)
     return [f"{error} {messages.override(kind)}" for kind, error in errors.items() if kind not in ignore]
 

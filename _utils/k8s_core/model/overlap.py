@@ -7,7 +7,7 @@ from k8s_core.model.encryption import configuration
 
 PLAIN = "identity"  # what is written without encryption
 WHERE = {"encryption": "encryption", "issuers": "apiserver:settings:service-account-issuer"}
-WAYS = {
+ADVICE = {
     "encryption": (
         "Add it behind the present key on all controllers first, apply, then move it to the front "
         "(salt-run state.orchestrate kubernetes_controller.orchestrate.rotate_encryption does that)"
@@ -40,60 +40,52 @@ class Credential(NamedTuple):
 
 def differing(new: dict[str, Credential], old: dict[str, Credential]) -> dict[str, Credential]:
     """
-    Return those of what ``new`` writes that ``old`` does not write already.
-
-    new, old
-        What ``writes`` returned, of several components joined.
-
-    What was encrypted and is written plain from now on differs, too.
+    Return the credentials (``trust.writes``) of ``new`` that ``old`` lacks. A resource that is no longer encrypted counts, too.
     """
-    changed = {what: thing for what, thing in new.items() if thing.fingerprint != _written(old, what, thing)}
-    for what, thing in old.items():
-        if thing.kind == "encryption" and what not in new:
-            resource = thing.resource
-            if _written(new, what, thing) == PLAIN != thing.fingerprint:
-                changed[what] = Credential("encryption", PLAIN, f"{resource} without encryption", resource)
+    changed = {name: credential for name, credential in new.items() if credential.fingerprint != _written(old, name, credential)}
+    for name, credential in old.items():
+        if credential.kind == "encryption" and name not in new:
+            resource = credential.resource
+            if _written(new, name, credential) == PLAIN != credential.fingerprint:
+                changed[name] = Credential("encryption", PLAIN, f"{resource} without encryption", resource)
     return changed
 
 
-def refusals(things: dict[str, Credential], records: dict[str, dict[str, list[str]]]) -> list[str]:
+def refusals(credentials: dict[str, Credential], records: dict[str, dict[str, list[str]]]) -> list[str]:
     """
-    Return a sentence for each of ``things`` that not all accept, naming who does not and the safe way.
+    Return an error for each credential that not all ``records`` ({minion: ``trust.accepts``}) accept.
 
-    records
-        {minion: what ``accepts`` returned there}. A kind that a record lacks is not judged by it.
+    A record that lacks a kind does not count for it.
     """
     grouped: dict[tuple[str, str, tuple[str, ...]], list[str]] = {}
-    for thing in things.values():
-        known = {minion: record for minion, record in records.items() if thing.kind in record}
-        strangers = tuple(minion for minion, record in known.items() if not _accepted(thing, record))
-        if strangers:
-            grouped.setdefault((thing.kind, thing.fingerprint, strangers), []).append(thing.message)
+    for credential in credentials.values():
+        known = {minion: record for minion, record in records.items() if credential.kind in record}
+        minions = tuple(minion for minion, record in known.items() if not _accepted(credential, record))
+        if minions:
+            grouped.setdefault((credential.kind, credential.fingerprint, minions), []).append(credential.message)
     errors = []
-    for (kind, _, strangers), names in grouped.items():
-        where, way = WHERE.get(kind, "pki"), WAYS.get(kind, WAYS["ca"])
+    for (kind, _, minions), names in grouped.items():
+        where, advice = WHERE.get(kind, "pki"), ADVICE.get(kind, ADVICE["ca"])
         errors.append(
-            f"kubernetes_controller:{where}: {' and '.join(names)} is not known to {', '.join(strangers)} yet, which could not "
-            f"decrypt or trust what this node writes. {way}. {messages.override('overlap')}"
+            f"kubernetes_controller:{where}: {' and '.join(names)} is not known to {', '.join(minions)} yet, which could not "
+            f"decrypt or trust what this node writes. {advice}. {messages.override('overlap')}"
         )
     return errors
 
 
-def _written(writes: dict[str, Credential], what: str, thing: Credential) -> str | None:
-    """Return the fingerprint that ``writes`` has for a thing; a resource that is not mentioned is written plain."""
-    if thing.kind != "encryption":
-        return writes[what].fingerprint if what in writes else None
-    mentioned = [
-        other for other in writes.values() if other.kind == "encryption" and configuration.covers(other.resource, thing.resource)
-    ]
-    return mentioned[0].fingerprint if mentioned else PLAIN
+def _written(writes: dict[str, Credential], name: str, credential: Credential) -> str | None:
+    """Return the fingerprint that ``writes`` has for a credential; a resource that is not mentioned is written plain."""
+    if credential.kind != "encryption":
+        return writes[name].fingerprint if name in writes else None
+    keys = [other for other in writes.values() if other.kind == "encryption"]
+    return next((key.fingerprint for key in keys if configuration.covers(key.resource, credential.resource)), PLAIN)
 
 
-def _accepted(thing: Credential, record: dict[str, list[str]]) -> bool:
-    if thing.kind != "encryption":
-        return thing.fingerprint in record.get(thing.kind, [])
+def _accepted(credential: Credential, record: dict[str, list[str]]) -> bool:
+    if credential.kind != "encryption":
+        return credential.fingerprint in record.get(credential.kind, [])
     known = [entry.split(" ", 1) for entry in record.get("encryption", [])]
-    patterns = [pattern for pattern, _ in known if configuration.covers(pattern, thing.resource)]
+    patterns = [pattern for pattern, _ in known if configuration.covers(pattern, credential.resource)]
     if not patterns:
-        return thing.fingerprint == PLAIN
-    return thing.fingerprint in [key for pattern, key in known if pattern == patterns[0]]
+        return credential.fingerprint == PLAIN
+    return credential.fingerprint in [key for pattern, key in known if pattern == patterns[0]]

@@ -1,15 +1,11 @@
-"""How far the controllers are in a restore, and whether it goes forward or back if it is abandoned."""
+"""How far the controllers are in a restore, and whether it is completed or rolled back if it is abandoned."""
 
 from collections.abc import Collection, Mapping
 from typing import Any, TypedDict
 
 from k8s_core.model.etcd.quorum import quorum
 
-READY, ASIDE, IN = (
-    "ready",
-    "aside",
-    "in",
-)  # the new data are prepared; the present ones are aside; the new ones are in place
+READY, ASIDE, IN = "ready", "aside", "in"  # the new data are prepared; the old ones are aside; the new ones are in place
 OUT, BACK = "out", "back"  # a rollback: the new data are moved out again; the previous ones are in place
 
 

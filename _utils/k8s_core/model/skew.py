@@ -16,14 +16,9 @@ def version_refusals(
     declared: dict[str, str], live: dict[str, str | None], others: dict[str, str | None], ignore: Collection[str] = ()
 ) -> list[str]:
     """
-    Return why the declared releases may not follow the live ones, a sentence each.
+    Return why the declared releases may not follow the ``live`` ones, both by component.
 
-    live
-        {component: release} of what is live on this node; None, or no entry, if nothing is.
-    others
-        {minion: release} of the API servers on the other controllers; None if it is not known.
-    ignore
-        What the operator said to ignore for one run: ``skew``, ``downgrade``.
+    ``others`` has the releases of the other controllers' API servers by minion. ``ignore`` may have ``skew`` and ``downgrade``.
     """
     errors = []
     moves: dict[tuple[str, str, str], list[str]] = {}
@@ -38,9 +33,9 @@ def version_refusals(
                 f"{where} would be a minor-release downgrade, {before} is live. {first}{messages.override('downgrade')}"
             )
         if abs(steps) > 1 and "skew" not in ignore:
-            way = _way(key, release, before, others)
+            advice = _skip_advice(key, release, before, others)
             errors.append(
-                f"{where} is {abs(steps)} minor releases from the live {before}; one at a time is supported, {way}. "
+                f"{where} is {abs(steps)} minor releases from the live {before}; one at a time is supported, {advice}. "
                 f"{messages.override('skew')}"
             )
     if "skew" not in ignore:
@@ -49,12 +44,7 @@ def version_refusals(
 
 
 def etcd_upgrade_refusals(release: str, members: Mapping[str, str], ignore: Collection[str] = ()) -> list[str]:
-    """
-    Return a sentence, as a list, if members run a patch release from which etcd does not support the upgrade to ``release``.
-
-    members
-        {name or URL: release} of the members of etcd.
-    """
+    """Return an error if ``members`` ({name or URL: release}) run a patch release that cannot be upgraded to ``release``."""
     oldest = ETCD_UPGRADES_FROM.get(".".join(release.split(".")[:2]))
     if not oldest or "skew" in ignore:
         return []
@@ -75,15 +65,14 @@ def _numbers(release: str) -> list[int]:
     return [int(number) for number in re.findall(r"\d+", release)[:3]]
 
 
-def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[str, str | None]) -> list[str]:
+def left_open(declared: dict[str, str], undeclared: Collection[str], others: dict[str, str | None]) -> list[str]:
     """
-    Return a sentence, as a list, if a new controller would get the formula's default release, and the others have another.
+    Return an error if a new controller would get the default release, while the others have another.
 
-    unsaid
-        Components of which the pillar names no release, and none is live here.
+    ``undeclared`` are the components that have no release in the pillar, and are not live here.
     """
     different = {minion: release for minion, release in others.items() if release and release != declared.get(API)}
-    if API not in unsaid or not different:
+    if API not in undeclared or not different:
         return []
     minion, release = next(iter(different.items()))
     return [
@@ -92,11 +81,11 @@ def left_open(declared: dict[str, str], unsaid: Collection[str], others: dict[st
     ]
 
 
-def _way(key: str, release: str, before: str, others: dict[str, str | None]) -> str:
+def _skip_advice(key: str, release: str, before: str, others: dict[str, str | None]) -> str:
     """
     Return what to do about a step over several minor releases: first go to the one in between, or not even that.
 
-    The pillar's release is that of all controllers. If others have made the step, the one in between would take them back.
+    The pillar's release is that of all controllers. If others have made the step, the one in between would downgrade them.
     """
     ahead = [minion for minion, runs in others.items() if runs and minor(runs) == minor(release)] if key == "release" else []
     if ahead:
@@ -106,7 +95,7 @@ def _way(key: str, release: str, before: str, others: dict[str, str | None]) -> 
 
 
 def _downgrade_advice(release: str) -> str:
-    """Return what has to be done first if etcd goes back: none starts on data that a later minor release still writes."""
+    """Return what has to be done first to downgrade etcd: it does not start on data that a later minor release still writes."""
     series = release.rpartition(".")[0]
     return (
         f"An etcd of {series} does not start on these data. First run `etcdctl downgrade enable {series}` on one controller, "
@@ -116,7 +105,7 @@ def _downgrade_advice(release: str) -> str:
 
 
 def _skew(declared: dict[str, str], live: dict[str, str | None], others: dict[str, str | None]) -> list[str]:
-    """Return sentences for the rules between API servers, and between a node's API server and its other components."""
+    """Check the rules between API servers, and between a node's API server and its other components."""
     errors, api = [], declared.get(API) or live.get(API)
     far = {
         minion: release

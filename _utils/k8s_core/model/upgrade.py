@@ -53,7 +53,7 @@ def judge(target: str, usages: Mapping[str, Usage], ignore: Sequence[Override]) 
     }
     refused = [name for name, texts in findings.items() if texts and name not in ignore]
     errors = [text for name in refused for text in findings[name]]
-    if errors:  # a list that is passed replaces the former one, so it repeats what this run overrides already
+    if errors:  # a list that is passed replaces the previous one, so it repeats what this run overrides already
         errors.append(messages.override({"ignore": [*ignore, *refused]}))
     return Verdict(errors, [text for name, texts in findings.items() if name in ignore for text in texts])
 

@@ -1,6 +1,4 @@
-"""
-Configurations of encryption at rest: who can read what another one wrote, and the steps from one to another. Plain functions.
-"""
+"""Configurations of encryption at rest: which can read what another one wrote, and the steps from one to another."""
 
 import json
 import re
@@ -23,25 +21,18 @@ Entry = EncryptionRule  # of the ``resources`` of an EncryptionConfiguration
 
 def plan(declared: list[Entry], lives: dict[str, Pairs], elsewhere: Iterable[str] = ()) -> dict[str, Any]:
     """
-    Return ``steps`` from the live configurations to the declared one, a list of ``step`` and ``encryption``, and ``fault``.
+    Return the ``steps`` from the live configurations to the declared one, each with ``step`` and ``encryption``, and ``fault``.
 
-    declared
-        The pillar's ``encryption`` (list): resources and providers with names of keys.
-    lives
-        {minion: ``providers`` of ``live``} of every controller.
-    elsewhere
-        ``elsewhere`` of ``live``, of all controllers.
+    ``lives`` has the ``providers`` of ``k8s_encryption.live`` by minion, and ``elsewhere`` that field of all controllers.
 
-    ``add``: the new keys are readable everywhere. ``promote``: they write. ``rewrite``: what is stored is written again (it
-    has no configuration of its own). ``drop``: the declared configuration, without the former keys. A rotation that was
-    cut off goes on where it was; [] when nothing is to do. ``fault`` is the sentence for the operator when keys cannot be
-    exchanged, "" otherwise: if a wildcard is live or declared, or a resource lies in
-    an etcd of its own, nothing can prove that the former keys are out of use.
+    ``add`` makes the new keys readable everywhere, ``promote`` writes with them, ``rewrite`` stores all objects again (it has no
+    configuration), and ``drop`` removes the old keys. An interrupted rotation resumes. ``fault`` is "" or why the keys cannot be
+    rotated: with a wildcard, or a resource in an etcd of its own, nothing can prove that the old keys are out of use.
     """
-    wanted = flat(declared)
+    desired = flat(declared)
     steps: list[dict[str, Any]] = []
-    resources = list(dict.fromkeys([*wanted, *(resource for config in lives.values() for resource in config)]))
-    target = {resource: read_with(wanted, resource) for resource in resources}
+    resources = list(dict.fromkeys([*desired, *(resource for config in lives.values() for resource in config)]))
+    target = {resource: read_with(desired, resource) for resource in resources}
     present = [{resource: read_with(config, resource) for resource in resources} for config in lives.values()]
     forms: dict[Identity, Pair] = {}  # a KMS that is reached otherwise is the same, as it is declared
     for config in (target, *present):
@@ -77,26 +68,22 @@ def newly_writing(declared: list[Entry], lives: dict[str, Pairs]) -> tuple[set[s
     return {pairs[0][1] for pairs in flat(declared).values() if PROVIDERS.get(pairs[0][0])} - live, live
 
 
-def judged(answers: dict[str, Any], names: Collection[str]) -> list[str]:
+def judged(responses: dict[str, Any], names: Collection[str]) -> list[str]:
     """
-    Return a sentence for each controller whose answer cannot be what it encrypts with: it may be an attacker's.
+    Return an error for each controller whose response to ``k8s_encryption.live`` is implausible: it may be an attacker's.
 
-    answers
-        {minion: what ``k8s_encryption.live`` answered}.
-    names
-        Of the keys that the master has, or had.
+    ``names`` are those of the keys that the master has, or had.
     """
 
     def is_pair(pair: Any) -> bool:
-        if not isinstance(pair, (list, tuple)) or len(pair) != 2 or not all(isinstance(word, str) for word in pair):
+        if not isinstance(pair, (list, tuple)) or len(pair) != 2 or not all(isinstance(value, str) for value in pair):
             return False
-        kind, word = pair
-        return word in names if PROVIDERS.get(kind) else kind in PROVIDERS and _is_options(word)
+        kind, value = pair
+        return value in names if PROVIDERS.get(kind) else kind in PROVIDERS and _is_options(value)
 
-    def is_answer(response: Any) -> bool:
-        providers, elsewhere = (
-            (response.get(key) for key in ("providers", "elsewhere")) if isinstance(response, dict) else (None, None)
-        )
+    def is_valid(response: Any) -> bool:
+        fields = response if isinstance(response, dict) else {}
+        providers, elsewhere = fields.get("providers"), fields.get("elsewhere")
         if not isinstance(providers, dict) or not isinstance(elsewhere or [], list):
             return False
         if not all(isinstance(pairs, list) and pairs and all(map(is_pair, pairs)) for pairs in providers.values()):
@@ -105,11 +92,11 @@ def judged(answers: dict[str, Any], names: Collection[str]) -> list[str]:
 
     return [
         f"{node}: it reports an encryption key that this master never had. Compare `salt {node} k8s_encryption.live` "
-        "with kubernetes_controller:encryption. If it is yours, put it back on this master (docs/runbook.md, The master is "
+        "with kubernetes_controller:encryption. If it is yours, restore it on this master (docs/runbook.md, The master is "
         "older than the cluster) and name it there, behind the others; if not, somebody may have taken over a controller "
         "(docs/eviction.md)."
-        for node, response in answers.items()
-        if not is_answer(response)
+        for node, response in responses.items()
+        if not is_valid(response)
     ]
 
 
@@ -120,25 +107,19 @@ def named(entries: list[Entry]) -> dict[str, list[str]]:
     }
 
 
-def differing(declared: list[Entry], answers: dict[str, Any]) -> list[str]:
-    """
-    Return a sentence, as a list, if controllers have another ``encryption`` in their pillar than the master, which would exchange
-    keys by its own.
-
-    declared, answers
-        See ``plan`` and ``judged``.
-    """
-    wanted = named(declared)
-    nodes = [node for node, response in answers.items() if response.get("declared", wanted) != wanted]
+def differing(declared: list[Entry], responses: dict[str, Any]) -> list[str]:
+    """Return an error if controllers have another ``encryption`` in their pillar than the master, which rotates by its own."""
+    desired = named(declared)
+    nodes = [node for node, response in responses.items() if response.get("declared", desired) != desired]
     return [
         f"{', '.join(nodes)}: kubernetes_controller:encryption differs from that in the pillar of the master's own id. Give both "
         "the same pillar."
     ] * bool(nodes)
 
 
-def _is_options(word: str) -> bool:
+def _is_options(value: str) -> bool:
     try:
-        return not word or isinstance(json.loads(word), dict)
+        return not value or isinstance(json.loads(value), dict)
     except ValueError as exc:
         log_ignored(exc)
         return False
@@ -146,16 +127,9 @@ def _is_options(word: str) -> bool:
 
 def parse(text: str, where: str) -> list[Entry]:
     """
-    Return the ``resources`` (list) of an EncryptionConfiguration.
+    Return the ``resources`` of an EncryptionConfiguration in YAML. They hold keys.
 
-    This function is for other modules: what it returns holds keys.
-
-    text
-        The configuration, as YAML.
-    where
-        The file or pillar key that it is from, for the operator.
-
-    Raises FormulaError that names the place and the line if it is something else, and quotes nothing.
+    Raises FormulaError with the line and ``where``, a file or pillar key. It quotes nothing.
     """
     try:
         entries: list[Entry] = yaml.safe_load(text)["resources"]
@@ -215,8 +189,8 @@ def document(entries: list[Entry], secret: Callable[[str], str]) -> dict[str, An
 def not_asked(apart: list[str]) -> str:
     return (
         f"kubernetes_controller:encryption: {', '.join(apart)} is kept in an etcd of its own "
-        "(kubernetes_controller:apiserver:settings:etcd-servers-overrides), and the formula cannot check what is there under "
-        "a former key. Take it out of the flag, or exchange the keys by hand (docs/encryption.md)."
+        "(kubernetes_controller:apiserver:settings:etcd-servers-overrides), and the formula cannot check what is there under an "
+        "old key. Remove it from the flag, or rotate the keys by hand (docs/encryption.md)."
     )
 
 
@@ -230,19 +204,14 @@ def joins(declared: Pairs, live: Pairs) -> bool:
 
 
 def unread(written: Collection[Identity], pairs: list[Pair]) -> list[str]:
-    """
-    Return with what objects were written that nobody could read who has ``pairs``: kind and name of each key (list of str).
-
-    written
-        What ``provider_identity`` returns of each.
-    """
+    """Return kind and name of each key in ``written`` that ``pairs`` lack."""
     return sorted({f"{kind} {name}".strip() for kind, name, _ in {*written} - {*map(provider_identity, pairs)}})
 
 
 def provider_identity(pair: Pair) -> Identity:
     """Return what of a pair decides who can read what it wrote: kind, name and version; of a KMS not where it is reached."""
-    kind, word = pair
-    options = json.loads(word) if word.startswith("{") else {"name": word}
+    kind, value = pair
+    options = json.loads(value) if value.startswith("{") else {"name": value}
     return kind, options.get("name", ""), options.get("apiVersion", "v1")
 
 
@@ -252,13 +221,10 @@ def is_among(patterns: Iterable[str], resource: str) -> bool:
 
 def covers(pattern: str, resource: str) -> bool:
     """
-    Tell whether a row of an EncryptionConfiguration that has ``pattern`` counts for a resource, if no row before it does.
+    Tell whether an entry with ``pattern`` applies to a resource, unless an earlier entry does.
 
-    pattern, resource
-        Such as ``secrets``, ``deployments.apps``, ``*.apps`` (all of that group), ``*.`` (all of the core group), ``*.*``.
-        A resource that is a wildcard is covered by what covers all of it.
-
-    See https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/.
+    Both are like ``secrets``, ``deployments.apps``, ``*.apps`` (that group), ``*.`` (the core group) or ``*.*``. A wildcard is
+    covered by what covers all of it. See https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/.
     """
     group = resource.partition(".")[2]
     return pattern in (resource, "*.*") or pattern.startswith("*.") and pattern[2:] == group and not resource.startswith("*")
@@ -269,13 +235,13 @@ def _nested(flat: Pairs) -> list[Entry]:
     entries: list[Entry] = []
     for resource, pairs in flat.items():
         providers: list[dict[str, Any]] = []
-        for kind, word in pairs:
-            keyed = kind != "identity" and not word.startswith("{")
+        for kind, value in pairs:
+            keyed = kind != "identity" and not value.startswith("{")
             last = providers[-1].get(kind) if providers and keyed else None
             if last:
-                last["keys"].append(word)
+                last["keys"].append(value)
             else:
-                providers.append({kind: {"keys": [word]} if keyed else json.loads(word or "{}")})
+                providers.append({kind: {"keys": [value]} if keyed else json.loads(value or "{}")})
         same = next((entry for entry in entries if entry["providers"] == providers), None)
         if same:
             same["resources"].append(resource)
@@ -285,15 +251,15 @@ def _nested(flat: Pairs) -> list[Entry]:
 
 
 def read_with(flat: Pairs, resource: str) -> list[Pair]:
-    """Return the pairs of the first row that counts for a resource; what no row counts for is plain."""
+    """Return the pairs of the first entry that covers a resource; without one, it is plain."""
     return next((pairs for pattern, pairs in flat.items() if covers(pattern, resource)), [PLAIN])
 
 
 def _unprovable(wildcards: list[str], changed: list[str]) -> str:
     return (
         f"kubernetes_controller:encryption: the keys of {', '.join(changed)} would change, and {', '.join(wildcards)} is live or "
-        "declared. For a wildcard nobody can check whether etcd still holds something under a former key. Name each resource, or "
-        "exchange the keys by hand (docs/encryption.md)."
+        "declared. For a wildcard nobody can check whether etcd still holds something under an old key. Name each resource, or "
+        "rotate the keys by hand (docs/encryption.md)."
     )
 
 

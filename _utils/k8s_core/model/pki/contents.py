@@ -71,12 +71,9 @@ def public_part(name: str, text: str) -> str:
 @functools.lru_cache(maxsize=64)  # each controller gets the same file, and loading an RSA key is slow
 def select(text: str, kinds: tuple[str, ...]) -> str:
     """
-    Return what belongs in a file.
+    Return what belongs in a file used as ``kinds`` (``config.certificates.kinds``). Without any, it is only ``repaired``.
 
-    kinds
-        What the file is used as (``config.certificates.kinds``). Without any, it is only ``repaired``.
-
-    Raises FormulaError with the cause, which never quotes the text, if something is missing or damaged.
+    Raises FormulaError, which never quotes the text, if something is missing or damaged.
     """
     if not kinds or SECRET in kinds:
         return _secret(text) if kinds else repaired(text)

@@ -6,11 +6,8 @@ from k8s_core.model.config.sections import Usage
 
 CLIENT = "kubernetes.io/kube-apiserver-client"
 KUBELET, SERVING = f"{CLIENT}-kubelet", "kubernetes.io/kubelet-serving"
-USAGE: dict[str, Usage] = {
-    CLIENT: "clientAuth",
-    KUBELET: "clientAuth",
-    SERVING: "serverAuth",
-}  # of all signers that are served here
+# All signers that the formula serves.
+USAGE: dict[str, Usage] = {CLIENT: "clientAuth", KUBELET: "clientAuth", SERVING: "serverAuth"}
 
 
 class Request(TypedDict):
@@ -20,5 +17,5 @@ class Request(TypedDict):
     signer: str
     user: str  # who made it
     usages: list[str]
-    expires_s: int | None  # after how many seconds the certificate is to end
+    expires_s: int | None  # after how many seconds the certificate is to expire
     request: str  # PEM

@@ -26,42 +26,31 @@ USAGES = {"serverAuth": ExtendedKeyUsageOID.SERVER_AUTH, "clientAuth": ExtendedK
 
 
 def describe(text: str) -> str:
-    """
-    Return what an operator needs to know of the first certificate in ``text`` (PEM): a line without secrets.
-
-    Raises FormulaError when there is none.
-    """
+    """Describe the first certificate in one line. Raises FormulaError if there is none."""
     return _described(certificates(text)[0])
 
 
 def is_file(text: str) -> bool:
     """
-    Tell whether ``text`` is that of a certificate file (PEM), with a key or words of explanation perhaps (RFC 7468).
-
-    A YAML or JSON file that has a certificate as one of its values is not one.
+    Tell whether ``text`` is a certificate file, perhaps with a key or comments (RFC 7468), and not YAML or JSON with one in it.
     """
     return bool(FIRST.search(text))
 
 
 def stand_in(text: str, sans: list[str]) -> str:
     """
-    Return the text that stands for a certificate, a key, or a kubeconfig, which a test run cannot make.
+    Mark ``text`` as standing for a certificate, key or kubeconfig that a test run cannot create.
 
-    text
-        The present one.
-    sans
-        Names and addresses (list of ``DNS:NAME`` and ``IP:ADDRESS``) that the certificate will be valid for; [] for the same.
+    ``sans`` (``DNS:NAME``, ``IP:ADDRESS``) are what the certificate will be valid for; [] for the same as now.
     """
     return f"{STAND_IN}{' '.join(sans)}\n{text}"
 
 
 def is_stand_in(text: str) -> bool:
-    """Tell whether ``stand_in`` made this text."""
     return text.startswith(STAND_IN)
 
 
 def without_stand_in(text: str) -> str:
-    """Return the text of a certificate, a key, or a kubeconfig without the line that ``stand_in`` puts before it."""
     return text.partition("\n")[2] if is_stand_in(text) else text
 
 
@@ -69,7 +58,7 @@ def valid_for(text: str) -> list[str]:
     """Return what the first certificate of a PEM text is valid for, as ``DNS:NAME`` and ``IP:ADDRESS``; see ``stand_in``."""
     if promised := _promised(text):
         return promised
-    leaf = next(iter(_if_any(text)), None)
+    leaf = next(iter(_parse_or_empty(text)), None)
     sans = extension(leaf, x509.SubjectAlternativeName) if leaf else None
     if not sans:
         return []
@@ -78,11 +67,8 @@ def valid_for(text: str) -> list[str]:
 
 
 def purpose(text: str) -> str:
-    """
-    Return for whom and for what the first certificate in ``text`` (PEM) is: all that it has in common with its next renewal. ""
-    without one, and for a CA.
-    """
-    leaf = next(iter(_if_any(text)), None)
+    """Return what the first certificate shares with its next renewal: subject, names and usage. "" without one, and for a CA."""
+    leaf = next(iter(_parse_or_empty(text)), None)
     if not leaf or getattr(extension(leaf, x509.BasicConstraints), "ca", False):
         return ""
     names = _promised(text) or extension(leaf, x509.SubjectAlternativeName)
@@ -98,20 +84,10 @@ def problems(
     now: datetime.datetime | None = None,
 ) -> list[str]:
     """
-    Return what is wrong with a certificate, one sentence each; an empty list when it fits.
+    Return what is wrong with a certificate, which intermediates may follow.
 
-    certificate
-        PEM text: the certificate, perhaps followed by intermediates.
-    key
-        PEM text of the private key that must belong to it.
-    authority
-        PEM text of one or more CA certificates, one of which must have signed it.
-    usage
-        ``serverAuth`` or ``clientAuth``: the extended key usage it must allow (RFC 5280, 4.2.1.12).
-    sans
-        Names and addresses (list of str) that it must be valid for; empty ones are ignored.
-    now
-        Moment to judge the dates at (aware datetime, default the present).
+    If they are given, ``key`` must belong to it, a CA in ``authority`` must have signed it, it must allow the extended key
+    ``usage`` (RFC 5280, 4.2.1.12), and be valid for all ``sans`` that are not empty.
     """
     try:
         chain, names = certificates(certificate), valid_for(certificate)
@@ -137,13 +113,12 @@ def problems(
 
 def lost_names(old: list[str], new: list[str]) -> list[str]:
     """
-    Return the names and addresses (list of str) that certificates are valid for in ``old`` and in ``new`` are not.
+    Return the names and addresses that the ``old`` certificates are valid for, and the ``new`` ones are not.
 
-    old, new
-        PEM texts (lists) of what a server serves, for all clients the first one, for clients that ask for a name the others,
-        too. A text that is not a certificate is valid for nothing. If ``new`` has no certificate, nothing is compared.
+    The first of each list is served to all clients, the others by SNI. A text that is not a certificate is valid for nothing. If
+    ``new`` has no certificate, nothing is compared.
     """
-    before, after = ([valid_for(text) if _if_any(text) else None for text in texts] for texts in (old, new))
+    before, after = ([valid_for(text) if _parse_or_empty(text) else None for text in texts] for texts in (old, new))
     if all(names is None for names in after):
         return []
     lost = []
@@ -156,11 +131,9 @@ def lost_names(old: list[str], new: list[str]) -> list[str]:
 
 
 def lacks(certificate: str, names: list[str]) -> list[str]:
-    """
-    Return those of ``names`` (names and addresses) that the first certificate in a PEM text is not valid for; [] without one.
-    """
+    """Return the names and addresses that the first certificate is not valid for; [] without a certificate."""
     held = valid_for(certificate)
-    return [name for name in names if not _covers(held, name)] if _if_any(certificate) else []
+    return [name for name in names if not _covers(held, name)] if _parse_or_empty(certificate) else []
 
 
 def vouches(authority: str, certificate: str) -> bool:
@@ -168,19 +141,16 @@ def vouches(authority: str, certificate: str) -> bool:
     Tell whether one of the CAs in ``authority`` signed a certificate or an intermediate behind it, whatever their dates; True if
     one of the two PEM texts has no certificate.
     """
-    trusted, chain = _if_any(authority), _if_any(certificate)
+    trusted, chain = _parse_or_empty(authority), _parse_or_empty(certificate)
     return not trusted or not chain or any(signed(link, issuer) for link in chain for issuer in trusted)
 
 
 def lost_authorities(old: str, new: str) -> list[str]:
     """
-    Return the CAs, in words (list of str), that ``old`` trusts and ``new`` does not.
+    Describe the CAs that ``old`` trusts and ``new`` does not. Nothing is compared unless each is certificates or "".
 
-    old, new
-        PEM texts of CA certificates; "" for none. If one of them is something else, nothing is compared.
-
-    A CA that has expired does not count, and one that was renewed with its key is the same. Nor does the one that a rotation
-    drops at its end: another CA of its name stays, which ``old`` has, too.
+    An expired CA does not count, and one that was renewed with its key is the same. Nor does the one that a rotation drops at its
+    end: another CA of its name stays, which ``old`` has, too.
     """
     now = datetime.datetime.now(datetime.timezone.utc)
     try:
@@ -194,18 +164,13 @@ def lost_authorities(old: str, new: str) -> list[str]:
 
 
 def unrooted(text: str) -> list[str]:
-    """
-    Return the CAs, in words (list of str), that another one signed which is not among them.
-
-    text
-        PEM text of CA certificates.
-    """
-    known = _if_any(text)
+    """Return the subjects of the CAs whose issuer is not among them."""
+    known = _parse_or_empty(text)
     return [ca.subject.rfc4514_string() for ca in known if not any(signed(ca, other) for other in known)]
 
 
 def key_problem(text: str) -> str | None:
-    """Return why ``text`` is not an unencrypted PEM private key, or None. The text itself is never in the answer."""
+    """Return why ``text`` is not an unencrypted PEM private key, without quoting it."""
     try:
         serialization.load_pem_private_key(text.encode(), password=None)
     except UNREADABLE as exc:
@@ -250,36 +215,21 @@ def fingerprint(text: str) -> str:
 
 
 def authorities(text: str) -> list[str]:
-    """
-    Return a SHA-256 (hex) of subject and public key of each certificate in ``text`` (PEM): a CA that was renewed with the
-    key that it had is the same.
-    """
-    return [_authority(certificate) for certificate in _if_any(text)]
+    """Return a SHA-256 (hex) of subject and public key of each certificate, so a CA renewed with its key stays the same."""
+    return [_authority(certificate) for certificate in _parse_or_empty(text)]
 
 
 def fitting(text: str, key: str) -> str:
-    """
-    Return of the certificates in ``text`` (PEM) the one that belongs to ``key``; all of them when none does.
-
-    text
-        PEM text of one or more certificates.
-    key
-        PEM text of a private key.
-    """
+    """Return the certificate in ``text`` that belongs to ``key``; all of them if none does."""
     known, wanted = BLOCK.findall(text), public_keys(key)[:1]
     return next((f"{block}\n" for block in known if wanted and public_keys(block) == wanted), text)
 
 
 def signed_by(certificate: str, texts: list[str]) -> str | None:
     """
-    Return which CA among ``texts`` signed a certificate, in the form of ``authorities``; None when none did.
-
-    certificate
-        PEM text: the certificate, perhaps followed by intermediates.
-    texts
-        PEM texts (list); whatever is not a certificate in them is passed over.
+    Return which CA in ``texts`` signed a certificate or its intermediates, as ``authorities`` does. Other content is skipped.
     """
-    known, chain = [ca for text in texts for ca in _if_any(text)], _if_any(certificate)
+    known, chain = [ca for text in texts for ca in _parse_or_empty(text)], _parse_or_empty(certificate)
     for link in chain:
         signer = next((ca for ca in known if ca not in chain and signed(link, ca)), None)
         if signer:
@@ -323,8 +273,7 @@ def _authority(certificate: x509.Certificate) -> str:
     return hashlib.sha256(certificate.subject.public_bytes() + public_bytes(certificate.public_key())).hexdigest()
 
 
-def _if_any(text: str) -> list[x509.Certificate]:
-    """Return the certificates of a text; [] if it is something else."""
+def _parse_or_empty(text: str) -> list[x509.Certificate]:
     try:
         return certificates(text)
     except FormulaError as exc:

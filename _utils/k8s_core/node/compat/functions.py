@@ -24,7 +24,7 @@ from k8s_core.system.pki import expiry
 
 
 def component(job: Job, component: Component | str) -> Component:
-    """Return a row of ``k8s_config.load()["components"]``, given the row itself or the name of the component."""
+    """Return an entry of ``k8s_config.load()["components"]``, given the entry itself or its name."""
     if not isinstance(component, str):
         return job.bind(component)
     components = pillar.valid(job, fresh=True)["components"]

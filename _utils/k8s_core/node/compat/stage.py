@@ -61,7 +61,7 @@ def _with_timeout(component: Component) -> Component:
 
 
 def _revision(api: Component) -> int:
-    """Return a revision at which the copy has all objects. If the API server does not answer, the check reports that."""
+    """Return a revision at which the copy has all objects. If the API server does not respond, the check reports that."""
     if saved := files.text(REVISION):
         return int(saved)
     namespaces = sandbox.inside(apiserver.peek, api, "/api/v1/namespaces?limit=1")

@@ -1,4 +1,4 @@
-"""Let a member of etcd give back the room that its data do not use, without a client that notices."""
+"""Defragment a member of etcd without disturbing clients."""
 
 import contextlib
 import time
@@ -12,32 +12,29 @@ from k8s_core.node.etcd import leader as etcd_leader
 from k8s_core.node.etcd import quota, restart_lock
 from k8s_core.node.probe import gate, redundancy
 
-# Less room is not worth the time in which the member answers nobody: a part of the data, and of small data these bytes.
-LEAST, LEAST_BYTES = 0.1, 16 * space.MIB
+# The least that is worth freeing: a share of the database, and an absolute size for a small one.
+MIN_SHARE, MIN_BYTES = 0.1, 16 * space.MIB
 
 
 def due(etcd: Component) -> Usage | None:
-    """
-    Return what this node's member says of its data if there is room to give back, or None. Raises FormulaError if the member does
-    not answer.
-    """
+    """Return the usage of this node's member if it has space to free. Raises FormulaError if it does not respond."""
     usages = quota.ask(etcd, everybody=False)
     if not usages:
-        raise FormulaError(f"the member of etcd on this node does not answer. {etcdctl.must_answer()}")
+        raise FormulaError(f"the member of etcd on this node does not respond. {etcdctl.must_answer()}")
     return usages[0] if usages[0].full or is_worth_it(usages[0]) else None
 
 
 def is_worth_it(member: Usage) -> bool:
-    """Tell whether a member would give back so much room that it may answer nobody for a moment."""
-    return member.size - member.used > max(LEAST * member.size, LEAST_BYTES)
+    """Tell whether a member would free enough space to justify blocking its clients for a moment."""
+    return member.size - member.used > max(MIN_SHARE * member.size, MIN_BYTES)
 
 
 def run(etcd: Component, before: Usage) -> str:
     """
-    Defragment this node's member under the restart lock, another one leading meanwhile, and disarm a full etcd as soon as all
-    have room. If etcd is full, it is compacted first.
+    Defragment this node's member under the restart lock, while another one leads. Returns a message on what was done.
 
-    Returns what was done, in words. Raises FormulaError if another member is not well, or if etcd takes no writes then.
+    A full etcd is compacted first, and its alarm is disarmed as soon as all members have free space. Raises FormulaError if
+    another member is unhealthy, or if etcd accepts no writes afterwards.
     """
     with restart_lock.held(etcd) if etcd["neighbours"] else contextlib.nullcontext() as holder:
         redundancy.wait(etcd)
@@ -48,21 +45,21 @@ def run(etcd: Component, before: Usage) -> str:
         progress.tell(etcd["job"], etcd["name"], "defragment", f"{before.in_full()}{f'; {leader} leads now' if leader else ''}")
         if holder:
             holder.confirm()
-        began = time.monotonic()
+        started = time.monotonic()
         quota.defragment(etcd)
-        away_s = round(time.monotonic() - began, 1)
-        answer = gate.wait(etcd, consecutive=1)
-        if not answer.ok:
-            raise FormulaError(f"the member was defragmented and does not serve: {answer.message}")
+        away_s = round(time.monotonic() - started, 1)
+        check = gate.wait(etcd, consecutive=1)
+        if not check.ok:
+            raise FormulaError(f"the member was defragmented and does not serve: {check.message}")
         after = quota.ask(etcd, everybody=False)
         message = f"{before} before, {after[0] if after else 'not known'} now."
-        facts = {"result": "defragmented", "process": "defragment", "seconds": away_s + answer.seconds, "away_s": away_s}
+        facts = {"result": "defragmented", "process": "defragment", "seconds": away_s + check.seconds, "away_s": away_s}
         progress.tell(etcd["job"], etcd["name"], "done", message, **facts)
         return f"{message} {relieve(etcd)}".rstrip()
 
 
 def relieve(etcd: Component) -> str:
-    """Disarm a full etcd if all its members have room, and return that in words; "" if there is nothing to disarm yet."""
+    """Disarm the alarm of a full etcd if all members have free space. Returns a message; "" if there is nothing to disarm yet."""
     if quota.outlook(etcd)[0] != "disarm":
         return ""
     quota.disarm(etcd)

@@ -28,33 +28,32 @@ class Place(NamedTuple):
 
 def due(etcd: Component, release: bool) -> list[Change]:
     """
-    Return the changes of membership that are left for others than the member itself (list of ``transition.Change``).
+    Return the changes of membership that other controllers make for a member.
 
-    release
-        False: members that are gone leave. True: those that answer, too, as nobody needs them any more, and learners get a vote.
+    Members that are gone are removed. With ``release``, so are unneeded ones that still respond, and learners are promoted.
     """
-    hows: tuple[How, ...] = ("remove", "vote", "release") if release else ("remove",)
+    actions: tuple[How, ...] = ("remove", "vote", "release") if release else ("remove",)
     cluster = survey.survey(etcd)
     if release and cluster["members"] is None:
         raise FormulaError(
             "etcd: no member returns the list of members, so there is no quorum. Start etcd on the others. If their data are "
             f"lost for good, run `salt-run k8s_rollout.restore from={etcd['minion']}`"
         )
-    return [change for change in members.planned(etcd, cluster) if change.how in hows]
+    return [change for change in members.planned(etcd, cluster) if change.how in actions]
 
 
 def settle(component: Component, release: bool) -> list[Change]:
     """
     Make the changes that ``due`` names, one after another, each under the restart lock. Returns them.
 
-    Raises FormulaError if there is no quorum, if one would put the quorum at risk, or if etcd does not take it.
+    Raises FormulaError if there is no quorum, if one would put the quorum at risk, or if etcd rejects it.
     """
     hold.refuse_if_held({"etcd": component})  # a member whose data are aside looks lost
-    done = []
+    applied = []
     while changes := due(component, release):
         _make(component, changes[0])
-        done.append(changes[0])
-    return done
+        applied.append(changes[0])
+    return applied
 
 
 def own_member(etcd: Component) -> Change | None:
@@ -67,20 +66,22 @@ def own_member(etcd: Component) -> Change | None:
     data = datadir.member({**etcd, "settings": flags}) if flags else None
     if not data or "quorum" in etcd["ignore"]:
         return None
-    once, cluster = messages.override("quorum"), survey.survey(etcd)
+    override, cluster = messages.override("quorum"), survey.survey(etcd)
     if cluster["members"] is None:
-        raise FormulaError(f"etcd: no member returns the list of members, so this one may have the only copy of the data. {once}")
-    mine = next((member for member in cluster["members"] if member["id"] == data), None)
-    if mine is None:
+        raise FormulaError(
+            f"etcd: no member returns the list of members, so this one may have the only copy of the data. {override}"
+        )
+    own = next((member for member in cluster["members"] if member["id"] == data), None)
+    if own is None:
         return None
     if len(cluster["members"]) == 1:
-        raise FormulaError(f"etcd: member {data} of this node is the last one: the cluster would end with it. {once}")
+        raise FormulaError(f"etcd: member {data} of this node is the last one: removing it would destroy the cluster. {override}")
     change = Change("release", etcd["minion"], data, "its node is cleaned")
-    if transition.is_gone(mine, cluster["asked"]):
+    if transition.is_gone(own, cluster["asked"]):
         change = change._replace(how="remove")
-    why = transition.hindrance(change, cluster)
-    if why:
-        raise FormulaError(f"etcd: {change}, but that would put the quorum at risk: {why}. {once}")
+    reason = transition.hindrance(change, cluster)
+    if reason:
+        raise FormulaError(f"etcd: {change}, but that would put the quorum at risk: {reason}. {override}")
     return change
 
 
@@ -102,15 +103,12 @@ def left(component: Component) -> dict[str, str]:
     changes, unit = {}, processes.of_unit(component["name"])
     if not _is_foreign(component) and (unit.pid or os.path.exists(_unit(component))):
         changes["unit"] = "stopped and removed"
-    how = "deleted" if component["delete_data"] else "moved aside"
-    return changes | {os.path.join(place.directory, name): how for place in _places(component) for name in place.names}
+    action = "deleted" if component["delete_data"] else "moved aside"
+    return changes | {os.path.join(place.directory, name): action for place in _places(component) for name in place.names}
 
 
 def remove(component: Component) -> list[str]:
-    """
-    Stop a component for good, and take what the formula made of it away. Returns the directories that have it now. The row's
-    ``delete_data`` says whether data and keys are deleted.
-    """
+    """Stop a component for good, and move its files aside, or delete them with ``delete_data``. Returns where they are now."""
     name, places = f"{component['name']}.service", _places(component)
     if os.path.exists(_unit(component)) and not _is_foreign(component):
         processes.systemctl("disable", "--now", name)
@@ -122,9 +120,7 @@ def remove(component: Component) -> list[str]:
         target = None if component["delete_data"] else files.aside(place.directory, f"{ASIDE}-{stamp}")
         if target:
             os.makedirs(target, mode=0o700, exist_ok=True)
-        for entry in sorted(
-            place.names, key=lambda entry: entry == "live"
-        ):  # the last: by it the next run knows that there is more
+        for entry in sorted(place.names, key=lambda entry: entry == "live"):  # last: it tells the next run that there is more
             path = os.path.join(place.directory, entry)
             if target:  # under another name, a member's data are not taken for those of a cluster that is yet to be adopted
                 os.rename(path, os.path.join(target, f"etcd-{entry}" if entry == MEMBER else entry))
@@ -139,13 +135,13 @@ def remove(component: Component) -> list[str]:
 
 
 def _make(component: Component, change: Change) -> None:
-    """Make a change of membership under the restart lock, as soon as it puts nothing at risk; raise if that does not come."""
+    """Change the membership under the restart lock, as soon as the quorum is not at risk. Raises after a timeout."""
     deadline = time.monotonic() + component["turn"]["neighbours_timeout_s"]
     with restart_lock.held(component):
-        while why := transition.hindrance(change, cluster := survey.survey(component)):
+        while reason := transition.hindrance(change, cluster := survey.survey(component)):
             if time.monotonic() > deadline:
                 raise FormulaError(
-                    f"etcd: {change}, but not while other members are unhealthy: {why}. Repair them first: "
+                    f"etcd: {change}, but not while other members are unhealthy: {reason}. Repair them first: "
                     "`salt 'controller-*' k8s_health.status` says what is wrong. Then run this again"
                 )
             observations.pause(1)
@@ -154,15 +150,15 @@ def _make(component: Component, change: Change) -> None:
 
 def _places(component: Component) -> list[Place]:
     """Return where a component has something: its generations, and the data of a member."""
-    wanted = [Place(component["home"], [*OURS])]
+    candidates = [Place(component["home"], [*OURS])]
     if component["name"] == "etcd":
         flags = disk.flags(component["home"]) or component["settings"]
-        wanted.insert(0, Place(flags.get("data-dir", ""), [MEMBER]))
+        candidates.insert(0, Place(flags.get("data-dir", ""), [MEMBER]))
         if flags.get("wal-dir"):
             parent, name = os.path.split(flags["wal-dir"].rstrip("/"))
-            wanted.insert(0, Place(parent, [name]))
+            candidates.insert(0, Place(parent, [name]))
     places = []
-    for directory, names in wanted:
+    for directory, names in candidates:
         present = [name for name in names if directory and os.path.lexists(os.path.join(directory, name))]
         places += [Place(directory, present)] if present else []
     return places

@@ -6,7 +6,7 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.schema import API
-from k8s_core.model.config.types import Component, Components
+from k8s_core.model.config.types import Components
 from k8s_core.model.encryption import configuration
 from k8s_core.node.backup import transfer
 from k8s_core.node.clients.etcdctl import Access
@@ -32,14 +32,12 @@ def run(components: Components, order: transfer.Order) -> dict[str, Any]:
 
 @contextlib.contextmanager
 def with_keys(components: Components, path: str, lack: str) -> Iterator[tuple[Components, Callable[[Access], None]]]:
-    """
-    Yield the components to start on the snapshot at ``path``, and a check that its keys suffice, whose error ends in ``lack``.
-    """
+    """Yield the components to start on the snapshot at ``path``, and a check of its keys, whose error ends in ``lack``."""
     live, text = components[API], files.text(f"{path}{ENCRYPTION}")
     entries, file = encrypted.without_secrets(configuration.parse(text, "the backup")), encrypted.file_name(live)
-    api: Component = (
-        {**live, "files": {**live["files"], file: {"encryption": entries}}, "replaced": {file: text}} if file else live
-    )
+    api = live.copy()
+    if file:
+        api |= {"files": {**live["files"], file: {"encryption": entries}}, "replaced": {file: text}}
 
     def require_keys(access: Access) -> None:
         if missing := sandbox.inside(encrypted.unread, live, access, configuration.flat(entries) if file else None):

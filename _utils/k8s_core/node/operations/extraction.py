@@ -23,7 +23,7 @@ from k8s_core.node.operations import drill
 from k8s_core.node.rehearsal import sandbox, steps
 from k8s_core.system import backups, files
 
-READ_S = 3600  # for all objects, after which the sandbox ends by itself
+READ_S = 3600  # for all objects, after which the sandbox stops by itself
 NAMED = 20  # unreadable objects
 TRIES = 5
 # One pass needs no cache, the revision that is read must stay, and an audit policy may log the objects.
@@ -37,10 +37,10 @@ def offer(components: Components, order: transfer.Order) -> dict[str, Any]:
     The result goes to the job cache, so it has only names and numbers.
     """
     snapshot, live = transfer.received(components, order), components[API]
-    selection = Selection(**{field: tuple(words) for field, words in order["selection"].items()})
-    patient: Components = {**components, API: {**live, "rehearsal": {**live["rehearsal"], "window_s": READ_S}}}
+    selection = Selection(**{field: tuple(values) for field, values in order["selection"].items()})
+    extended: Components = {**components, API: {**live, "rehearsal": {**live["rehearsal"], "window_s": READ_S}}}
     with (
-        drill.with_keys(patient, snapshot, "neither the backup nor the master has") as (staged, require_keys),
+        drill.with_keys(extended, snapshot, "neither the backup nor the master has") as (staged, require_keys),
         steps.serving(staged, snapshot, require_keys, FLAGS) as (api, access, revision),
         Client(api, TRIES, quote=False) as inside,
         Client(live, quote=False) as outside,
@@ -114,18 +114,18 @@ class _Backup:
 
 
 class _Cluster:
-    """The live cluster, which is only read, and need not answer."""
+    """The live cluster, which is only read, and need not respond."""
 
     def __init__(self, client: Client) -> None:
-        self._client, self._answers = client, True
+        self._client, self._responds = client, True
 
     def get(self, resource: Resource, name: str) -> Object | None:
         try:
-            return self._client.call(f"{resource.path(resource.versions[0])}/{name}", probe=True) if self._answers else None
+            return self._client.call(f"{resource.path(resource.versions[0])}/{name}", probe=True) if self._responds else None
         except CommandExecutionError as exc:
             log_ignored(exc)
-            self._answers = isinstance(exc, ApiError) and exc.status == 404
-            return {} if self._answers else None
+            self._responds = isinstance(exc, ApiError) and exc.status == 404
+            return {} if self._responds else None
 
 
 def _raise_if_down(error: ApiError) -> None:

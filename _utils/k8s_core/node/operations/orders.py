@@ -33,11 +33,7 @@ READ_ONLY = ("known", "offer")
 
 
 def step(job: Job, what: str, order: Order) -> dict[str, Any]:
-    """
-    Do one step of a backup or restore. Returns what it found, or ``fault``: why it was not done (a sentence).
-
-    ``what`` is one of STEPS, WITH_CONFIG or WINDOWS.
-    """
+    """Run the step ``what`` of STEPS, WITH_CONFIG or WINDOWS. Returns its result, or the error as ``fault``."""
     try:
         if what in WINDOWS:  # of which there are many: the pillar is not asked for each
             return WINDOWS[what](job, order)
@@ -45,8 +41,8 @@ def step(job: Job, what: str, order: Order) -> dict[str, Any]:
         if what == "list":  # which does not wait for a restore
             return dict(backups.scan(cfg["backups"]["directory"]))
         if "name" in order and not NAME.fullmatch(order["name"]):
-            return {"fault": f"{order['name']} is no name of a backup"}
-        with open(LOCK, "w", encoding="ascii") as lock:  # one that the master no longer waits for goes to its end first
+            return {"fault": f"{order['name']} is not the name of a backup"}
+        with open(LOCK, "w", encoding="ascii") as lock:  # one that the master no longer waits for finishes first
             fcntl.flock(lock, fcntl.LOCK_EX)
             result = WITH_CONFIG[what](cfg, order) if what in WITH_CONFIG else STEPS[what](cfg["components"], order)
             if what not in READ_ONLY:
@@ -152,10 +148,10 @@ def _save_own(component: Component, path: str) -> None:
     """
     Make a snapshot of the data that this node's member has, with a quorum or without.
 
-    A member that was started without one answers nothing; it is stopped for the copy, and so has written all that it has.
+    A member that was started without one does not respond; it is stopped for the copy, and so has written all that it has.
     """
-    directory, runs = f"{component['settings']['data-dir']}/member", bool(processes.of_unit("etcd").pid)
-    if runs:
+    directory, is_running = f"{component['settings']['data-dir']}/member", bool(processes.of_unit("etcd").pid)
+    if is_running:
         try:
             snapshot.save(component, path)
             return
@@ -167,5 +163,5 @@ def _save_own(component: Component, path: str) -> None:
             raise FormulaError(f"there are no data of a member in {directory}")
         snapshot.of_files(directory, path)
     finally:
-        if runs:
+        if is_running:
             processes.systemctl("start", "--no-block", "etcd.service")

@@ -10,7 +10,7 @@ from k8s_core.node.cluster.encrypted import PLACES
 MOST_MIB, TIMEOUT_S = 1024, 300
 NAMED = 8  # objects that would be lost
 # What comes and goes by itself, and what is a record of that.
-PASSING = ("events", "leases", "masterleases", "ranges", "peerserverleases")
+TRANSIENT = ("events", "leases", "masterleases", "ranges", "peerserverleases")
 KINDS = {place: resource.partition(".")[0] for resource, place in PLACES.items()}  # names that etcd alone has
 Stored = dict[str, int]  # key in etcd: the revision at which it was last written
 
@@ -24,27 +24,21 @@ def listed(component: Component, access: etcdctl.Access) -> Stored:
 
 def compared(present: Stored, stored: Stored, prefix: str) -> dict[str, Any]:
     """
-    Return how many objects a restore would change: {"lost": {kind: number}, "back": …, "former": …}, and ``names`` (list) of some
-    that would be lost: first those of the rarest kinds, since controllers make most others from them. Plain function.
+    Count by kind the objects that a restore would change, from the ``listed`` keys of the cluster and of the snapshot.
 
-    present, stored
-        What ``listed`` returned, of the cluster and of the snapshot.
-    prefix
-        What precedes the keys of the API server's objects; see ``schema.prefix``.
-
-    ``lost`` are those that the snapshot does not have, ``back`` those that only the snapshot has, and ``former`` those that get
-    a former state. What comes and goes by itself (leases, events) does not count.
+    ``lost`` are not in the snapshot, ``back`` are only there, and ``former`` return to an earlier state. Leases and events do not
+    count. ``names`` has some lost ones, the rarest kinds first, since controllers create most others from them.
     """
-    ways: dict[str, collections.Counter[str]] = {way: collections.Counter() for way in ("lost", "back", "former")}
+    counters: dict[str, collections.Counter[str]] = {change: collections.Counter() for change in ("lost", "back", "former")}
     lost = []
     for key in {*present, *stored}:
         kind, name = _object(key, prefix)
         if kind is None or present.get(key) == stored.get(key):
             continue
-        ways["lost" if key not in stored else "back" if key not in present else "former"][kind] += 1
+        counters["lost" if key not in stored else "back" if key not in present else "former"][kind] += 1
         lost += [(kind, name)] if key not in stored else []
-    names = [f"{kind}/{name}" for kind, name in sorted(lost, key=lambda entry: (ways["lost"][entry[0]], entry))[:NAMED]]
-    return {**{way: dict(sorted(counts.items())) for way, counts in ways.items()}, "names": names}
+    names = [f"{kind}/{name}" for kind, name in sorted(lost, key=lambda entry: (counters["lost"][entry[0]], entry))[:NAMED]]
+    return {**{change: dict(sorted(counts.items())) for change, counts in counters.items()}, "names": names}
 
 
 def _object(key: str, prefix: str) -> tuple[str | None, str]:
@@ -56,4 +50,4 @@ def _object(key: str, prefix: str) -> tuple[str | None, str]:
     grouped = "." in parts[0] and len(parts) > 2
     kind = "/".join(parts[:2]) if parts[0] == "services" else parts[1] if grouped else parts[0]
     name = "/".join(parts[2 if grouped or parts[0] == "services" else 1 :])
-    return None if kind in PASSING else KINDS.get(kind, kind), name
+    return None if kind in TRANSIENT else KINDS.get(kind, kind), name

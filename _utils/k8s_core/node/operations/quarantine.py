@@ -44,7 +44,7 @@ def move_aside(components: Components, key: str, test: bool, force: bool) -> str
         return f"{key} would be saved to {path}, and deleted in etcd."
     _save(api, path, key, entry.value)
     _change(api, key, entry.revision, f"del {_literal(key.encode())}")
-    return f"{key} was saved to {path}, and deleted in etcd. To put it back: {_undo(api, path)}"
+    return f"{key} was saved to {path}, and deleted in etcd. To restore it: {_undo(api, path)}"
 
 
 def put_back(components: Components, path: str, test: bool, replace: bool) -> str:
@@ -58,7 +58,7 @@ def put_back(components: Components, path: str, test: bool, replace: bool) -> st
         raise FormulaError(f"etcd has a newer {key}. To save that one and overwrite it, add replace=True. {UNTOUCHED}")
     newer = _path(api, present.value) if present else ""
     if test:
-        return f"{key} would be put back." + f" The newer object would be saved to {newer}." * bool(present)
+        return f"{key} would be restored." + f" The newer object would be saved to {newer}." * bool(present)
     if present:
         _save(api, newer, key, present.value)
     _change(api, key, present.revision if present else 0, f"put {_literal(key.encode())} {_literal(value)}")

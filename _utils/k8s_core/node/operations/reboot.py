@@ -1,4 +1,4 @@
-"""Take a controller out of service without a client that notices, and reboot it."""
+"""Take a controller out of service without disturbing clients, and reboot it."""
 
 import contextlib
 import fcntl
@@ -24,7 +24,7 @@ REQUIRED = "/run/reboot-required"
 KERNELS, CONTAINER = "/boot/vmlinu[xz]-*", "/run/systemd/container"
 UNIT = "kubernetes-reboot"
 DRAINING = f"/run/{UNIT}.lock"  # locked by the job that drains this node, which outlives a master that is killed
-UP = ("initializing", "starting", "running", "degraded", "maintenance")  # late in a shutdown, systemd answers nothing
+UP = ("initializing", "starting", "running", "degraded", "maintenance")  # late in a shutdown, systemd does not respond
 DELAY_S = 2  # in which the job's response reaches the master
 HANDOVER_S = 15
 
@@ -72,9 +72,8 @@ def reboot(job: Job, boot_id: str, overrides: Mapping[str, Any]) -> None:
         config = pillar.valid(job, pillar={**pillar.present_pillar(job), **overrides})
         hold.refuse_if_held(config["components"])  # systemd starts etcd at boot
         components = [config["components"][name] for name in ("etcd", API) if name in config["components"]]
-        with (
-            restart_lock.held(components[0]) if components and components[0]["neighbours"] else contextlib.nullcontext() as holder
-        ):
+        has_peers = components and components[0]["neighbours"]
+        with restart_lock.held(components[0]) if has_peers else contextlib.nullcontext() as holder:
             for component in components:
                 redundancy.wait(component)
             if holder:
@@ -127,16 +126,16 @@ def _release_address(endpoint: vip.Address, api: Component) -> None:
     haproxy, keepalived = vip.UNITS
     processes.systemctl("stop", f"{keepalived}.service")
     deadline = time.monotonic() + HANDOVER_S
-    while api["neighbours"] and not _answers_elsewhere(endpoint, api):
+    while api["neighbours"] and not _is_served_elsewhere(endpoint, api):
         if time.monotonic() > deadline:
             advice = f"see `journalctl -u {keepalived}` there"
-            raise FormulaError(f"no other controller answers at {endpoint['address']} after {HANDOVER_S} s: {advice}")
+            raise FormulaError(f"no other controller responds at {endpoint['address']} after {HANDOVER_S} s: {advice}")
         observations.pause(0.2)
     # This closes the connections that are left. A client that only listens, as a watch does, would not notice that they are dead.
     processes.systemctl("stop", f"{haproxy}.service")
 
 
-def _answers_elsewhere(endpoint: vip.Address, api: Component) -> bool:
+def _is_served_elsewhere(endpoint: vip.Address, api: Component) -> bool:
     if not vip.is_here(endpoint["address"]):
         with suppress(https.NoAnswer):
             authority = os.path.join(api["home"], "live", "ca.crt")

@@ -29,7 +29,9 @@ def move_data_aside(etcd: Component) -> list[str]:
     leader.hand_over(etcd)
     processes.systemctl("stop", f"{etcd['name']}.service")
     places = exchange.move_aside(damage.as_live(etcd), f"repair-{clock.compact(time.time())}")
-    others = [url for url, answer in members["asked"].items() if any("CORRUPT" in error for error in answer.get("errors", ()))]
+    others = [
+        url for url, response in members["asked"].items() if any("CORRUPT" in error for error in response.get("errors", ()))
+    ]
     if others := [url for url in others if url not in etcdctl.servers(etcdctl.environment(etcd))]:
         etcdctl.ask(etcd, ["alarm", "disarm"], etcdctl.at(etcdctl.environment(etcd), *others))
     return places

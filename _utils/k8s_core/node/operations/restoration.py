@@ -44,7 +44,7 @@ def known(components: Components, order: Order) -> dict[str, Any]:
     live that can serve restored data, and ``joins``: whether the declared API server has more keys to read them with;
     and the ``keys`` in use.
 
-    Those that are live name the declared addresses of all members, so one that is live at a former address would not be found. A
+    Those that are live name the declared addresses of all members, so one that is live at an old address would not be found. A
     rollout then starts what is declared.
     """
     etcd = members.managed(components)
@@ -68,7 +68,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
     if joins:
         pillar.refresh(etcd["job"])  # it has the keys
 
-    def look(access: etcdctl.Access) -> None:
+    def inspect(access: etcdctl.Access) -> None:
         copied.update(sandbox.inside(preview.listed, etcd, access))
         lacking: list[str] = []
         with suppress(CommandExecutionError, ValueError):  # then the rehearsal alone judges
@@ -77,9 +77,9 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
             raise FormulaError(UNREADABLE.format(keys=", ".join(lacking)))
 
     try:
-        held = dict(steps.on_snapshot(components, path, look, [API] * joins))
+        result = dict(steps.on_snapshot(components, path, inspect, [API] * joins))
     except steps.NoSandbox as exc:
-        held = {"untried": str(exc)}
+        result = {"untried": str(exc)}
     try:
         present = preview.listed(etcd, etcdctl.environment(etcd))
     except CommandExecutionError as exc:
@@ -87,7 +87,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
         present = None  # it does not run
     prefix = schema.prefix(disk.flags(api["home"]))
     known = bool(copied) and present is not None
-    return {**held, "differing": preview.compared(present or {}, copied, prefix) if known else None}
+    return {**result, "differing": preview.compared(present or {}, copied, prefix) if known else None}
 
 
 def prepare(components: Components, order: Order) -> dict[str, Any]:
@@ -122,13 +122,8 @@ def replace(components: Components, order: Order) -> dict[str, Any]:
         hold.note(etcd, order["name"], held=True)
         _stop(components, kill=True)  # somebody may have started them again
         exchange.exchange(etcd, order["name"])
-        progress.tell(
-            etcd["job"],
-            "etcd",
-            "replace",
-            f"has the data of the snapshot; the previous data are in {exchange.kept(etcd, order['name'])}",
-            result=RESULT,
-        )
+        message = f"has the data of the snapshot; the previous data are in {exchange.kept(etcd, order['name'])}"
+        progress.tell(etcd["job"], "etcd", "replace", message, result=RESULT)
     for component in components.values():
         identity.renumber(component)
     transfer.clear(transfer.snapshot_path(components, order))
@@ -136,10 +131,7 @@ def replace(components: Components, order: Order) -> dict[str, Any]:
 
 
 def start(components: Components, order: Order) -> dict[str, Any]:
-    """
-    Replace the data, if that is not done, and start what is live here, in its order. Returns when the API server served
-    (``ready``).
-    """
+    """Replace the data, if that is not done, and start the live components in order. ``ready`` is when the API server served."""
     if order.get("back"):
         return _start_as_before(components, order)
     if hold.noted(members.managed(components), order["name"]).get("step") in ("ready", "aside"):
@@ -148,24 +140,18 @@ def start(components: Components, order: Order) -> dict[str, Any]:
     for name in _live(components):
         processes.start(name)
         if name in ORDER[:2]:
-            answer = gate.wait(quota.with_its_alarms(etcd) if name == "etcd" else components[name], consecutive=1)
-            if not answer.ok:
-                raise FormulaError(f"{name} does not serve on the restored data: {answer.message}")
+            check = gate.wait(quota.with_its_alarms(etcd) if name == "etcd" else components[name], consecutive=1)
+            if not check.ok:
+                raise FormulaError(f"{name} does not serve on the restored data: {check.message}")
             if name == "etcd":
                 hold.disarm(etcd)
                 hold.note_served(etcd)
             identity.remember(components[name])
         if name == "kube-apiserver":
             ready, stopped = time.time(), hold.noted(etcd, order["name"]).get("stopped")
-            progress.tell(
-                etcd["job"],
-                "etcd",
-                "done",
-                "the API server serves again",
-                result=RESULT,
-                away_s=ready - stopped if stopped else None,
-            )
-    with suppress(CommandExecutionError):  # a full etcd takes no writes; then the next run publishes
+            downtime_s = ready - stopped if stopped else None
+            progress.tell(etcd["job"], "etcd", "done", "the API server serves again", result=RESULT, away_s=downtime_s)
+    with suppress(CommandExecutionError):  # a full etcd accepts no writes; then the next run publishes
         published.publish(components, force=True)  # what the snapshot has of this is as old as it
         for key, value in hold.noted(etcd, order["name"]).get("backup", {}).items():
             etcdctl.put(etcd, key, value)
@@ -182,15 +168,15 @@ def _start_as_before(components: Components, order: Order) -> dict[str, Any]:
         processes.start(*live)
     note = hold.note(etcd, order["name"], held=False)
     for name in [name for name in live if name in ORDER[:2]]:
-        answer = gate.wait(quota.with_its_alarms(etcd) if name == "etcd" else components[name], consecutive=1)
-        if not answer.ok:
-            raise FormulaError(f"{name} was started, and does not serve: {answer.message}")
+        check = gate.wait(quota.with_its_alarms(etcd) if name == "etcd" else components[name], consecutive=1)
+        if not check.ok:
+            raise FormulaError(f"{name} was started, and does not serve: {check.message}")
     progress.tell(etcd["job"], "etcd", "done", "the API server serves again, with the previous data", result="as before")
     return note
 
 
 def rollback(components: Components, order: Order) -> dict[str, Any]:
-    """Put the previous data back, if they were moved aside. Nothing is started."""
+    """Move the previous data into place again, if they were moved aside. Nothing is started."""
     etcd = members.managed(components)
     if exchange.is_touched(etcd, order["name"]):
         _stop(components, kill=True)
@@ -245,11 +231,9 @@ def _revision(component: Component) -> int:
 
 def _stop(components: Components, kill: bool) -> None:
     """
-    Stop everything, etcd last.
+    Stop everything, etcd last. With ``kill``, the API server gets no graceful shutdown.
 
-    kill
-        The API server gets no time to end by itself. One that serves nobody has nothing to complete: without etcd it can write
-        nothing, and would wait until systemd kills it (``TimeoutStopSec``).
+    One that serves nobody has nothing to complete. Without etcd it cannot write, and would wait for ``TimeoutStopSec``.
     """
     if kill and API in components:
         processes.systemctl("stop", "--no-block", f"{API}.service", check=False)  # so that systemd does not start it again

@@ -19,10 +19,10 @@ GATE = re.compile(r"\b(\w+)=(?:true\|false|false\|true) \((\w+) - default=(true|
 PLUGINS = re.compile(r"Comma-delimited list of admission plugins: ([\w, ]+)\.")
 DEPRECATED = re.compile(r"^DEPRECATED:?\s*|\bDeprecated in v")
 ADMISSION = ("enable-admission-plugins", "disable-admission-plugins")
-# Types of one value, and the flags of these that take two, one of each IP family, without a word of it in --help.
+# Types of one value, and the flags of these that take two, one of each IP family, although --help does not say so.
 ONE_VALUE = ("string", "stringArray", "namedCertKey")
 FAMILIES = ("cluster-cidr", "service-cluster-ip-range")
-# The flags of etcd, whose --help has no types, that take several values: by its words, and those without a word of it.
+# The flags of etcd, whose --help has no types, that take several values: by their description, or else by name.
 OF_ETCD = re.compile(r"comma|\blist of\b|key=value", re.I)
 SEVERAL = ("auth-token", "host-whitelist", "initial-cluster")
 # The CIS benchmark asks for the flag itself, although a scheduler with a configuration file takes it from there.
@@ -30,21 +30,17 @@ DEPRECATED_ON_PURPOSE = {("kube-scheduler", "profiling")}
 
 
 def options(binary: str) -> Known:
-    """
-    Return what ``binary`` says in ``--help``.
-
-    Raises FormulaError when it does not answer or is damaged.
-    """
-    answer = confined.run([binary, "--help"])
+    """Parse the ``--help`` of a binary. Raises FormulaError if it hangs or is damaged."""
+    process = confined.run([binary, "--help"])
     flags: dict[str, Flag] = {}
     current = None
-    for line in answer["said"].splitlines():
+    for line in process["said"].splitlines():
         if match := FLAG.match(line):
             current = flags[match[1]] = {"type": match[2] or "bool", "help": match[3] or "", "deprecated": False}
         elif current is not None and line.startswith("    "):
             current["help"] = f"{current['help']} {line.strip()}".strip()
     if not flags:
-        raise confined.Damaged(f"{binary} --help listed no flags (status {answer['status']}): is it damaged?")
+        raise confined.Damaged(f"{binary} --help listed no flags (status {process['status']}): is it damaged?")
     for flag in flags.values():
         flag["deprecated"] = bool(DEPRECATED.search(flag["help"]))
     helps = {name: flag["help"] for name, flag in flags.items()}
@@ -58,31 +54,26 @@ def options(binary: str) -> Known:
 
 def problems(component: Component, directory: str) -> list[Finding]:
     """
-    Return what the binary of ``component`` does not accept of its flags, and what it accepts but warns of.
-
-    directory
-        Where the files of its generation are staged (``build.draft``); the dry run reads them there.
-
-    A test run finds nothing for a binary that is yet to be fetched.
+    Return the flags that the binary rejects or warns of, with the files drafted in ``directory``; none if it is not fetched.
     """
     if forecast.absent(component):
         return []
     try:
         known = options(component["binary"])
-        strange = _other_release(component)
-        if strange:
-            return [Finding(Cause.REFUSED, strange)]
+        mismatch = _release_mismatch(component)
+        if mismatch:
+            return [Finding(Cause.REFUSED, mismatch)]
         errors, settings = _by_help(component, known)
         rejected, warnings = dry_run.problems(component, directory, settings, known)
     except CommandExecutionError as exc:
-        way_out = _way_out(component) if isinstance(exc, confined.Damaged) else ""
-        return [Finding(Cause.REFUSED, f"{dry_run.who(component)}: {exc}{way_out}")]
+        advice = _binary_advice(component) if isinstance(exc, confined.Damaged) else ""
+        return [Finding(Cause.REFUSED, f"{dry_run.title(component)}: {exc}{advice}")]
     findings = [Finding(Cause.REFUSED, error) for error in (*errors, *rejected)]
     return findings + [Finding(Cause.RISKY, warning) for warning in (*_deprecated(component, known), *warnings)]
 
 
-def _way_out(component: Component) -> str:
-    """Return what to do with the file of a binary that is at fault; one that a generation needs to start again stays."""
+def _binary_advice(component: Component) -> str:
+    """Return what to do with a faulty binary. One that a generation needs to start again has to stay."""
     if not component["binary_managed"]:
         return " Replace it; the formula does not manage it (kubernetes_controller:binaries:names)."
     for link in ("live", "good"):
@@ -104,13 +95,13 @@ def _starts_from(component: Component, link: str) -> bool:
     return False
 
 
-def _other_release(component: Component) -> str | None:
-    """Return a sentence when the binary says that it is of another release than its path and the pillar say."""
+def _release_mismatch(component: Component) -> str | None:
+    """Return an error if the binary reports another release than its path and the pillar."""
     output = confined.run([component["binary"], "--version"])["said"]
     match = re.search(r"(?:Kubernetes v|etcd Version: )(\d+\.\d+\.\d+\S*)", output)
     if match is None or match[1] == component["release"]:
         return None
-    return f"{component['binary']} says that it is release {match[1]}, not {component['release']}.{_way_out(component)}"
+    return f"{component['binary']} says that it is release {match[1]}, not {component['release']}.{_binary_advice(component)}"
 
 
 def is_hidden(binary: str, flag: str) -> bool:
@@ -120,39 +111,34 @@ def is_hidden(binary: str, flag: str) -> bool:
 
 
 def _by_help(component: Component, known: Known) -> tuple[list[str], Settings]:
-    """Return sentences for what --help shows to be unknown, and the settings without it."""
-    errors, settings = [], dict(component["settings"])
+    """Return errors for what --help does not list, and the settings without it."""
+    errors, settings, title = [], dict(component["settings"]), dry_run.title(component)
     for flag in [flag for flag in settings if flag not in known["flags"] and not is_hidden(component["binary"], flag)]:
         hint = messages.hint(flag, known["flags"])
-        errors.append(
-            f"{dry_run.pillar_key(component, flag)}: {dry_run.who(component)} has no such flag{hint}. Remove it or set it to "
-            "null."
-        )
+        errors.append(f"{dry_run.pillar_key(component, flag)}: {title} has no such flag{hint}. Remove it or set it to null.")
         del settings[flag]
     for flag in ADMISSION if known["plugins"] else ():
         plugins = [name for name in settings.get(flag, "").split(",") if name]
         for name in plugins:
             if name not in known["plugins"]:
-                errors.append(
-                    f"{dry_run.pillar_key(component, flag)}: {dry_run.who(component)} has no admission plugin {name}"
-                    f"{messages.hint(name, known['plugins'])}. Remove it."
-                )
+                hint = messages.hint(name, known["plugins"])
+                errors.append(f"{dry_run.pillar_key(component, flag)}: {title} has no admission plugin {name}{hint}. Remove it.")
         if plugins:
             settings[flag] = ",".join(name for name in plugins if name in known["plugins"])
     return errors + _not_lists(component, known["flags"]), settings
 
 
 def _not_lists(component: Component, known: dict[str, Flag]) -> list[str]:
-    """Return a sentence for each list that was joined by commas for a flag of one value, which would take it for that."""
+    """Return an error for each list given to a flag of one value, which would read it with its commas."""
     return [
-        f"{dry_run.pillar_key(component, flag)}: {dry_run.who(component)} takes one value, found several, which it would read as "
-        "one. Give one."
+        f"{dry_run.pillar_key(component, flag)}: {dry_run.title(component)} takes one value, found several, which it would read "
+        "as one. Give one."
         for flag in component["joined"]
-        if flag in known and not _takes_several(component, flag, known[flag])
+        if flag in known and not _accepts_list(component, flag, known[flag])
     ]
 
 
-def _takes_several(component: Component, flag: str, known: Flag) -> bool:
+def _accepts_list(component: Component, flag: str, known: Flag) -> bool:
     """Tell whether a flag splits its value at commas, or says by itself that it cannot."""
     if component["name"] == "etcd":
         return flag in SEVERAL or flag.endswith("-urls") or bool(OF_ETCD.search(known["help"]))
@@ -161,7 +147,7 @@ def _takes_several(component: Component, flag: str, known: Flag) -> bool:
 
 def _deprecated(component: Component, known: Known) -> list[str]:
     return [
-        f"{dry_run.pillar_key(component, flag)}: {component['name']} {component['release']} calls the flag deprecated: "
+        f"{dry_run.pillar_key(component, flag)}: {dry_run.title(component)} calls the flag deprecated: "
         f"{known['flags'][flag]['help'].removeprefix('DEPRECATED').lstrip(': ')[:200]}"
         for flag in component["settings"]
         if flag in known["flags"]

@@ -2,12 +2,13 @@
 
 from collections.abc import Collection
 
+from k8s_core.errors import describe
 from k8s_core.model import messages
 from k8s_core.node.probe import vip
 from k8s_core.system import link, run
 
 KEY = "kubernetes_controller:endpoint:address"
-SILENCE_S = 1.5  # how long nobody answers for a free address
+SILENCE_S = 1.5  # without a response, after which an address counts as free
 FOREIGN = (
     "{key}: {address} belongs to a machine that is not a controller ({machine}). If it was one of this cluster, run "
     "`salt MINION state.apply kubernetes_controller.clean` for it, or switch it off. Otherwise name a free address."
@@ -18,35 +19,27 @@ def refusals(
     address: str, interface: str, controllers: Collection[str], port: int, live_port: int | None, ignore: Collection[str] = ()
 ) -> list[str]:
     """
-    Return a sentence for each reason why the controllers cannot share an address as declared.
+    Return why the controllers cannot share ``address`` and ``port`` on ``interface``.
 
-    address, port
-        What they are to share, and where clients find the API servers there.
-    interface
-        The interface on which the one that has it gets it.
-    controllers
-        The addresses of the other controllers, one of which may have it; former ones, too.
-    live_port
-        Where this node's load balancer listens now; None if it has none.
+    ``controllers`` are the addresses of the others, previous ones too; one of them may hold the address. ``live_port`` is where
+    this node's load balancer listens now, if it has one.
     """
     moved = [] if "api-port" in ignore else _moved_port(address, port, live_port)
     return moved + _not_free(address, interface, controllers, may_be_held="holders" in ignore)
 
 
 def _moved_port(address: str, port: int, live_port: int | None) -> list[str]:
-    """Return a list with a sentence if clients would no longer find the API servers at the port that they know."""
     if live_port in (None, port):
         return []
     return [
         f"kubernetes_controller:endpoint:port: {port} is declared, {live_port} is live: nothing would listen there any more, and "
-        f"each kubelet and kubeconfig that leads to it would be refused. Keep {live_port}. If you change it all the same, lead "
-        f"all clients to {address}, port {port}, at once (docs/workers.md, Point workers to another address). "
+        f"each kubelet and kubeconfig that uses it would be refused. Keep {live_port}. If you change it anyway, point all "
+        f"clients to {address}, port {port}, at once (docs/workers.md, Point workers to another address). "
         f"{messages.override('api-port')}"
     ]
 
 
 def _not_free(address: str, interface: str, controllers: Collection[str], may_be_held: bool) -> list[str]:
-    """Return a list with a sentence if the address is not in the controllers' network, or if somebody else has it."""
     if vip.is_here(address):
         return []
     try:
@@ -60,6 +53,6 @@ def _not_free(address: str, interface: str, controllers: Collection[str], may_be
     try:
         macs = link.claimants(interface, route["prefsrc"], [address, *controllers], SILENCE_S)
     except OSError as exc:
-        return [f"{KEY}: cannot check on {interface} whether {address} is free: {exc}."]
-    strangers = macs[address].difference(*(macs[controller] for controller in controllers))
-    return [FOREIGN.format(key=KEY, address=address, machine=mac) for mac in sorted(strangers)]
+        return [f"{KEY}: cannot check on {interface} whether {address} is free: {describe(exc)}."]
+    foreign = macs[address].difference(*(macs[controller] for controller in controllers))
+    return [FOREIGN.format(key=KEY, address=address, machine=mac) for mac in sorted(foreign)]

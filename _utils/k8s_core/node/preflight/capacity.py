@@ -15,33 +15,29 @@ FOR_DATA = 2  # of each MiB of etcd's data a rehearsal takes 1.1 for the copy, w
 
 def free_space(components: Components) -> list[Finding]:
     """Unlike the health check, this also counts the directories that a rollout writes to."""
-    directories, least = [], 0
+    directories, minimum = [], 0
     for component in components.values():
         directories += [component["home"], os.path.dirname(component["binary"]), *component["directories"]]
-        least = component["preflight"]["min_free_mib"]
+        minimum = component["preflight"]["min_free_mib"]
     return [
-        finding.with_advice(messages.override({"preflight": {"min_free_mib": 0}})) for finding in space.short(directories, least)
+        finding.with_advice(messages.override({"preflight": {"min_free_mib": 0}}))
+        for finding in space.short(directories, minimum)
     ]
 
 
 def memory(components: Components, due: Collection[str]) -> list[str]:
-    """
-    Return a sentence if less memory is available than a rehearsal takes, or none.
-
-    due
-        What is to be rehearsed (``stamps.due``); without any, nothing is needed.
-    """
-    least = next((component["preflight"]["min_available_memory_mib"] for component in components.values()), 0)
-    if not due or not least:
+    """Return an error if less memory is available than the rehearsal of ``due`` (``stamps.due``) needs."""
+    minimum = next((component["preflight"]["min_available_memory_mib"] for component in components.values()), 0)
+    if not due or not minimum:
         return []
     data = steps.data_mib(components)
-    wanted, available = least + FOR_DATA * data, processes.available_mib()
-    if available is None or available >= wanted:
+    needed, available = minimum + FOR_DATA * data, processes.available_mib()
+    if available is None or available >= needed:
         return []
     return [
-        f"memory: {available} MiB are available, expected at least {wanted} for the rehearsal of {', '.join(due)}: {least} "
+        f"memory: {available} MiB are available, expected at least {needed} for the rehearsal of {', '.join(due)}: {minimum} "
         f"(kubernetes_controller:rollout:preflight:min_available_memory_mib) and {FOR_DATA} times the {data} MiB of etcd's data. "
-        "Free memory on this node. If there is no more, let the copy of the data lie on a disk "
+        "Free memory on this node. If there is no more, put the copy of the data on a disk "
         "(kubernetes_controller:rollout:rehearsal:directory), or rehearse without it (data: empty). "
         f"{messages.override({'preflight': {'min_available_memory_mib': 0}})}"
     ]

@@ -14,13 +14,13 @@ from k8s_core.system.pki import kubeconfig
 
 
 def unrooted(component: Component, directory: str) -> list[str]:
-    """Return a sentence, as a list, if pods get an intermediate as their CA, and many of their clients want its root."""
+    """Warn if pods get an intermediate as their CA. Many of their clients need its root."""
     path = disk.staged_flags(component, directory).get("root-ca-file", "")
     cas, name = pem.unrooted(files.text(path)) if path else [], os.path.basename(path)
     if not cas or name not in component["files"]:
         return []
     return [
-        f"{_origin(component, name)} ({component['name']}, {name}): {', '.join(cas)} is an intermediate. Kubernetes accepts it "
+        f"{_label(component, name)}: {', '.join(cas)} is an intermediate. Kubernetes accepts it "
         "as a CA, but curl in pods, and Python before 3.13, need its root, too. Give the root to pods only, or clients with a "
         f"certificate from it would be trusted: put it into {component['pki']['directory']}/brought/root-ca.pem, and add "
         f"root-ca.pem to the end of kubernetes_controller:{component['key']}:files:{name}:pki."
@@ -31,19 +31,16 @@ def unfit_pairs(component: Component, directory: str) -> list[str]:
     errors = []
     for name, pair in component["pairs"].items():
         text = files.text(f"{directory}/{name}")
-        names = (
-            [] if component["name"] == schema.API else [san for san in pair.get("sans") or [] if san]
-        )  # clients.cut_off has those
+        # ``clients.refusals`` checks the names of the API server.
+        names = [] if component["name"] == schema.API else [san for san in pair.get("sans") or [] if san]
         if pem.is_stand_in(text):  # the master makes it with its key, by its CA, and for the present dates
             if lacking := pem.lacks(text, names):
-                errors.append(
-                    f"{_origin(component, name)} ({component['name']}, {name}): it would not be valid for {', '.join(lacking)}."
-                )
+                errors.append(f"{_label(component, name)}: it would not be valid for {', '.join(lacking)}.")
             continue
         try:
             certificate, key = _pair(directory, name, pair)
         except CommandExecutionError as exc:
-            errors.append(f"{_origin(component, name)} ({component['name']}, {name}): {exc}.")
+            errors.append(f"{_label(component, name)}: {exc}.")
             continue
         authority = pair.get("authority")
         for problem in pem.problems(
@@ -53,12 +50,12 @@ def unfit_pairs(component: Component, directory: str) -> list[str]:
             usage=pair.get("usage"),
             sans=names,
         ):
-            errors.append(f"{_origin(component, name)} ({component['name']}, {name}): {problem}.")
+            errors.append(f"{_label(component, name)}: {problem}.")
     return errors
 
 
 def passes_as_apiserver(component: Component, directory: str) -> list[str]:
-    """Return a sentence, as a list, if clients of the API server would take a controller that serves in its place for it."""
+    """Warn if the certificate of an API client would let it impersonate the API server."""
     name = "tls.crt"
     if component["name"] not in schema.API_CLIENTS or name not in component["files"]:
         return []
@@ -66,7 +63,7 @@ def passes_as_apiserver(component: Component, directory: str) -> list[str]:
     if pem.problems(served, authority=trusted, usage="serverAuth", sans=[component["address"]]):
         return []
     return [
-        f"{_origin(component, name)} ({component['name']}, {name}): it is valid for {component['address']}, and signed by the CA "
+        f"{_label(component, name)}: it is valid for {component['address']}, and signed by the CA "
         f"that clients of the API server trust, so {component['name']} could pass as the API server of this node. Bring one that "
         f"has only the name {component['name']}."
     ]
@@ -83,8 +80,12 @@ def _pair(directory: str, name: str, pair: Pair) -> tuple[str, str | None]:
     return text, files.text(f"{directory}/{key}") if key and os.path.exists(f"{directory}/{key}") else None
 
 
+def _label(component: Component, name: str) -> str:
+    return f"{_origin(component, name)} ({component['name']}, {name})"
+
+
 def _origin(component: Component, name: str) -> str:
-    """Return where the content of a file comes from, in the operator's words."""
+    """Return the pillar key that the content of a file comes from."""
     file = component["files"][name]
     if "pki" in file:
         names = [component["pki"]["files"].get(reference, reference) for reference in file["pki"]]

@@ -19,8 +19,8 @@ RANGES = "/apis/networking.k8s.io/v1/servicecidrs/kubernetes"
 NODES = "/api/v1/nodes?limit=500"
 PORT = "6443"  # of kube-apiserver, if --secure-port says nothing else
 NAMES = "kubernetes_controller:pki:certificates:apiserver:sans (kube-apiserver, tls.crt)"
-NAMES_WAY = "Add them to this list, which replaces the formula's, to extra_sans beside it, or to a certificate of your own."
-SOME = 4  # of the names that it lacks
+NAMES_ADVICE = "Add them to this list, which replaces the formula's, to extra_sans beside it, or to a certificate of your own."
+NAMED = 4  # of the names that it lacks
 # Flags that name CAs, and what fails if one of these CAs is no longer trusted.
 TRUSTS = {
     "client-ca-file": "each client with a certificate from it would get 401, kubelets included",
@@ -29,15 +29,12 @@ TRUSTS = {
 }
 
 
-def cut_off(component: Component, directory: str) -> list[str]:
+def refusals(component: Component, directory: str) -> list[str]:
     """
-    Return a sentence for each way in which the declared ``component`` would cut off clients of the good generation on this node.
+    Return how the generation drafted in ``directory`` would lock out clients of the good one on this node.
 
-    directory
-        Where its generation is drafted (``build.draft``).
-
-    A process that is to be adopted counts with its flags. Without a good generation there is nothing to protect, but pods have to
-    be able to ask the first one.
+    A process that is to be adopted counts with its flags. Without a good generation there is nothing to protect, but pods must be
+    able to reach the first one.
     """
     known, after = before(component), disk.staged_flags(component, directory)
     if not known:
@@ -52,36 +49,26 @@ def cut_off(component: Component, directory: str) -> list[str]:
             del old["service-cidr"]  # the operator has the cluster leave it
         else:
             old["service-cidr"] = stored.get("spec", {}).get("cidrs") or services  # not what a flag made of it
-    errors = (
-        guarantees.refusals(old, new, component["ignore"])
-        + _lost_key(component, known, after)
-        + _lost_authorities(component, known, after)
-    )
+    errors = guarantees.refusals(old, new, component["ignore"])
+    errors += _lost_key(component, known, after) + _lost_authorities(component, known, after)
     return errors + _moved_port(component, known, after) + _lost_names(component, known, after, services)
 
 
 def bind_address_warnings(component: Component, directory: str) -> list[str]:
-    """
-    Return a sentence, as a list, if the API server listens at all addresses of the node now, and would only at one. Clients that
-    use the others cannot be known, so it is a warning.
-    """
+    """Warn if the API server would listen at one address instead of all. Clients that use the others cannot be known."""
     known = before(component) if component["name"] == schema.API else {}
     old, new = (flags.get("bind-address", "") for flags in (known, disk.staged_flags(component, directory)))
     if not known or old not in net.WILDCARDS or new in net.WILDCARDS:
         return []
     return [
         f"{guarantees.SETTINGS}:bind-address: the API server listens at all addresses of this node now, and then only at {new}. "
-        "Clients that use another one, such as 127.0.0.1, a virtual address or that of a second network, would be refused. If "
-        "there are "
-        'any, declare "0.0.0.0", or let the controllers share an address (kubernetes_controller:endpoint:managed).'
+        "Clients that use another one, such as 127.0.0.1, a virtual address or that of a second network, would be refused. "
+        'If there are any, declare "0.0.0.0", or let the controllers share an address (kubernetes_controller:endpoint:managed).'
     ]
 
 
 def before(component: Component) -> Settings:
-    """
-    Return the flags by which clients know a component: those of the good generation, or of the process that is to be adopted; {}
-    for none.
-    """
+    """Return the flags that clients rely on: those of the good generation, or of the process to be adopted; {} for none."""
     good = disk.flags(component["home"], link="good")
     if good:
         return disk.staged_flags({"home": component["home"], "settings": good}, os.path.join(component["home"], "good"))
@@ -90,12 +77,9 @@ def before(component: Component) -> Settings:
 
 def others(components: Components, drafts: dict[str, str], records: dict[str, dict[str, list[str]]]) -> list[str]:
     """
-    Return a sentence for each way in which a controller without a good generation would cut off clients of the others.
+    Return how a controller without a good generation would lock out clients of the others.
 
-    drafts
-        {component: directory} where their declared generations are drafted.
-    records
-        {minion: what ``trust.accepts`` returned there}, of controllers that serve.
+    ``drafts`` has the directory of each declared generation, and ``records`` the ``trust.accepts`` of each serving controller.
     """
     flags = {name: disk.staged_flags(component, drafts[name]) for name, component in components.items()}
     errors: dict[str, str] = {}
@@ -110,26 +94,20 @@ def others(components: Components, drafts: dict[str, str], records: dict[str, di
 
 
 def untrusted_by_pods(components: Components, drafts: dict[str, str]) -> list[str]:
-    """
-    Return a sentence, as a list, if pods would get a CA that does not vouch for this node's API server. Where it is so already,
-    nothing is said.
-
-    drafts
-        {component: directory} where the declared generations of those that are to change are drafted.
-    """
-    selected = [components[name] for name in (schema.API, schema.MANAGER) if name in components]
-    if len(selected) < 2 or "client-ca" in selected[1]["ignore"]:
+    """Return an error if pods would get a CA that did not sign this API server's certificate, unless that is so already."""
+    pair = [components[name] for name in (schema.API, schema.MANAGER) if name in components]
+    if len(pair) < 2 or "client-ca" in pair[1]["ignore"]:
         return []
-    present = [before(component) for component in selected]
+    present = [before(component) for component in pair]
     declared = [
         disk.staged_flags(component, drafts[component["name"]]) if component["name"] in drafts else flags
-        for component, flags in zip(selected, present, strict=True)
+        for component, flags in zip(pair, present, strict=True)
     ]
     if _vouches(*declared) or not _vouches(*present):
         return []
     return [
         "kubernetes_controller:controller_manager:settings:root-ca-file: pods get this file as the API server's CA, but no CA "
-        "in it signed the API server's certificate, so each pod that starts would refuse its answers. Add that CA "
+        "in it signed the API server's certificate, so each pod that starts would refuse to connect. Add that CA "
         "(kubernetes-ca.crt) to the `pki` of this file's component in kubernetes_controller:controller_manager:files. "
         f"{messages.override('client-ca')}"
     ]
@@ -142,7 +120,7 @@ def _vouches(api: Settings, manager: Settings) -> bool:
 
 
 def _taken_pods(component: Component, old: dict[str, list[str]], new: dict[str, list[str]]) -> list[str]:
-    """Return a list with a sentence if nodes get ranges again, and one node has addresses from another range."""
+    """Return an error if ranges are allocated to nodes again, and one node has addresses from another range."""
     if "pod-cidr" in old or "pod-cidr" not in new or not component["api"]:
         return []
     for node in (apiserver.peek(component["api"], NODES) or {}).get("items", []):
@@ -153,7 +131,7 @@ def _taken_pods(component: Component, old: dict[str, list[str]], new: dict[str, 
 
 
 def _lost_key(component: Component, before: Settings, after: Settings) -> list[str]:
-    """Return a list with a sentence if the key that signs tokens now would no longer be accepted."""
+    """Return an error if the key that signs tokens now would no longer be accepted."""
     public_keys = pem.public_keys
     signs = public_keys(files.text(before.get("service-account-signing-key-file", "")))[:1]
     paths = schema.listed(after.get("service-account-key-file") or after.get("tls-private-key-file", ""))
@@ -169,20 +147,19 @@ def _lost_key(component: Component, before: Settings, after: Settings) -> list[s
 
 
 def _lost_authorities(component: Component, before: Settings, after: Settings) -> list[str]:
-    """Return a list with a sentence if the API server would no longer trust CAs that it trusts now."""
     errors = []
     for flag, harm in TRUSTS.items() if "client-ca" not in component["ignore"] else ():
         present, declared = (schema.listed(flags.get(flag, ""))[-1] for flags in (before, after))
         text = files.text(declared)
         if declared and not text or not declared and flag == "kubelet-certificate-authority":
-            continue  # other checks report a file that cannot be read; without this flag every kubelet is believed
+            continue  # other checks report a file that cannot be read; without this flag every kubelet is trusted
         lost = pem.lost_authorities(files.text(present), text)
         errors += [f"{flag} loses {' and '.join(lost)}: {harm}"] if lost else []
     if not errors:
         return []
     return [
         f"kubernetes_controller:pki ({component['name']}): {'; '.join(errors)}. Let both CAs be trusted until nobody has a "
-        "certificate from the former one. If the master made the CA, `salt-run k8s_rollout.rotate_ca NAME` does this. If you "
+        "certificate from the old one. If the master made the CA, `salt-run k8s_rollout.rotate_ca NAME` does this. If you "
         "bring it, put both into its one file in brought/. If you disable it, put it into brought/ under another name, and add "
         "that name to kubernetes_controller:apiserver:files:client-ca.crt:pki (and kubelet-ca.crt). "
         f"{messages.override('client-ca')}"
@@ -190,7 +167,6 @@ def _lost_authorities(component: Component, before: Settings, after: Settings) -
 
 
 def _moved_port(component: Component, before: Settings, after: Settings) -> list[str]:
-    """Return a list with a sentence if clients would no longer find the API server at its port."""
     old, new = (schema.listed(flags.get("secure-port", PORT))[-1] for flags in (before, after))
     if old == new or "api-port" in component["ignore"]:
         return []
@@ -198,44 +174,40 @@ def _moved_port(component: Component, before: Settings, after: Settings) -> list
         f"kubernetes_controller:apiserver:port: {new} is declared, {old} is live: nothing would listen there any more, and each "
         "kubelet, kubeconfig and load balancer that uses it would be refused. First let clients use a load balancer "
         "(kubernetes_controller:endpoint) that forwards to both ports of each controller and checks /readyz at each. Clients "
-        f"that ask an API server directly must switch to {new} during the rollout. {messages.override('api-port')}"
+        f"that connect to an API server directly must switch to {new} during the rollout. {messages.override('api-port')}"
     ]
 
 
 def _lost_names(component: Component, before: Settings, after: Settings, services: list[str]) -> list[str]:
-    """Return a list with a sentence if the declared certificate lacks names that the node needs, or that the present one has."""
+    """Return an error if the declared certificate lacks names that the node needs, or that the present one has."""
     present, declared = ([files.text(path) for path in _certificates(flags)] for flags in (before, after))
     own = {before.get(flag) for flag in ("advertise-address", "bind-address")}  # of a node that has another one now
     lost, first = [name for name in pem.lost_names(present, declared) if name not in own], guarantees.first_addresses(services)
     addresses = lost and (apiserver.peek(component, SERVICE) or {}).get("spec", {}).get("clusterIPs") or first
     kept = [name for name in lost if name in addresses]  # pods ask there
-    return _unnamed(component, declared[0], kept, [name for name in lost if name not in [*kept, *first]])
+    return _missing_names(component, declared[0], kept, [name for name in lost if name not in [*kept, *first]])
 
 
 def _unknown_to_pods(component: Component, after: Settings) -> list[str]:
-    """Return a list with a sentence if the first API server of a node has no certificate for the node, or for pods."""
+    """Return an error if the certificate of a node's first API server lacks the node's names, or the address that pods use."""
     text = files.text(after.get("tls-cert-file", ""))
-    address = guarantees.first_addresses(guarantees.split(after.get("service-cluster-ip-range", [])))[
-        :1
-    ]  # the Service `kubernetes` has no second family
-    return _unnamed(component, text, [], pem.lacks(text, address))
+    ranges = guarantees.split(after.get("service-cluster-ip-range", []))
+    address = guarantees.first_addresses(ranges)[:1]  # the Service `kubernetes` has no second family
+    return _missing_names(component, text, [], pem.lacks(text, address))
 
 
-def _unnamed(component: Component, text: str, kept: list[str], others: list[str]) -> list[str]:
+def _missing_names(component: Component, text: str, kept: list[str], others: list[str]) -> list[str]:
     """
-    Return a list with one sentence on all names that the API server's certificate lacks; it is the same on each node.
-
-    kept, others
-        What it lacks beside what the node itself needs; ``others`` may be overridden.
+    Return one error, the same on each node, for the node's own names, ``kept`` and ``others``. Only ``others`` can be overridden.
     """
     needed = pem.lacks(text, [san for san in component["pairs"].get("tls.crt", {}).get("sans") or [] if san]) + kept
     lacking = dict.fromkeys([*needed, *(others if "names" not in component["ignore"] else [])])
     if not lacking:
         return []
     own = {component["address"]: "{address}", component["minion"]: "{id}"}  # as the list has them
-    names = messages.some([own.get(name, name) for name in lacking], SOME)
-    way = NAMES_WAY if needed else f"{NAMES_WAY} {messages.override('names')}"
-    return [f"{NAMES}: the declared certificate is not valid for {names}, so clients would refuse it. {way}"]
+    names = messages.some([own.get(name, name) for name in lacking], NAMED)
+    advice = NAMES_ADVICE if needed else f"{NAMES_ADVICE} {messages.override('names')}"
+    return [f"{NAMES}: the declared certificate is not valid for {names}, so clients would refuse it. {advice}"]
 
 
 def _certificates(flags: Settings) -> list[str]:

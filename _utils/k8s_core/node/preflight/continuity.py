@@ -8,62 +8,51 @@ from k8s_core.node.clients import readiness
 from k8s_core.node.cluster import identity
 from k8s_core.node.generation import adoption, disk
 
-LOST = "Clients would find none of this cluster's objects, and kubelets would end every pod that is missing there."
+LOST = "Clients would find none of this cluster's objects, and kubelets would terminate every pod that is missing there."
 
 
 def refusals(changing: Components, drafts: dict[str, str]) -> list[str]:
-    """
-    Return why declared generations must not take the place of the live ones: they would serve other data (list of sentences).
-
-    drafts
-        {component: directory} where their declared generations are drafted.
-    """
+    """Return why the generations in ``drafts`` ({component: directory}) would serve other data than the live ones."""
     component = changing.get("kube-apiserver")
     if not component or "identity" in component["ignore"]:
         return []
     live, declared = disk.flags(component["home"]), identity.ask_etcd(component, drafts[component["name"]])
     adopted = {} if live else adoption.adopted(component)
     if adopted:
-        asked = identity.ask(component, identity.access_of(adopted), schema.prefix(adopted))
-        errors = mismatches({**asked, **identity.remembered(component)}, declared, adopted, component["settings"])
-        errors = errors or unlike(asked, declared, adopted, component["settings"])
+        serving = identity.ask(component, identity.access_of(adopted), schema.prefix(adopted))
+        errors = mismatches({**serving, **identity.remembered(component)}, declared, adopted, component["settings"])
+        errors = errors or unverified(serving, declared, adopted, component["settings"])
     else:
         known = identity.remembered(component) or ({**identity.ask_etcd(component), **identity.served(component)} if live else {})
         errors = mismatches(known, declared, live, component["settings"])
-        asked = identity.ask_etcd(component) if declared and not errors and live and readiness.serves(component) else {}
-    errors = errors or copied(asked, declared)
+        serving = identity.ask_etcd(component) if declared and not errors and live and readiness.serves(component) else {}
+    errors = errors or copied(serving, declared)
     return [f"{error} {messages.override('identity')}" for error in errors]
 
 
 def mismatches(known: identity.Identity, declared: identity.Identity, live: Settings, settings: Settings) -> list[str]:
     """
-    Compare the data of the cluster with those that a declared API server would serve (list of sentences).
+    Compare the cluster's ``known`` identity with that at the ``declared`` etcd servers; each is {} if it is not known.
 
-    known
-        Whose data the cluster has (see ``remembered``); {} if there is nothing to compare with.
-    declared
-        What etcd says at the declared servers: ``clusters`` (ids, list), ``empty`` (no namespace ``kube-system`` there), and
-        ``kube_system``; {} without an answer.
-    live, settings
-        Flags of the live generation ({} for none) and of the declared one.
+    ``live`` and ``settings`` are the flags of the live generation ({} for none) and of the declared one.
     """
     errors = []
     old, new = (schema.prefix(flags) for flags in (live, settings))
     key = "kubernetes_controller:apiserver:settings:etcd-prefix" if live and old != new else "kubernetes_controller:etcd:servers"
-    what = f"{new} (live: {old})" if live and old != new else "the declared servers"
+    source = f"{new} (live: {old})" if live and old != new else "the declared servers"
     if len(declared.get("clusters", [])) > 1:
         errors.append(
             f"kubernetes_controller:etcd:servers: the declared servers are of {len(declared['clusters'])} etcd clusters (ids "
-            f"{', '.join(declared['clusters'])}), so each request would be answered by one or the other. {LOST}"
+            f"{', '.join(declared['clusters'])}), so each request would go to one or the other. {LOST}"
         )
     elif declared.get("empty") and (known.get("kube_system") or known.get("empty") is False):
         errors.append(
-            f"{key}: {what}: there is no namespace kube-system, so this is not the data of the cluster, whose kube-system has "
+            f"{key}: {source}: there is no namespace kube-system, so this is not the data of the cluster, whose kube-system has "
             f"the UID {known.get('kube_system') or 'that is encrypted'}. {LOST} Let the API server use the data of this cluster."
         )
     elif not same_data(known, declared):
         errors.append(
-            f"{key}: {what}: these are not this cluster's data (found: {identity.describe(declared)}; expected: "
+            f"{key}: {source}: these are not this cluster's data (found: {identity.describe(declared)}; expected: "
             f"{identity.describe(known)}). {LOST} Point the API server to the data of this cluster."
         )
     flag = "etcd-servers-overrides"
@@ -75,11 +64,8 @@ def mismatches(known: identity.Identity, declared: identity.Identity, live: Sett
     return errors
 
 
-def unlike(known: identity.Identity, declared: identity.Identity, process: Settings, settings: Settings) -> list[str]:
-    """
-    Compare the flags of an API server that is to be adopted with the declared ones, if its data or the declared ones could not be
-    asked (list of sentences).
-    """
+def unverified(known: identity.Identity, declared: identity.Identity, process: Settings, settings: Settings) -> list[str]:
+    """Compare the flags of an API server that is to be adopted with the declared ones, if either etcd did not respond."""
     if known and declared:
         return []
     errors, keys = [], {"etcd-prefix": "apiserver:settings:etcd-prefix", "etcd-servers": "etcd:servers"}
@@ -96,12 +82,9 @@ def unlike(known: identity.Identity, declared: identity.Identity, process: Setti
 
 def copied(serving: identity.Identity, declared: identity.Identity) -> list[str]:
     """
-    Return a sentence, as a list, if the declared servers have a copy of the data that the API server serves: the UID is the same,
-    and what was written since is missing.
+    Return an error if the declared servers have a copy of the served data: the same UID, without what was written since.
 
-    serving, declared
-        What etcd says at the servers of the API server that serves, and at the declared ones; {} without an answer, or if none
-        serves: then the data may have moved.
+    ``serving`` is {} if no API server serves. The data may have moved then.
     """
     old, new = serving.get("etcd_cluster"), declared.get("etcd_cluster")
     if not old or not new or old == new:

@@ -1,4 +1,4 @@
-"""Start a binary with the declared flags where it can reach nothing; it ends before it opens a port."""
+"""Start a binary with the declared flags where it can reach nothing; it exits before it opens a port."""
 
 import json
 import os
@@ -14,22 +14,22 @@ from k8s_core.model.config.types import Component, Settings
 from k8s_core.node.generation import build, disk, script
 from k8s_core.system import confined, run
 
-TRIES = 6  # a component names one fault at a time; so many are collected
+TRIES = 6  # a component reports one error at a time
 EVERYWHERE = re.compile(r"^(0\.0\.0\.0|127\..*|::|::1|localhost|)$")
 EVERYWHERE_URL = re.compile(r"(://)(?:0\.0\.0\.0|127\.[\d.]+|\[::1?\]|localhost)(?=[:/,]|$)")
 BOUND = re.compile(r"cannot assign requested address|address already in use|failed to create listener|address family not supp")
 # Errors that come from the missing network, or from files that cannot be read or written, are not the flags' fault.
-OURS = re.compile(
+CAUSED_BY_ISOLATION = re.compile(
     r"\bdial (tcp|udp|unix)|\blookup |network is unreachable|no such host|default route|read-only file system|permission denied"
 )
-TELLING = (
+FATAL = (
     re.compile(r"^Error: (.*)$", re.M),
     re.compile(r'"command failed" err="((?:[^"\\]|\\.)*)"'),
     re.compile(r"^((?:invalid value .* for flag -|flag provided but not defined: -).*)$", re.M),
     re.compile(r"^((?:panic|fatal error|runtime): .*)$", re.M),
 )
 CERTIFICATES = ".certificates"
-ITS_OWN = ("/dev/null", "/dev/stdout", "/dev/stderr")
+STREAMS = ("/dev/null", "/dev/stdout", "/dev/stderr")
 
 
 class Flag(TypedDict):
@@ -52,26 +52,26 @@ def pillar_key(component: Component, flag: str | None = None) -> str:
     return f"kubernetes_controller:{component['key']}:settings" + (f":{flag}" if flag else "")
 
 
-def who(component: Component) -> str:
+def title(component: Component) -> str:
     return f"{component['name']} {component['release']}"
 
 
 def problems(component: Component, directory: str, settings: Settings, known: Known) -> tuple[list[str], list[str]]:
-    """Return sentences for what the binary refuses when it starts, and for what it warns of."""
+    """Return the errors and the warnings of the binary's start."""
     errors: list[str] = []
     warnings: list[str] = []
     seen: set[str] = set()
     for _ in range(TRIES):
         output = _start(component, directory, settings)
         if output is None:
-            lost = "this node cannot create namespaces, so values and feature gates are not checked before the rehearsal."
-            return errors, [f"{who(component)}: {lost}"]
+            warning = "this node cannot create namespaces, so values and feature gates are not checked before the rehearsal."
+            return errors, [f"{title(component)}: {warning}"]
         warnings += re.findall(r"^(Flag --.* has been deprecated, .*)$", output, re.M)
         complaint = _complaint(output)
         if not complaint or complaint in seen:
             break
         seen.add(complaint)
-        error, rest = _fault(component, settings, known, complaint)
+        error, rest = _error_for(component, settings, known, complaint)
         errors.append(error)
         if rest is None:
             break
@@ -79,28 +79,28 @@ def problems(component: Component, directory: str, settings: Settings, known: Kn
     warnings = [f"{pillar_key(component, _blamed(line, settings))}: {line}" for line in dict.fromkeys(warnings)]
     unlisted = _gates(settings) - set(known["gates"]) if known["gates"] and not errors else set()
     return errors, warnings + [
-        f"{pillar_key(component, 'feature-gates')}: {who(component)} does not list {name} any "
+        f"{pillar_key(component, 'feature-gates')}: {title(component)} does not list {name} any "
         f"more{messages.hint(name, known['gates'])}, and a later release will refuse it."
         for name in sorted(unlisted)
     ]
 
 
-def _fault(component: Component, settings: Settings, known: Known, complaint: str) -> tuple[str, Settings | None]:
-    """
-    Return a sentence for a complaint, and the settings without what it is about; None instead of them if the complaint hides what
-    else is wrong.
-    """
+def _error_for(component: Component, settings: Settings, known: Known, complaint: str) -> tuple[str, Settings | None]:
+    """Return the error for a complaint, and the settings without its cause; None for them if it hides all other errors."""
     gate = re.search(r"unrecognized feature gate: (\w+)|cannot set feature gate (\w+)|invalid value of (\w+)=", complaint)
     if gate and "feature-gates" in settings:
         name, pairs = next(filter(None, gate.groups())), settings["feature-gates"].split(",")
-        unknown = f"{who(component)} has no feature gate {name}{messages.hint(name, known['gates'])}. Remove it"
+        unknown = f"{title(component)} has no feature gate {name}{messages.hint(name, known['gates'])}. Remove it"
         kept = [pair for pair in pairs if _gate(pair) != name]
         rest = {**settings, "feature-gates": ",".join(kept)} if kept != pairs else None
         return f"{pillar_key(component, 'feature-gates')}: {unknown if gate[1] else complaint}.", rest
     flag = _blamed(complaint, settings)
-    is_of_form = "invalid argument" in complaint or "invalid value" in complaint
+    is_syntax_error = "invalid argument" in complaint or "invalid value" in complaint
     others = {name: value for name, value in settings.items() if name != flag}
-    return f"{pillar_key(component, flag)}: {who(component)} refuses it: {complaint}.", others if flag and is_of_form else None
+    return (
+        f"{pillar_key(component, flag)}: {title(component)} refuses it: {complaint}.",
+        others if flag and is_syntax_error else None,
+    )
 
 
 def _gate(pair: str) -> str:
@@ -113,11 +113,11 @@ def _gates(settings: Settings) -> set[str]:
 
 def _start(component: Component, directory: str, settings: Settings) -> str | None:
     """
-    Start the binary where it can reach, bind and write nothing; return what it said, or None if that is not possible.
+    Start the binary where it can reach, bind and write nothing; return its output, or None if that is not possible.
 
     The directories that it writes to need not be there yet: each has a place in the draft, and so have pipes and devices.
     """
-    moved = [*_no_files(settings), *sorted(component["directories"], reverse=True)]
+    moved = [*_special_files(settings), *sorted(component["directories"], reverse=True)]
     places = {path: f"{directory}/.place-{number:02}" for number, path in enumerate(moved)}
     account = run.Account(run.NOBODY.user, build.group_id(component))
     for path, place in {**places, "": f"{directory}/{CERTIFICATES}"}.items():
@@ -125,7 +125,7 @@ def _start(component: Component, directory: str, settings: Settings) -> str | No
             os.makedirs(place, mode=0o700, exist_ok=True)
         else:
             os.close(os.open(place, os.O_CREAT | os.O_WRONLY, 0o600))
-        os.chown(place, *account)  # the directory above it is root's, so it cannot be exchanged
+        os.chown(place, *account)  # the directory above it is root's, so it cannot be replaced
     arguments = script.arguments(_without_effect(component, directory, settings, places))
     try:
         output = confined.run([component["binary"], *arguments], writable=directory, account=account)["said"]
@@ -162,21 +162,21 @@ def _moved(value: Any, places: dict[str, str]) -> Any:
     return value
 
 
-def _no_files(settings: Settings) -> list[str]:
-    """Return what ``settings`` name that takes what is written to it although it is mounted read-only: pipes and devices."""
+def _special_files(settings: Settings) -> list[str]:
+    """Return the pipes and devices that ``settings`` name. They accept writes even on a read-only mount."""
     elements = [part for value in settings.values() for entry in schema.listed(value) for part in re.split(r"[,=]", entry)]
     paths = dict.fromkeys(element.removeprefix("file://") for element in elements)
     kinds = (stat.S_ISFIFO, stat.S_ISCHR, stat.S_ISBLK)
-    return [path for path in paths if path.startswith("/") and path not in ITS_OWN and confined.is_a(path, *kinds)]
+    return [path for path in paths if path.startswith("/") and path not in STREAMS and confined.is_a(path, *kinds)]
 
 
 def _complaint(output: str) -> str | None:
-    """Return why a component ended, in its own words; None when it got as far as binding its address, or does not say."""
+    """Return the error with which a component exited; None if it got as far as binding its address, or printed none."""
     if BOUND.search(output):
         return None
-    complaints = [match for pattern in TELLING for match in pattern.findall(output)] + _logged(output)
+    complaints = [match for pattern in FATAL for match in pattern.findall(output)] + _logged(output)
     complaint = complaints[-1].replace('\\"', '"').strip().rstrip(".") if complaints else None
-    return None if complaint and OURS.search(complaint) else complaint
+    return None if complaint and CAUSED_BY_ISOLATION.search(complaint) else complaint
 
 
 def _logged(output: str) -> list[str]:
@@ -213,8 +213,8 @@ def _blamed(complaint: str, settings: Settings) -> str | None:
 
 def _place(complaint: str, flag: str, value: str | list[str]) -> tuple[int, int] | None:
     """Return where a complaint names a flag, to be compared with others: the first one counts, then the longest; last a file."""
-    words = re.escape(flag).replace(r"\-", "[ -]")  # some say `cipher suites`
-    named = re.search(rf"(?:^|[^\w-]|--){words}(?![\w-])", complaint)
+    pattern = re.escape(flag).replace(r"\-", "[ -]")  # some say `cipher suites`
+    named = re.search(rf"(?:^|[^\w-]|--){pattern}(?![\w-])", complaint)
     if named and ("-" in flag or "--" in named[0]):
         return named.start(), -len(flag)
     if any(path.startswith("/") and re.search(re.escape(path) + r"(?![\w.-])", complaint) for path in schema.listed(value)):

@@ -25,48 +25,47 @@ OWN = ("service-account", "client-ca")
 
 def publish(components: Components, force: bool = False) -> bool:
     """Tell the other controllers what the live generations of this node accept; see ``k8s_preflight.publish``."""
-    subject = components.get("kube-apiserver")
+    api = components.get("kube-apiserver")
     live = {name: disk.links(component["home"])["live"] for name, component in components.items()}
-    if not subject or not live["kube-apiserver"]:
+    if not api or not live["kube-apiserver"]:
         return False
-    memory = os.path.join(subject["home"], PUBLISHED)
-    known = files.load(memory)
+    path = os.path.join(api["home"], PUBLISHED)
+    known = files.load(path)
     same = known.get("live") == live and known.get("edition") == EDITION
     if not force and same and time.time() - known.get("at", 0) < REPUBLISH_S:
         return True
     text = json.dumps(trust.accepts(components), sort_keys=True)
-    key = _record(subject, subject["minion"])
-    if etcdctl.get(subject, key).get(key) != text:
-        etcdctl.put(subject, key, text)
-    files.write(memory, json.dumps({"live": live, "edition": EDITION, "at": time.time()}))
+    key = _record(api, api["minion"])
+    if etcdctl.get(api, key).get(key) != text:
+        etcdctl.put(api, key, text)
+    files.write(path, json.dumps({"live": live, "edition": EDITION, "at": time.time()}))
     return True
 
 
 def not_accepted(components: Components, others: dict[str, Neighbour], drafts: dict[str, str], test: bool = False) -> list[str]:
     """
-    Return why the declared generations may not write or sign yet: what the other controllers do not accept, a sentence each.
+    Return what the generations in ``drafts`` would encrypt or sign with that the other controllers do not accept yet.
 
-    drafts
-        {component: directory} where their declared generations are drafted.
-
-    Only what differs from what this node's live generations write is asked. Every declared controller that published what
-    it accepts counts, whether it runs or not; one that serves without having published is a refusal, too.
+    Only what differs from this node's live generations is checked. Every declared controller that has published counts, whether
+    it runs or not; one that serves without having published is a refusal, too.
     """
     component = components.get("kube-apiserver") or next(iter(components.values()), None)
     if component is None or "overlap" in component["ignore"] or not component["api"]:
         return []
     live = disk.links(component["api"]["home"])["live"]
-    things = _newly_written(components, drafts, live)
-    if not things:
+    credentials = _newly_written(components, drafts, live)
+    if not credentials:
         return []
-    if refused := _not_accepted_here(component, things, drafts):
+    if refused := _not_accepted_here(component, credentials, drafts):
         return refused
     if not component["neighbours"]:
         return []
-    serving = [minion for minion, answer in others.items() if answer.serves]
+    serving = [minion for minion, neighbour in others.items() if neighbour.serves]
     if not live and not serving:
         return []  # nothing to protect
-    return _refused(component, things, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else TIMEOUT_S)
+    return _refused(
+        component, credentials, serving, None if live else drafts.get("kube-apiserver"), 0 if live or test else TIMEOUT_S
+    )
 
 
 def _newly_written(components: Components, drafts: dict[str, str], live: str | None) -> dict[str, Credential]:
@@ -79,11 +78,11 @@ def _newly_written(components: Components, drafts: dict[str, str], live: str | N
     return overlap.differing(new, old) if live else new
 
 
-def _not_accepted_here(component: Component, things: dict[str, Credential], drafts: dict[str, str]) -> list[str]:
-    """Return the refusals for ``things`` by this node's own API server: what it does not take, no other does."""
+def _not_accepted_here(component: Component, credentials: dict[str, Credential], drafts: dict[str, str]) -> list[str]:
+    """Return the refusals by this node's own API server: what it does not accept, no other does."""
     if component["name"] != "kube-apiserver":
         return []
-    own = {what: thing for what, thing in things.items() if thing.kind in OWN}
+    own = {name: credential for name, credential in credentials.items() if credential.kind in OWN}
     return overlap.refusals(own, {f"this node ({component['minion']})": trust.accepts({component["name"]: component}, drafts)})
 
 
@@ -106,26 +105,23 @@ def _is_list_of_texts(value: object) -> bool:
 
 
 def _refused(
-    component: Component, things: dict[str, Credential], serving: list[str], directory: str | None, timeout_s: float
+    component: Component, credentials: dict[str, Credential], serving: list[str], directory: str | None, timeout_s: float
 ) -> list[str]:
-    """Return the refusals for ``things`` by what the others published; etcd is asked for it."""
+    """Return the refusals for ``credentials`` by what the others published; etcd is asked for it."""
     deadline = time.monotonic() + timeout_s
-    kinds = {thing.kind for thing in things.values()}
+    kinds = {credential.kind for credential in credentials.values()}
     alike = trust.before_adoption(component) if component["name"] == "kube-apiserver" else {}
     while True:
         try:
             records = read_records(component, directory)
         except (CommandExecutionError, ValueError) as exc:
             log_ignored(exc)
-            if (
-                component["api"]
-                and not serving
-                and not readiness.serves({**component, **component["api"], "probe": {"path": "/readyz"}})
-            ):
+            api = component["api"]
+            if api and not serving and not readiness.serves({**component, **api, "probe": {"path": "/readyz"}}):
                 return []  # a cluster that is down can always be repaired
-            again = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."
-            way = again if isinstance(exc, ValueError) else etcdctl.must_answer()
-            return [f"etcd did not return which new keys or CAs the other controllers accept: {exc}. {way}"]
+            republish = "Publish it again: `salt 'controller-*' k8s_preflight.publish`."
+            advice = republish if isinstance(exc, ValueError) else etcdctl.must_answer()
+            return [f"etcd did not return which new keys or CAs the other controllers accept: {exc}. {advice}"]
         unknown = [minion for minion in serving if kinds - set(records.get(minion, {}))]
         if component["adopt"]:
             records |= {minion: alike for minion in unknown if minion not in records}
@@ -133,13 +129,13 @@ def _refused(
         if not unknown or time.monotonic() > deadline:  # one that was just installed publishes after its gate
             break
         observations.pause(1)
-    refusals = overlap.refusals(things, records)
+    refusals = overlap.refusals(credentials, records)
     for minion in unknown:
         refusals.append(
             f"{minion} has not published what it accepts, so nobody knows whether it accepts "
-            f"{', '.join(thing.message for thing in things.values())}. Apply the formula there first, or run `salt {minion} "
-            "k8s_preflight.publish`. If this formula takes over a cluster, and did not start that API server yet, run this "
-            f"with {messages.once({'adopt': True})}."
+            f"{', '.join(credential.message for credential in credentials.values())}. Apply the formula there first, or run "
+            f"`salt {minion} k8s_preflight.publish`. If this formula takes over a cluster, and did not start that API server "
+            f"yet, run this with {messages.once({'adopt': True})}."
         )
     return refusals
 
@@ -149,9 +145,9 @@ def _record(component: Component, minion: str) -> str:
 
 
 def unlike_others(components: Components, others: dict[str, Neighbour], drafts: dict[str, str]) -> list[str]:
-    """Return why clients of controllers that serve would be cut off here, if no API server was good yet."""
+    """Return why clients of controllers that serve would be locked out here, if no API server was good yet."""
     component = components.get("kube-apiserver")
-    serving = [minion for minion, answer in others.items() if answer.serves]
+    serving = [minion for minion, neighbour in others.items() if neighbour.serves]
     if not component or not serving or disk.links(component["home"])["good"]:
         return []
     try:

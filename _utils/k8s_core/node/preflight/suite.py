@@ -5,7 +5,7 @@ from typing import ParamSpec
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import NotYetAvailable
+from k8s_core.errors import NotYetAvailable, describe
 from k8s_core.model import messages
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.schema import API
@@ -35,10 +35,7 @@ P = ParamSpec("P")
 
 
 def compare(components: Components, test: bool) -> tuple[Components, list[str], list[str]]:
-    """
-    Return the components whose declared generation is not the good one, what is wrong with others, and, in a test run, what
-    cannot be known before a real one.
-    """
+    """Return the components whose declared generation is not the good one, errors, and what a test run cannot know yet."""
     changing: Components = {}
     errors: list[str] = []
     unknowable: list[str] = []
@@ -51,7 +48,7 @@ def compare(components: Components, test: bool) -> tuple[Components, list[str], 
             if build.digest(component) != disk.digest_in(good):
                 changing[name] = component
         except (CommandExecutionError, OSError) as exc:
-            (unknowable if test and isinstance(exc, NotYetAvailable) else errors).append(str(exc))
+            (unknowable if test and isinstance(exc, NotYetAvailable) else errors).append(describe(exc))
     if absent := [f"{name} {component['release']}" for name, component in changing.items() if forecast.absent(component)]:
         unknowable.append(f"whether {', '.join(absent)} will accept the declared flags, as the rollout fetches it first")
     return changing, errors, unknowable
@@ -64,7 +61,7 @@ def check(changing: Components, components: Components, test: bool = False) -> l
 
     A finding that is RISKY is a warning, one that is ``uncertain`` a note. Any other refuses the change.
     """
-    if findings := _run(host.unfit, changing):  # all else would fail by the same, and say something else
+    if findings := _run(host.unfit, changing):  # all other checks would fail for it, with misleading errors
         return findings
     findings += _run(host.masked, changing) + _run(units.refusals, changing)
     for component in changing.values():
@@ -76,14 +73,14 @@ def check(changing: Components, components: Components, test: bool = False) -> l
                 findings += problems(changing[name], directory)
             findings.extend(_against_cluster(changing, components, drafts, test))
     except (CommandExecutionError, OSError) as exc:
-        findings.append(Finding(Cause.REFUSED, str(exc)))
+        findings.append(Finding(Cause.REFUSED, describe(exc)))
     return findings
 
 
 def problems(component: Component, directory: str) -> list[Finding]:
     """Return what does not fit in a generation that is drafted in ``directory``: certificates, keys, unit and flags."""
     findings = _run(etcd_safety.moved_ports, component) + _run(units.unwritable, component)
-    for refusals in (certificates.unfit_pairs, trust.lost_keys, clients.cut_off, units.misread, outside.unreached):
+    for refusals in (certificates.unfit_pairs, trust.lost_keys, clients.refusals, units.misread, outside.unreached):
         findings += _run(refusals, component, directory)
     for warnings in (certificates.unrooted, certificates.passes_as_apiserver, clients.bind_address_warnings):
         findings += [Finding(Cause.RISKY, warning) for warning in warnings(component, directory)]
@@ -128,4 +125,4 @@ def _run(probe: Callable[P, Iterable[Finding | str]], *args: P.args, **kwargs: P
     try:
         return [Finding(Cause.REFUSED, result) if isinstance(result, str) else result for result in probe(*args, **kwargs)]
     except (CommandExecutionError, OSError) as exc:
-        return [] if isinstance(exc, NotYetAvailable) else [Finding(Cause.REFUSED, str(exc))]
+        return [] if isinstance(exc, NotYetAvailable) else [Finding(Cause.REFUSED, describe(exc))]

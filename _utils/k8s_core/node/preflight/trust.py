@@ -43,51 +43,36 @@ class Key(NamedTuple):
 
 def report(components: Components) -> TrustReport:
     accepted = accepts(components)
-    signs = {
-        thing.fingerprint
-        for component in components.values()
-        for thing in writes(component).values()
-        if thing.kind in ROTATED_KINDS
-    }
+    credentials = [credential for component in components.values() for credential in writes(component).values()]
+    signs = {credential.fingerprint for credential in credentials if credential.kind in ROTATED_KINDS}
     return {"accepts": {kind: accepted[kind] for kind in ROTATED_KINDS}, "signs": sorted(signs)}
 
 
 def writes(component: Component, directory: str | None = None) -> dict[str, overlap.Credential]:
     """
-    Return what a generation writes or signs that other controllers have to accept.
+    Return what a generation encrypts or signs with that other controllers must accept, by names such as ``encryption secrets``.
 
-    directory
-        Where the row's declared generation is drafted (``build.draft``); without it the live one counts, or the process that
-        is to be adopted.
-
-    The names say what it is, such as ``encryption secrets``.
+    Without the ``directory`` of a draft, the live generation counts, or the process that is to be adopted.
     """
     flags = _flags(component, directory)
-    things = {}
+    credentials = {}
     if component["name"] == "kube-apiserver":
         for resource, keys in encryption(component, directory).items():
             message = f"the first key for {resource} ({f'{keys[0].kind} {keys[0].name}'.strip()})"
-            things[f"encryption {resource}"] = overlap.Credential("encryption", keys[0].fingerprint, message, resource)
+            credentials[f"encryption {resource}"] = overlap.Credential("encryption", keys[0].fingerprint, message, resource)
         for issuer in guarantees.held({component["name"]: flags}).get("issuers", [])[:1]:
-            things["issuer"] = overlap.Credential("issuers", issuer, f"the issuer of service account tokens ({issuer})")
+            credentials["issuer"] = overlap.Credential("issuers", issuer, f"the issuer of service account tokens ({issuer})")
     key = files.text(flags.get(SIGNS.get(component["name"], ""), ""))
     for fingerprint in pem.public_keys(key)[:1] if key else []:
         message = f"the key with which {component['name']} signs service account tokens"
-        things[f"service-account {component['name']}"] = overlap.Credential(
+        credentials[f"service-account {component['name']}"] = overlap.Credential(
             "service-account", trust_fingerprint("service-account", fingerprint), message
         )
-    return things | _presented(component, flags, directory or os.path.join(component["home"], "live"))
+    return credentials | _presented(component, flags, directory or os.path.join(component["home"], "live"))
 
 
 def accepts(components: Components, drafts: dict[str, str] | None = None) -> dict[str, list[str]]:
-    """
-    Return what this node accepts: {kind: list of fingerprints}, from its live generations.
-
-    components
-        The configuration's ``components``; those of etcd and of the API server count.
-    drafts
-        {component: directory} of declared generations that count in the place of the live ones.
-    """
+    """Return the fingerprints that this node accepts, by kind. Generations in ``drafts`` count in place of the live ones."""
     drafts = drafts or {}
     flags = {name: _flags(component, drafts.get(name)) for name, component in components.items()}
     api = flags.get("kube-apiserver", {})
@@ -121,8 +106,9 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
 
 def before_adoption(component: Component) -> dict[str, list[str]]:
     """
-    Return of what ``accepts`` returns that which the API server accepts that is to be adopted here. Controllers that were not
-    adopted yet are like it. A kind that cannot be told is left out; {} if there is no such process.
+    Return the part of ``accepts`` that is known of the API server to be adopted here; {} without one.
+
+    Controllers that are not adopted yet are assumed to accept the same.
     """
     flags = adoption.adopted(component)
     if not flags:
@@ -133,10 +119,9 @@ def before_adoption(component: Component) -> dict[str, list[str]]:
 
 def encryption(component: Component, directory: str | None = None) -> dict[str, list[Key]]:
     """
-    Return what a generation of kube-apiserver reads stored objects with: {resource: list of kind, name and fingerprint}.
+    Return the keys with which a generation of kube-apiserver reads each resource. It writes with the first.
 
-    The first of a resource is what it writes with. Raises FormulaError if the declared file is not an
-    EncryptionConfiguration. If the live one is not, the answer is {}.
+    Raises FormulaError if the declared file is not an EncryptionConfiguration, and returns {} if the live one is not.
     """
     path = _flags(component, directory).get(encrypted.FLAG, "")
     text, name = files.text(path), os.path.basename(path)
@@ -150,9 +135,8 @@ def encryption(component: Component, directory: str | None = None) -> dict[str, 
             raise
         return {}  # what is live may be what is to be repaired
     for entry in entries:
-        keys = [
-            key for provider in entry["providers"] for kind, options in provider.items() for key in _keys(kind, options or {})
-        ]
+        providers = [item for provider in entry["providers"] for item in provider.items()]
+        keys = [key for kind, options in providers for key in _keys(kind, options or {})]
         for resource in entry["resources"]:
             by_resource.setdefault(resource, keys)
     return {resource: keys for resource, keys in by_resource.items() if keys}
@@ -187,17 +171,17 @@ def _presented(component: Component, flags: Settings, directory: str) -> dict[st
     for name, file in component["files"].items():
         if "kubeconfig" in file:
             certificates[name, "client-ca"] = kubeconfig.certificate(known.get(os.path.join(directory, name), ""))
-    things = {}
+    credentials = {}
     for (name, kind), text in certificates.items():
         signer = pem.signed_by(text, list(known.values())) if text else None
         if signer:
             message = f"the CA that signed the certificate of {component['name']} ({name})"
-            things[f"{kind} {component['name']} {name}"] = overlap.Credential(kind, trust_fingerprint(kind, signer), message)
-    return things
+            credentials[f"{kind} {component['name']} {name}"] = overlap.Credential(kind, trust_fingerprint(kind, signer), message)
+    return credentials
 
 
 def lost_keys(component: Component, directory: str) -> list[str]:
-    """Return a sentence for each encryption key that a resource is read with and that the declaration drops or exchanges."""
+    """Return an error for each encryption key in use that the declaration drops or replaces."""
     if component["drop_encryption_keys"]:
         return []
     declared, present = encryption(component, directory), encryption(component)
@@ -205,15 +189,15 @@ def lost_keys(component: Component, directory: str) -> list[str]:
     for resource in dict.fromkeys([*present, *declared]) if present else ():
         kept = _read_with(declared, resource)
         for kind, key, _ in [known for known in _read_with(present, resource) if known not in kept and known[0] != "identity"]:
-            what = "another under the same name" if (kind, key) in {known[:2] for known in kept} else "not declared any more"
-            lost.setdefault((kind, key, what), []).append(resource)
+            change = "another under the same name" if (kind, key) in {known[:2] for known in kept} else "not declared any more"
+            lost.setdefault((kind, key, change), []).append(resource)
     return [
-        f"kubernetes_controller:encryption: {kind} key {key} of the live configuration is {what} for {', '.join(resources)}: "
+        f"kubernetes_controller:encryption: {kind} key {key} of the live configuration is {change} for {', '.join(resources)}: "
         "nobody could read what it encrypted. Put it back. To replace it, see docs/encryption.md."
-        for (kind, key, what), resources in sorted(lost.items())
+        for (kind, key, change), resources in sorted(lost.items())
     ]
 
 
-def _read_with(components: dict[str, list[Key]], resource: str) -> list[Key]:
-    """Return the keys of the first row that counts for a resource."""
-    return next((keys for pattern, keys in components.items() if configuration.covers(pattern, resource)), [])
+def _read_with(by_resource: dict[str, list[Key]], resource: str) -> list[Key]:
+    """Return the keys of the first entry that covers a resource."""
+    return next((keys for pattern, keys in by_resource.items() if configuration.covers(pattern, resource)), [])

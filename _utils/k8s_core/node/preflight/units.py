@@ -1,4 +1,4 @@
-"""What systemd would make of a component's unit: what it adds, and what it passes over without a word."""
+"""What systemd would add to a component's unit, and what it would silently ignore."""
 
 import os
 import re
@@ -14,7 +14,7 @@ FOR_ALL = "service.d"  # drop-ins of every service: a rehearsal's has them, too
 
 
 def refusals(components: Components) -> list[str]:
-    """Return a sentence for each thing that makes the units of components differ from what is declared and rehearsed."""
+    """Return an error for each drop-in or variable that makes a unit differ from what is declared and rehearsed."""
     errors = []
     for component in components.values():
         drop_ins = processes.of_unit(component["name"]).drop_ins
@@ -29,45 +29,38 @@ def refusals(components: Components) -> list[str]:
 
 
 def misread(component: Component, directory: str) -> list[str]:
-    """
-    Return a sentence for each option of a component's unit that the operator declares and that systemd would ignore.
-
-    directory
-        Where its generation is drafted; the unit is written there to ask systemd.
-    """
+    """Return an error for each declared option that systemd would ignore. The unit is verified in the draft ``directory``."""
     path, text = f"{directory}/{component['name']}.service", script.unit_text(component["unit"])
     with open(path, "w", encoding="utf-8") as handle:
         handle.write(text)
     try:
         output = run.program(["systemd-analyze", "verify", "--man=no", path]).stderr
-    except run.Failed as exc:  # no such program, or it has no time: systemd says the same in its journal
+    except run.Failed as exc:  # no such program, or a timeout: systemd says the same in its journal
         log_ignored(exc)
         return []
     finally:
         os.unlink(path)
     errors, lines = [], text.splitlines()
     for number, reason in re.findall(rf"^{re.escape(path)}:(\d+): (.*ignoring.*)$", output, re.M):
-        above = [line for line in lines[: int(number)] if line.startswith("[")]
-        place = (
-            component["own_options"].get(f"{above[-1].strip('[]')}:{lines[int(number) - 1].partition('=')[0]}") if above else None
-        )
-        if place:
+        sections = [line for line in lines[: int(number)] if line.startswith("[")]
+        option = lines[int(number) - 1].partition("=")[0]
+        if sections and (place := component["own_options"].get(f"{sections[-1].strip('[]')}:{option}")):
             errors.append(f"{place}: systemd would ignore it ({reason.rstrip('.')}). Correct it, or remove it.")
     return list(dict.fromkeys(errors))
 
 
 def unwritable(component: Component) -> list[str]:
-    """Return a sentence for each flag by which a component would write to a place that its unit makes read-only."""
+    """Return an error for each flag by which a component would write to a path that its unit makes read-only."""
     return [message for path, message in predictions.unwritable(component).items() if not _is_open(path)]
 
 
 def _is_open(path: str) -> bool:
-    """Tell whether something is no file and no directory, such as a pipe: it takes what is written to it all the same."""
+    """Tell whether a path is a pipe or the like, which accepts writes even on a read-only mount."""
     return os.path.exists(path) and not os.path.isfile(path) and not os.path.isdir(path)
 
 
 def _variables() -> list[str]:
-    """Return a sentence, as a list, if systemd gives each process variables that etcd reads as flags."""
+    """Return an error if systemd gives each process variables that etcd reads as flags."""
     lines = processes.systemctl("show-environment", check=False).splitlines()
     names = [line.partition("=")[0] for line in lines if line.startswith("ETCD_")]
     if not names:

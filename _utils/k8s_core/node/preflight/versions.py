@@ -1,4 +1,4 @@
-"""Releases and clocks: how far the declared releases and this node's clock may differ from the others."""
+"""How far the declared releases may differ from the live ones, and from those of the other controllers."""
 
 from k8s_core.model import messages, skew
 from k8s_core.model.config.releases import minor
@@ -10,7 +10,7 @@ from k8s_core.node.generation import disk
 
 
 def check_etcd_upgrade(component: Component) -> list[str]:
-    """Return ``etcd_upgrade_refusals`` for this node's member and the others that answer, if its minor release is to change."""
+    """Return ``etcd_upgrade_refusals`` for this node's member and the others that respond, if its minor release is to change."""
     live = disk.release(component["home"])
     if not live or minor(live) >= minor(component["release"]):
         return []
@@ -20,10 +20,7 @@ def check_etcd_upgrade(component: Component) -> list[str]:
 
 
 def newer_than_api(component: Component) -> str | None:
-    """
-    Return why a component must not start yet: it would be newer than its node's API server is (a sentence), or None. Only what is
-    live counts, so an API server has to be first.
-    """
+    """Return an error if a component would be newer than its node's live API server, which has to change first."""
     if component["name"] in (API, "etcd") or not component["api"] or "skew" in component["ignore"]:
         return None
     live = disk.release(component["api"]["home"])
@@ -40,7 +37,7 @@ def refusals(components: Components, others: dict[str, Neighbour]) -> list[str]:
     declared = {name: component["release"] for name, component in components.items()}
     live = {name: disk.release(component["home"]) for name, component in components.items()}
     ignore = next((component["ignore"] for component in components.values()), [])
-    releases = {minion: answer.release for minion, answer in others.items()}
-    unsaid = [name for name, component in components.items() if not component["release_said"] and not live[name]]
-    errors = skew.version_refusals(declared, live, releases, ignore) + skew.left_open(declared, unsaid, releases)
+    releases = {minion: neighbour.release for minion, neighbour in others.items()}
+    undeclared = [name for name, component in components.items() if not component["release_said"] and not live[name]]
+    errors = skew.version_refusals(declared, live, releases, ignore) + skew.left_open(declared, undeclared, releases)
     return errors + (check_etcd_upgrade(components["etcd"]) if "etcd" in components else [])

@@ -16,30 +16,23 @@ DAY = datetime.timedelta(days=1)
 
 
 class End(TypedDict):
-    """When a certificate ends; None for each fact if it cannot be read."""
+    """When a certificate expires. All fields are None if it cannot be read."""
 
-    days: int | None  # left, all of them whole; of one that has ended -1 or less
+    days: int | None  # whole days left; -1 or less once it has expired
     until: str | None  # its date
     subject: str | None
 
 
 def expiry(components: Components, within_days: float | None = None, short_lived: bool = False) -> dict[str, dict[str, End]]:
-    """Return when the certificates end that this node's components run with: {component: what ``ends`` returns}."""
+    """Return ``ends`` for the live generation of each component."""
     by_component = {
         name: ends(os.path.join(component["home"], "live"), within_days, short_lived) for name, component in components.items()
     }
-    return {name: ending for name, ending in by_component.items() if ending}
+    return {name: by_file for name, by_file in by_component.items() if by_file}
 
 
 def ends(directory: str, within_days: float | None = None, short_lived: bool = False) -> dict[str, End]:
-    """
-    Return when the certificates in the files of a directory end: {file: facts}.
-
-    directory
-        Absolute path; kubeconfigs in it are read, too.
-    within_days, short_lived
-        See ``k8s_certificate.expiry``.
-    """
+    """Return when the certificates and kubeconfigs in a directory expire, by file. ``k8s_certificate.expiry`` has the options."""
     by_file: dict[str, End] = {}
     now = datetime.datetime.now(datetime.timezone.utc)
     for path in sorted(glob.glob(os.path.join(directory, "*"))):
@@ -66,16 +59,11 @@ def ends(directory: str, within_days: float | None = None, short_lived: bool = F
     return by_file
 
 
-def judged(answer: Any) -> dict[str, dict[str, End]]:
-    """
-    Return the valid part of a minion's answer to ``expiry``. Release 0.1.0 answers in words, which are left out.
-
-    answer
-        Whatever it answered.
-    """
+def judged(response: Any) -> dict[str, dict[str, End]]:
+    """Return the valid part of a minion's response to ``expiry``. Release 0.1.0 returns sentences, which are left out."""
     valid: dict[str, dict[str, End]] = {}
-    for component, ending in answer.items() if isinstance(answer, dict) else ():
-        for file, facts in ending.items() if isinstance(ending, dict) else ():
+    for component, by_file in response.items() if isinstance(response, dict) else ():
+        for file, facts in by_file.items() if isinstance(by_file, dict) else ():
             if isinstance(facts, dict) and isinstance(facts.get("days"), (int, type(None))):
                 until, subject = (facts.get(key) and " ".join(str(facts[key]).split())[:LONGEST] for key in ("until", "subject"))
                 names = [" ".join(str(name).split())[:LONGEST] for name in (component, file)]
@@ -84,22 +72,12 @@ def judged(answer: Any) -> dict[str, dict[str, End]]:
 
 
 def days_left(facts: Any) -> int | None:
-    """
-    Return the days that a certificate has left; None if they are not known, as in records of release 0.1.0, which have words.
-
-    facts
-        What ``ends`` returned of one file.
-    """
+    """Return the days left of an ``End``; None if they are unknown, as in the sentences that release 0.1.0 recorded."""
     return facts["days"] if isinstance(facts, dict) else None
 
 
 def said(facts: End) -> str:
-    """
-    Return in words how long a certificate lasts.
-
-    facts
-        What ``ends`` returned of one file.
-    """
+    """Describe how long a certificate lasts."""
     if facts["days"] is None:
         return "no certificate that can be read"
     if facts["days"] < 0:

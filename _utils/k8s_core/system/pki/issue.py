@@ -23,14 +23,7 @@ CLOCK_SKEW = datetime.timedelta(hours=1)
 
 
 def make_key(pki: Pki, path: str) -> None:
-    """
-    Make a private key at ``path``, if there is none.
-
-    pki
-        The key ``pki`` of the cluster's resolved configuration, which says of what kind.
-    path
-        Absolute path.
-    """
+    """Create a private key of the kind that ``pki`` declares. Raises FormulaError if ``path`` exists."""
     if os.path.exists(path):
         raise FormulaError(f"{path} exists; the formula never overwrites a key.")
     files.write(path, new_key(pki))
@@ -38,15 +31,10 @@ def make_key(pki: Pki, path: str) -> None:
 
 def public_half(pki: Pki, name: str, key: str, present: str | None = None) -> str:
     """
-    Return what belongs to a private key: of a CA the certificate, of the service account the public key (PEM).
+    Return the CA certificate, or for ``service-account`` the public key, that belongs to the private key at the path ``key``.
 
-    name
-        Of a CA, or ``service-account``.
-    key
-        Absolute path of the key.
-    present
-        Absolute path of the certificate of the CA that it follows. It keeps that subject, by which the preflight knows that it is
-        the same CA with another key. Default: the pillar's ``common_name``.
+    ``present`` is the path of the CA certificate that it succeeds. It keeps that subject, by which the preflight recognises the
+    same CA with another key. Without it, the pillar's ``common_name`` is used.
     """
     if name == "service-account":
         return public_pem(read_key(key))
@@ -57,14 +45,9 @@ def public_half(pki: Pki, name: str, key: str, present: str | None = None) -> st
 
 def cross_half(pki: Pki, name: str, present: str, following: str) -> str:
     """
-    Return the certificate (PEM) of the next CA as the present one signs it, for those who trust the present one only.
+    Return the next CA's certificate, signed by the present CA. Both are paths without the suffixes .crt and .key.
 
-    name
-        Of the CA.
-    present, following
-        Absolute paths of the two CAs without their suffixes (``….crt`` and ``….key``).
-
-    A server that shows it after its own certificate is believed by clients of either CA (RFC 4210, 4.4: new with old).
+    A server that sends it after its own certificate is trusted by clients of either CA (RFC 4210, 4.4: new with old).
     """
     signer, own = read_certificate(f"{present}.crt"), read_certificate(f"{following}.crt")
     days, key = pki["authorities"][name]["days_valid"], own.public_key()
@@ -74,27 +57,17 @@ def cross_half(pki: Pki, name: str, present: str, following: str) -> str:
 
 
 def has_ended(path: str) -> bool:
-    """
-    Tell whether the certificate at ``path`` has expired, so that nobody trusts it any more.
-
-    path
-        Absolute path of a certificate (PEM).
-    """
+    """Tell whether the certificate at ``path`` has expired."""
     return read_certificate(path).not_valid_after_utc <= datetime.datetime.now(datetime.timezone.utc)
 
 
 def refuse_if_ended(pki: Pki, authority: str) -> None:
-    """
-    Raise if a CA has expired: nobody would trust what it signs.
-
-    authority
-        Its name. One that is yet to be made has not expired.
-    """
+    """Raise FormulaError if the CA of this name has expired. One that is yet to be created has not."""
     path = f"{pki['directory']}/authorities/{authority}-ca.crt"
     if os.path.exists(path) and has_ended(path):
         raise FormulaError(
             f"{path}: this CA expired on {read_certificate(path).not_valid_after_utc:%Y-%m-%d}, so nobody would trust its "
-            f"certificates. Exchange it: `salt-run k8s_rollout.rotate_ca {authority} overlap=False`"
+            f"certificates. Replace it: `salt-run k8s_rollout.rotate_ca {authority} overlap=False`"
         )
 
 
@@ -109,11 +82,19 @@ def authority_certificate(name: x509.Name, days_valid: float, key: Private) -> s
     return _sign(builder, key)
 
 
-def leaf_certificate(pki: Pki, row: Certificate) -> str:
-    refuse_if_ended(pki, row["authority"])
-    subject = distinguished_name(row["common_name"], row.get("organization"))
-    names = x509.SubjectAlternativeName(general_names(row)) if row["sans"] else None
-    return leaf(pki, row["authority"], subject, read_key(row["key"]).public_key(), row["usage"], row["days_valid"], names)
+def leaf_certificate(pki: Pki, certificate: Certificate) -> str:
+    refuse_if_ended(pki, certificate["authority"])
+    subject = distinguished_name(certificate["common_name"], certificate.get("organization"))
+    names = x509.SubjectAlternativeName(general_names(certificate)) if certificate["sans"] else None
+    return leaf(
+        pki,
+        certificate["authority"],
+        subject,
+        read_key(certificate["key"]).public_key(),
+        certificate["usage"],
+        certificate["days_valid"],
+        names,
+    )
 
 
 def leaf(
@@ -125,20 +106,7 @@ def leaf(
     days_valid: float,
     names: x509.SubjectAlternativeName | None,
 ) -> str:
-    """
-    Return a certificate (PEM) that is no CA's, signed with the key that the master has.
-
-    authority
-        Name of the CA that signs.
-    subject, public_key
-        Of whom it is for.
-    usage
-        Names of ``pem.USAGES``.
-    days_valid
-        At most; it never lasts longer than its CA.
-    names
-        Other names and addresses, if it has any.
-    """
+    """Return a leaf certificate (PEM), signed by the master's CA ``authority``. It never outlasts that CA."""
     base = f"{pki['directory']}/authorities/{authority}-ca"
     signer = read_certificate(f"{base}.crt")
     builder = _builder(subject, signer.subject, public_key, days_valid, signer.not_valid_after_utc)
@@ -151,16 +119,16 @@ def leaf(
     return _sign(builder, read_key(f"{base}.key"))
 
 
-def general_names(row: Certificate) -> list[x509.GeneralName]:
+def general_names(certificate: Certificate) -> list[x509.GeneralName]:
     return [
         x509.IPAddress(ipaddress.ip_address(value)) if kind == "IP" else x509.DNSName(value)
-        for kind, _, value in (san.partition(":") for san in row["sans"])
+        for kind, _, value in (san.partition(":") for san in certificate["sans"])
     ]
 
 
-def names(row: Certificate) -> list[str]:
-    """Return the names and addresses that the certificate of a row gets, as ``pem.valid_for`` returns them."""
-    return [f"{'IP' if isinstance(name, x509.IPAddress) else 'DNS'}:{name.value}" for name in general_names(row)]
+def names(certificate: Certificate) -> list[str]:
+    """Return the names and addresses that a declared certificate gets, as ``pem.valid_for`` returns them."""
+    return [f"{'IP' if isinstance(name, x509.IPAddress) else 'DNS'}:{name.value}" for name in general_names(certificate)]
 
 
 def new_key(pki: KeyType) -> str:

@@ -1,5 +1,5 @@
 """
-Former versions of irreplaceable files, in ``kept/STAMP/`` of the directory of certificates (STAMP is the time in UTC).
+Previous versions of irreplaceable files, in ``kept/STAMP/`` of the directory of certificates (STAMP is the time in UTC).
 
 Each is under its old path. Only the operator deletes one; of the operator's kubeconfig the latest versions stay. ``directory`` is
 the directory of certificates everywhere.
@@ -20,18 +20,10 @@ KEPT = "kept"
 
 def keep(directory: str, path: str, name: str | None = None, stamp: str | None = None, most: int | None = None) -> str:
     """
-    Keep what ``path`` is at this moment, dated, before it is replaced or removed. Returns where it is kept.
+    Archive the file at ``path`` before it is replaced or removed, and return where. The same content is not archived twice.
 
-    path
-        The file, below ``directory``.
-    name
-        The path below ``directory`` under which it is kept (default: its own).
-    stamp
-        The moment (default now), so that what one run replaces is in one place.
-    most
-        How many files are kept under that name; the oldest go (default: all stay).
-
-    What is kept under that name with the same content already is not kept twice.
+    ``name`` defaults to its path below ``directory``. A common ``stamp`` keeps what one run replaces together. With ``most``,
+    only so many of the latest versions stay.
     """
     name, text = name or os.path.relpath(path, directory), read(path)
     for known in listed(directory, name):
@@ -61,12 +53,7 @@ def listed(directory: str, name: str = "**") -> list[str]:
 
 
 def sweep(directory: str) -> int:
-    """
-    Remove the temporary files of interrupted writes, and return their number.
-
-    directory
-        The directory of certificates. No other run may be writing there (``locked``).
-    """
+    """Remove the temporary files of interrupted writes, and return their number. The caller must hold ``locked``."""
     paths = glob.glob(os.path.join(glob.escape(directory), "**", f"{files.SCRATCH}*"), recursive=True)
     for path in paths:
         os.unlink(path)
@@ -75,12 +62,7 @@ def sweep(directory: str) -> int:
 
 @contextlib.contextmanager
 def locked(directory: str) -> Iterator[None]:
-    """
-    A context in which no other run changes the files of the directory of certificates.
-
-    directory
-        The directory. Nothing is locked if it does not exist yet.
-    """
+    """Keep other runs from changing the files of the directory. Nothing is locked if it does not exist yet."""
     if not os.path.isdir(directory):
         yield
         return

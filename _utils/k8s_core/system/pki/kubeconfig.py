@@ -26,16 +26,9 @@ EMERGENCY = (
 
 def render(server: str, cluster: str, user: str, authority: str, certificate: str, key: str, embed: bool = True) -> str:
     """
-    Return the text of a kubeconfig with one context.
+    Return a kubeconfig with one context, which is named after the cluster.
 
-    server
-        URL of the API server, for instance ``https://10.8.0.101:6443``.
-    cluster, user
-        Names of the cluster and of the user in it; the context is named after the cluster.
-    authority, certificate, key
-        PEM texts, or the absolute paths of such files if ``embed`` is False.
-    embed
-        True (default): the credentials are inside the file. False: it names their paths.
+    ``authority``, ``certificate`` and ``key`` are PEM texts, or without ``embed`` the absolute paths of such files.
     """
     if embed:
         authority, certificate = map(contents.without_private_keys, (authority, certificate))
@@ -66,18 +59,10 @@ def from_references(
     pillar: Mapping[str, Any] | None = None,
 ) -> str:
     """
-    Return what ``render`` does, with the credentials taken by reference.
+    Like ``render``, but each credential is an absolute path, or with ``embed`` a key of ``pillar``, such as
+    ``kubernetes_controller_pki:admin.crt``.
 
-    authority, certificate, key
-        Absolute path of a PEM file, or a pillar key such as ``kubernetes_controller_pki:admin.crt``. Paths only
-        where ``embed`` is False.
-    pillar
-        Where such keys are looked up.
-
-    Raises FormulaError that names a file or pillar key; NotYetAvailable if it is missing.
-
-    server, cluster, user, embed
-        As for ``render``.
+    Raises FormulaError that names the file or pillar key; NotYetAvailable if it is missing.
     """
     authority, certificate, key = (
         _resolve(reference, pillar) if embed else _path(reference) for reference in (authority, certificate, key)
@@ -96,18 +81,13 @@ def dns_error(url: str) -> str:
 
 def unknown_server(name: str, server: str) -> dict[str, list[str]]:
     """Return the ``warnings`` of a state that writes the kubeconfig ``name``; {} if ``server`` has an address on this machine."""
-    why = dns_error(server)
-    warning = f"{name} leads to {server}, but {net.host(server)} has no address on this machine ({why}). Add the name to DNS."
-    return {"warnings": [warning]} if why else {}
+    reason = dns_error(server)
+    warning = f"{name} points to {server}, but {net.host(server)} has no address on this machine ({reason}). Add the name to DNS."
+    return {"warnings": [warning]} if reason else {}
 
 
 def differences(name: str, text: str, mode: str = "0600", user: str | None = None, group: str | None = None) -> dict[str, Any]:
-    """
-    Return how the file at ``name`` differs from ``text``, in words fit for an operator, or {} when it does not.
-
-    mode, user, group
-        What the file must have (user and group are not looked at when None).
-    """
+    """Return how the file ``name`` differs from ``text``, without secrets. ``user`` and ``group`` are not compared if None."""
     if not os.path.isfile(name):
         return {"file": {"old": None, "new": f"kubeconfig for {facts(text)['server']}"}}
     changes = {}
@@ -128,15 +108,10 @@ def write(
     name: str, text: str, mode: str = "0600", user: str | None = None, group: str | None = None, keep: str | None = None
 ) -> None:
     """
-    Write ``text`` to ``name`` in one rename, never readable by others in between; a missing directory is made 0700.
+    Write ``text`` to ``name`` in one rename, never readable by others in between. A missing directory is created with 0700.
 
-    name, text
-        Absolute path and content.
-    mode, user, group
-        Of the file: mode as an octal string (default "0600"), owner and group as they are when not given.
-    keep
-        Absolute path of the directory of certificates: what the file was is kept below it first (``kept``), as
-        ``admin/kubeconfig``, if it is another; the five latest stay. Default: it is not kept.
+    Without ``user`` and ``group``, the owners stay. With ``keep``, the directory of certificates, a different previous file is
+    archived there as ``admin/kubeconfig``; the five latest stay.
     """
     try:
         os.makedirs(os.path.dirname(name), mode=0o700, exist_ok=True)
@@ -152,12 +127,7 @@ def write(
 
 
 def certificate(text: str) -> str:
-    """
-    Return the client certificate (PEM) that a kubeconfig presents; "" when it has none.
-
-    text
-        The kubeconfig. A certificate that it names by path is read there.
-    """
+    """Return the client certificate of a kubeconfig, embedded or read from its path; "" if it has none."""
     try:
         user = yaml.safe_load(text)["users"][0]["user"]
         if "client-certificate-data" in user:
@@ -169,14 +139,7 @@ def certificate(text: str) -> str:
 
 
 def pair(text: str) -> tuple[str, str]:
-    """
-    Return the client certificate and its key (PEM) that are inside a kubeconfig.
-
-    text
-        The kubeconfig.
-
-    Raises FormulaError with the line if it has none, and quotes nothing.
-    """
+    """Return the embedded client certificate and key of a kubeconfig. Raises FormulaError with the line, and quotes nothing."""
     try:
         user = yaml.safe_load(text)["users"][0]["user"]
         certificate, key = (base64.b64decode(user[f"client-{part}-data"]).decode() for part in ("certificate", "key"))
