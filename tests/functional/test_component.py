@@ -81,7 +81,7 @@ class Systemd:
         if self.sick or not self.pid:
             return failed(self.sick or "no process")._replace(seconds=90.0, downtime_s=9.0)
         if since and self.started < since:
-            return failed("the former process still runs")._replace(seconds=90.0)
+            return failed("the old process is still running")._replace(seconds=90.0)
         return Check("fine", seconds=0.1)
 
 
@@ -268,11 +268,11 @@ def test_housekeeping_records_only_what_serves_and_survives_errors(apiserver, se
 
 def test_as_declared_but_not_serving_is_a_failure(scheduler, testmode):
     scheduler.run()
-    scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
+    scheduler.systemd.sick = "/healthz returned 500 [-]informer-sync"
     scheduler.minion.fake("node.clients.apiserver.request", return_value={"status": 200, "body": "ok"})
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (False, {})
-    assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
+    assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz returned 500 [-]informer-sync")
     assert "k8s_rollout.status" in ret.comment
 
 
@@ -289,11 +289,11 @@ def test_two_probes_that_time_out_are_no_failure(scheduler, testmode):
 
 def test_a_test_run_does_not_fail_for_what_waits_for_its_api_server(scheduler, testmode):
     scheduler.run()
-    scheduler.systemd.sick = "/healthz said 500 [-]informer-sync"
+    scheduler.systemd.sick = "/healthz returned 500 [-]informer-sync"
     scheduler.minion.fake("node.clients.apiserver.request", side_effect=ConnectionRefusedError("refused"))
     ret = scheduler.try_(testmode)
     assert (ret.result, ret.changes) == (None if testmode else False, {})
-    assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz said 500 [-]informer-sync")
+    assert ret.comment.startswith("kube-scheduler is as declared but does not serve: /healthz returned 500 [-]informer-sync")
 
 
 FIRST = {"refusal": None, "before": [], "transient": False}

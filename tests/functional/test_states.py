@@ -471,7 +471,7 @@ def test_a_draft_that_finds_no_room_is_a_sentence_and_leaves_no_key(node, rows, 
     monkeypatch.setattr(os, "fdopen", full)
     ret = node.state("k8s_preflight.passed", "fits", components={"kube-scheduler": rows()["kube-scheduler"]})
     assert ret.result is False
-    assert "No space left on device. kube-scheduler is drafted there before it is judged; make room in /run." in ret.comment
+    assert "No space left on device. kube-scheduler is drafted there for its checks. Free up space in /run." in ret.comment
     assert not list(Path("/run").glob(f"kubernetes-controller-draft-{os.getpid()}-*"))
 
 

@@ -134,7 +134,7 @@ def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, 
     monkeypatch.setattr(os, "statvfs", lambda _: SimpleNamespace(f_bavail=free_mib * 256, f_frsize=4096))
     found = world.wait()
     assert found.blames_generation is not full
-    assert (f". /var/lib/x has {free_mib} MiB free: make room there, then run this again" in found.message) is full
+    assert (f". /var/lib/x has {free_mib} MiB free: free up space, then run this again" in found.message) is full
 
 
 @pytest.mark.parametrize(
@@ -200,7 +200,7 @@ def test_an_answer_of_another_server_at_the_same_address_does_not_count(probe):
 
 def test_the_former_process_does_not_count(probe):
     assert probe(since=49.0).ok is True
-    assert probe(since=51.0).finding.detail == "the former process still runs"
+    assert probe(since=51.0).finding.detail == "the old process is still running"
 
 
 @pytest.mark.parametrize("status", [500, 503, 401, 301])
@@ -219,7 +219,7 @@ def test_the_reason_of_a_failed_check_is_told_which_the_api_server_withholds_fro
     probe, row = node.core["node.probe.gate.probe"], rows()["kube-apiserver"]
     finding = probe(row).finding
     assert finding.detail.endswith(
-        f"/readyz said 500 [-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld"
+        f"/readyz returned 500 [-]kms-providers failed: {why}; [-]poststarthook/crd failed: reason withheld"
     )
     assert finding.needs == (), "etcd does not explain it"
     reason.assert_called_once_with(row, "/readyz/kms-providers", probe=True)
@@ -240,7 +240,7 @@ def test_a_process_that_ends_again_and_again_is_told_with_the_journal_in_whichev
     node.fake("system.processes.complaint", return_value="failed to repair WAL")
     said = probe(state="activating", binary="/usr/lib/systemd/systemd", restarts=39).message
     assert said.endswith(
-        "has not started kube-scheduler yet, it is still /usr/lib/systemd/systemd. The one before it ended: failed to repair WAL"
+        "has not started kube-scheduler yet, it is still /usr/lib/systemd/systemd. The previous one exited: failed to repair WAL"
     )
 
 

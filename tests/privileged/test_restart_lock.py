@@ -58,7 +58,7 @@ def test_neighbours_are_waited_for_as_long_as_the_pillar_says(node, prepared, se
         node.core["node.probe.redundancy.wait"](row)
     assert time.monotonic() - began > 0.5
     assert str(raised.value).startswith(
-        "controller-2 is not ready (/readyz said 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
+        "controller-2 is not ready (/readyz returned 500). A second API server would be down. Nothing was changed. Waited 0.5 s "
         "(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt 'controller-*' k8s_health.status` "
         "says what is wrong. To override this for one run: "
     )
@@ -75,7 +75,7 @@ def test_a_neighbour_is_asked_at_the_declared_port_and_at_that_of_now(node, prep
     node.core["node.generation.store.promote"](live["home"], node.core["node.generation.store.prepare"](live))
     (said,) = node.core["node.probe.redundancy.refusals"](prepared(A, 1)[0])
     assert said.startswith("controller-2 is not ready (")
-    assert said.endswith("; /readyz said 500)")
+    assert said.endswith("; /readyz returned 500)")
 
 
 def test_what_runs_and_is_silent_for_a_moment_serves(node, prepared, server):

@@ -95,7 +95,7 @@ def test_long_wait_names_step_and_nodes(reporter, lines, clock, tmp_path, activi
 
 
 @pytest.mark.parametrize(
-    ("message", "expected"), [("", "waiting until it is ready"), ("/readyz said 403", "not ready yet: /readyz said 403")]
+    ("message", "expected"), [("", "waiting until it is ready"), ("/readyz returned 403", "not ready yet: /readyz returned 403")]
 )
 def test_progress_is_explained_but_recorded_as_sent(reporter, lines, tmp_path, message, expected):
     with reporter.recording(str(tmp_path)):

@@ -178,7 +178,7 @@ SURVIVED = [
 CHAINED = [
     Fault(
         "minion killed before a rollback", (5, 7), "the next run",
-        ("did not pass its gate", "/readyz said 500 [-]", "which serves"),
+        ("did not pass its gate", "/readyz returned 500 [-]", "which serves"),
         over(NO_REHEARSAL, QUICK_GATE, file_of("scheduler", "kubeconfig", kubeconfig={"server": "https://10.8.0.101:1"})),
         deaths.hooked, deaths.killed_going_back, touched=SCHEDULER, outage=True,
     ),

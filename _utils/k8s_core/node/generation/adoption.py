@@ -18,16 +18,16 @@ def adopted(component: Component) -> Settings:
     return _parsed(files.text(f"/proc/{running.pid}/cmdline").split("\0")[1:])
 
 
-def _parsed(words: list[str]) -> Settings:
-    """Return the flags in the words of a command line, as ``disk.flags`` does; --NAME VALUE is known, too."""
+def _parsed(arguments: list[str]) -> Settings:
+    """Parse a command line into flags, as ``disk.flags`` does. It also knows --NAME VALUE."""
     flags: dict[str, list[str]] = {}
-    words = [word for word in words if word]
-    for position, word in enumerate(words):
-        if not word.startswith("-"):
+    arguments = [argument for argument in arguments if argument]
+    for position, argument in enumerate(arguments):
+        if not argument.startswith("-"):
             continue
-        name, given, value = word.lstrip("-").partition("=")
-        following = words[position + 1] if position + 1 < len(words) else "-"
-        if not given:
+        name, equals, value = argument.lstrip("-").partition("=")
+        following = arguments[position + 1] if position + 1 < len(arguments) else "-"
+        if not equals:
             value = "true" if following.startswith("-") else following
         flags.setdefault(name, []).append(value)
     return {name: values if len(values) > 1 else values[0] for name, values in flags.items()}

@@ -20,7 +20,7 @@ MODE = 0o755
 
 
 def missing(download: Download, update_record: bool = True) -> dict[str, str]:
-    """Return which files must be fetched: {file name: reason}. ``update_record`` saves the next run from hashing a file again."""
+    """Return the reason for each file that must be fetched. ``update_record`` saves the next run from hashing a file again."""
     reasons: dict[str, str] = {}
     learned: dict[str, Installed] = {}
     record = checksums.record(download["directory"])
@@ -37,10 +37,7 @@ def missing(download: Download, update_record: bool = True) -> dict[str, str]:
 
 
 def closed(download: Download) -> dict[str, str]:
-    """
-    Return the directories and files of a row of ``downloads`` that some accounts cannot enter or execute: {path: mode}. A release
-    is nobody's secret, and components that are not root start from it.
-    """
+    """Return the mode of each path that some account cannot enter or execute. Components that are not root start from it."""
     modes, places = {}, [download["directory"]]
     while places[0] not in (download["release_dir"], "/"):
         places.insert(0, os.path.dirname(places[0]))
@@ -58,19 +55,13 @@ def open_up(download: Download) -> None:
 
 
 def links(download: Download) -> dict[str, str | None]:
-    """
-    Return the row's ``links`` that are wrong: {link: its present target, or None}. Links are for people: nothing that runs goes
-    through them.
-    """
+    """Return the present target of each wrong link. Links are for people: nothing that runs goes through them."""
     present = {path: _leads_to(path) for path in download["links"]}
     return {path: target for path, target in present.items() if target != download["links"][path]}
 
 
 def link_conflict(download: Download) -> str | None:
-    """
-    Return a sentence if a file that is not a link is in the place of one of the row's ``links``, or None. Nothing is in the way
-    of an adoption.
-    """
+    """Return an error if a regular file is in the place of a link. That does not stop an adoption."""
     for path, present in links(download).items():
         if present and not os.path.islink(path) and not download["adopt"]:
             return f"{path}: {present}; move it away, or choose another kubernetes_controller:bin_dir."
@@ -78,7 +69,7 @@ def link_conflict(download: Download) -> str | None:
 
 
 def awaited(download: Download) -> str | None:
-    """Return a sentence if the row's ``links`` must wait because their release does not run here yet, or None."""
+    """Return a message if the links must wait because their release does not run here yet."""
     runs = download["runs"]
     if not runs or disk.release(runs["home"]) == runs["release"]:
         return None
@@ -86,14 +77,10 @@ def awaited(download: Download) -> str | None:
 
 
 def link(download: Download) -> list[str]:
-    """
-    Let the row's ``links`` lead to the installed files, each by one rename. Returns the links that were moved.
-
-    A file that is not a link is an error, or if ``adopt`` is true it is kept as ``NAME.before-adoption``.
-    """
-    moved, hindrance = links(download), link_conflict(download)
-    if hindrance:
-        raise FormulaError(hindrance)
+    """Point the links at the installed files, and return those that moved. Adoption keeps a file as ``NAME.before-adoption``."""
+    if conflict := link_conflict(download):
+        raise FormulaError(conflict)
+    moved = links(download)
     for path, present in moved.items():
         if present and not os.path.islink(path):
             os.rename(path, f"{path}.before-adoption")
@@ -125,10 +112,9 @@ def stale(releases: Releases) -> list[str]:
         for path in glob.glob(os.path.join(home, "generations", "*")):
             used.add(disk.release(home, link=f"generations/{os.path.basename(path)}"))
     idle = sorted((entry for entry in installed if entry.name not in used), key=lambda entry: entry.stat().st_mtime)
-    surplus = len(installed) - releases["keep"]
-    return [entry.path for entry in idle][: max(surplus, 0)] + files.orphans(
-        f"{glob.escape(releases['directory'])}/*/bin/{FETCH}*"
-    )
+    surplus = max(len(installed) - releases["keep"], 0)
+    remains = files.orphans(f"{glob.escape(releases['directory'])}/*/bin/{FETCH}*")
+    return [entry.path for entry in idle[:surplus]] + remains
 
 
 def remove(paths: list[str]) -> None:
@@ -141,17 +127,14 @@ def remove(paths: list[str]) -> None:
 
 
 def traces(downloads: list[Download]) -> list[str]:
-    """Return what the formula fetched on this node, whatever the release, and the links that lead to it (list of paths)."""
+    """Return the paths of all releases that the formula fetched on this node, and of the links to them."""
     releases = []
     for directory in sorted({download["release_dir"] for download in downloads}):
         installed = glob.glob(os.path.join(glob.escape(directory), "*", "bin", checksums.RECORD))
         releases += sorted(os.path.dirname(os.path.dirname(path)) for path in installed)
     links = sorted(path for download in downloads for path in download["links"])
-    return [
-        path
-        for path in links
-        if os.path.islink(path) and os.readlink(path).startswith(tuple(f"{release}/" for release in releases))
-    ] + releases
+    prefixes = tuple(f"{release}/" for release in releases)
+    return [path for path in links if os.path.islink(path) and os.readlink(path).startswith(prefixes)] + releases
 
 
 def uninstall(downloads: list[Download]) -> None:
@@ -164,17 +147,9 @@ def uninstall(downloads: list[Download]) -> None:
 
 def install(download: Download) -> list[str]:
     """
-    Fetch what a row of ``downloads`` names, check it, and put it in place by renames.
+    Fetch a download, verify it against the pinned or else the published checksum, and rename it into place.
 
-    download
-        ``source`` (URL), ``directory`` (absolute path), ``name``; ``checksum`` (``sha256:HEX``, ``sha512:HEX`` or
-        bare hex) or, if that is empty, ``sums``: the URL of the published sum; ``members``: for an archive, file
-        name to path inside it; ``timeout_s``; ``checksum_key``, ``mirror_key`` and ``directory_key``: the pillar keys for
-        messages; ``release_dir``, in or below which ``directory`` is; ``homes``: of the components' generations, whose
-        binaries are not replaced by others.
-
-    Returns the names installed. Raises FormulaError that names the pillar key, or the path that cannot be written; nothing that
-    was in place is changed then.
+    Returns the installed names. A FormulaError names the pillar key or the path, and leaves the existing files unchanged.
     """
     with _os_errors(download["directory"]):
         owners.make(download["directory"])
@@ -188,9 +163,8 @@ def install(download: Download) -> list[str]:
                     f"{download['source']}: {algorithm} is {sums[algorithm]}, but {_authority(download)} says {wanted}. "
                     "Nothing was installed."
                 )
-            if not download["members"]:
-                return _place(download, {download["name"]: fetched}, sums)
-            return _place(download, _extract(download, fetched, scratch), sums)
+            paths = _extract(download, fetched, scratch) if download["members"] else {download["name"]: fetched}
+            return _place(download, paths, sums)
 
 
 @contextlib.contextmanager

@@ -1,7 +1,7 @@
 """
-Build a generation in memory from a component's row, and name it by its digest.
+Build a component's generation in memory, and name it by its digest.
 
-The row contains references, never secrets. Nothing here returns the content of a secret file to an operator.
+A component has references, never secrets. Nothing here returns the content of a secret file to an operator.
 """
 
 import contextlib
@@ -35,22 +35,16 @@ NO_TEXT = "missing, or not a text."
 
 
 def digest(component: Component) -> str:
-    """
-    Return the digest of the generation that ``component`` declares.
-
-    Raises FormulaError that names the pillar key or file when something is missing; NotYetAvailable if an earlier
-    step of a whole run makes it.
-    """
+    """Raises FormulaError with the pillar key or file that is missing; NotYetAvailable if an earlier step creates it."""
     return disk.digest_of(contents(component))
 
 
 def draft(component: Component) -> str:
     """
-    Write the files of the generation that ``component`` declares to a directory on /run that only root, and the group of the
-    component, may enter; return its path.
+    Write the declared generation to a directory on /run that only root and the component's group may enter; return its path.
 
-    There the files name each other in this directory, not below ``live``. So they can be read and tried before they are prepared.
-    The caller removes the directory, and ``sweep_drafts`` those that a killed run left.
+    The files refer to each other in that directory, not below ``live``, so they can be tried before they are prepared. The caller
+    removes the directory, and ``sweep_drafts`` those that a killed run left.
     """
     files, directory, group = contents(component), None, group_id(component)
     sweep_drafts()
@@ -69,14 +63,14 @@ def draft(component: Component) -> str:
         if directory:  # keys may be in it
             shutil.rmtree(directory, ignore_errors=True)
         raise FormulaError(
-            f"{directory or DRAFT}: {exc.strerror}. {component['name']} is drafted there before it is judged; make room in "
+            f"{directory or DRAFT}: {exc.strerror}. {component['name']} is drafted there for its checks. Free up space in "
             f"{os.path.dirname(DRAFT)}."
         ) from exc
     return directory
 
 
 def group_id(component: Component) -> int:
-    """Return the number of the group that a component has; before it is made, that of nobody."""
+    """Return the ID of the component's group, or that of nobody until the group exists."""
     with suppress(KeyError):
         return grp.getgrnam(component["group"]).gr_gid
     return run.NOBODY.group
@@ -100,11 +94,7 @@ def contents(component: Component) -> Files:
 
 
 def as_prepared(component: Component, name: str | None) -> Files:
-    """
-    Return a generation from disk. If only owners and modes were changed since it was prepared, it has those of then.
-
-    Its name shows which they were: it is a digest of them, too.
-    """
+    """Read a generation. If only owners and modes have changed, it has the original ones, which the digest in its name covers."""
     if not name:
         return {}
     present = disk.read(os.path.join(component["home"], "generations", name))
@@ -112,9 +102,11 @@ def as_prepared(component: Component, name: str | None) -> Files:
         return present
     groups = {*re.findall(r"^Group=(.*)$", disk.text_of(present, "unit"), re.M), component["group"]}
     for group in groups:
-        meant = {file: entry._replace(user="root", group=group, mode=_mode(component, file)) for file, entry in present.items()}
-        if disk.digest_of(meant) == disk.digest_in(name):
-            return meant
+        original = {
+            file: entry._replace(user="root", group=group, mode=_mode(component, file)) for file, entry in present.items()
+        }
+        if disk.digest_of(original) == disk.digest_in(name):
+            return original
     return present
 
 
@@ -135,7 +127,7 @@ def _entry(component: Component, text: str, mode: str) -> File:
 
 
 def _file(component: Component, name: str, file: sections.File) -> Files:
-    """Return the entry of one row of files (a kubeconfig that names paths is four)."""
+    """Return the entries for one declared file: four for a kubeconfig that refers to paths, otherwise one."""
     mode = file.get("mode", "0640")
     references = _made_of(file)
     if replaced := forecast.texts(component, name, references):
@@ -148,11 +140,10 @@ def _file(component: Component, name: str, file: sections.File) -> Files:
     if "kubeconfig" in file:
         return _kubeconfig(component, name, file["kubeconfig"], mode)
     if "encryption" in file:
-        text = _yaml(
-            configuration.document(
-                file["encryption"], lambda key: forecast.secret(component, key) or _material(component, key).strip()
-            )
+        document = configuration.document(
+            file["encryption"], lambda key: forecast.secret(component, key) or _material(component, key).strip()
         )
+        text = _yaml(document)
     elif "yaml" in file:
         text = _yaml(file["yaml"])
     elif "pillar" in file:
@@ -169,8 +160,8 @@ def _file(component: Component, name: str, file: sections.File) -> Files:
 def _made_of(file: sections.File) -> list[str]:
     """Return the material that a certificate, a key or a kubeconfig consists of; [] for other files."""
     if "kubeconfig" in file:
-        asked = file["kubeconfig"]
-        return [*asked["authority"], asked["certificate"], asked["key"]]
+        config = file["kubeconfig"]
+        return [*config["authority"], config["certificate"], config["key"]]
     return [*file.get("pki", []), *filter(None, [file.get("fits")])]
 
 
@@ -179,30 +170,31 @@ def _yaml(document: object) -> str:
     return go_yaml.dump(json.loads(json.dumps(document)))
 
 
-def _kubeconfig(component: Component, name: str, asked: sections.Kubeconfig, mode: str) -> Files:
+def _kubeconfig(component: Component, name: str, config: sections.Kubeconfig, mode: str) -> Files:
     material = {
-        "authority": "".join(_material(component, reference) for reference in asked["authority"]),
-        "certificate": _material(component, asked["certificate"]),
-        "key": _material(component, asked["key"]),
+        "authority": "".join(_material(component, reference) for reference in config["authority"]),
+        "certificate": _material(component, config["certificate"]),
+        "key": _material(component, config["key"]),
     }
-    beside, embed = {}, asked.get("embed", True)
+    beside, embed = {}, config.get("embed", True)
     if not embed:
         beside = {f"{name}.{part}": _entry(component, text, mode) for part, text in material.items()}
         material = {part: f"{component['home']}/live/{name}.{part}" for part in material}
-    text = kubeconfig.render(asked["server"], asked.get("cluster", "kubernetes"), asked["user"], **material, embed=embed)
+    text = kubeconfig.render(config["server"], config.get("cluster", "kubernetes"), config["user"], **material, embed=embed)
     return {name: _entry(component, text, mode), **beside}
 
 
 def _material(component: Component, reference: str) -> str:
     """Return a piece of certificate material with exactly one line break at its end."""
-    name = component["pki"]["files"].get(reference, reference)
-    text = _pillar(component, f"{component['pki']['pillar']}:{name}")
+    pki = component["pki"]
+    name = pki["files"].get(reference, reference)
+    text = _pillar(component, f"{pki['pillar']}:{name}")
     if text is None:
         renamed = f" ({reference} by kubernetes_controller:pki:files)" if name != reference else ""
         raise NotYetAvailable(
-            f"pillar {component['pki']['pillar']}:{name}{renamed} is missing, {component['name']} needs it. "
+            f"pillar {pki['pillar']}:{name}{renamed} is missing, {component['name']} needs it. "
             f"{messages.make_pki(masterless=not component['job'].has_master)} If "
-            f"it is a file of your own, first put it into {component['pki']['directory']}/brought/ (docs/files.md)."
+            f"it is a file of your own, first put it into {pki['directory']}/brought/ (docs/files.md)."
         )
     return public_part(reference, text).strip() + "\n"  # one file of the share may be both a certificate and its key
 
@@ -230,7 +222,7 @@ def _mode(component: Component, file: str) -> str:
 
 @contextlib.contextmanager
 def drafted(components: Components) -> Iterator[dict[str, str]]:
-    """Hold the declared files of ``rows`` in directories of root's alone; give {component: directory}."""
+    """Yield the directory of each component's ``draft``, by name, and remove them afterwards."""
     directories = {}
     try:
         for name, component in components.items():

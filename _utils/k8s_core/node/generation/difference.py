@@ -28,10 +28,9 @@ VARIABLE = re.compile(r"^(Environment|SetCredential\w*)=.*$", re.M)
 
 def differences(component: Component) -> dict[str, Any]:
     """
-    Return how the declared generation differs from the live one; {} when it does not.
+    Return how the declared generation differs from the live one, as a state's ``changes``: flags, files, never secrets.
 
-    The answer is fit for a state's ``changes``: flags old and new, files by description or diff, secrets never. Owners and
-    modes that somebody changed are no difference: they are put right where they are (``owners``).
+    Changed owners and modes are no difference, as ``owners`` fixes them in place.
     """
     live = disk.target(component["home"], "live")
     wanted, present = build.contents(component), build.as_prepared(component, live)
@@ -68,13 +67,12 @@ def only_renews(component: Component) -> bool:
 
     They are for the same names and uses. A certificate with another name is another change, and so is another CA.
     """
-    return _without_renewable(build.contents(component)) == _without_renewable(
-        build.as_prepared(component, disk.target(component["home"], "live"))
-    )
+    live = disk.target(component["home"], "live")
+    return _without_renewable(build.contents(component)) == _without_renewable(build.as_prepared(component, live))
 
 
 def _without_renewable(files: Files) -> dict[str, File]:
-    """Return the files of a generation, each with what a renewal of certificates leaves as it is in the place of its text."""
+    """Return the files of a generation, each with its text reduced to what a renewal of certificates leaves unchanged."""
     texts = {name: pem.without_stand_in(file.text) for name, file in files.items()}
     purposes = {name: pem.purpose(file.text) if pem.is_file(file.text) else "" for name, file in files.items()}
     keys = {pem.public_keys(texts[name])[0] for name, purpose in purposes.items() if purpose}
@@ -98,7 +96,7 @@ def _head(start: str) -> list[str]:
 
 
 def diff(old: str, new: str) -> str:
-    """Return the lines in which the live text ``old`` and the declared text ``new`` differ, as a unified diff; "" for none."""
+    """Return a unified diff of the live and the declared text."""
     lines = difflib.unified_diff(old.splitlines(), new.splitlines(), "live", "declared", lineterm="", n=1)
     return "\n".join(lines)
 
@@ -121,9 +119,9 @@ def _file_change(old: File | None, new: File | None) -> str | dict[str, str]:
 def _to_be_made(old: str, new: str) -> str:
     """Describe a certificate that is yet to be made by the names that it gets and loses."""
     before, after = pem.valid_for(old), pem.valid_for(new)
-    gone = [san.partition(":")[2] for san in before if san not in after]
-    fresh = [san.partition(":")[2] for san in after if san not in before]
-    parts = [f"with {', '.join(fresh)}"] * bool(fresh) + [f"without {', '.join(gone)}"] * bool(gone)
+    removed = [san.partition(":")[2] for san in before if san not in after]
+    added = [san.partition(":")[2] for san in after if san not in before]
+    parts = [f"with {', '.join(added)}"] * bool(added) + [f"without {', '.join(removed)}"] * bool(removed)
     if not parts:
         return "a new one, for the same names" if before else "a new one"
     return f"a new one, {' and '.join(parts)}"

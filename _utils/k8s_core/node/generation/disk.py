@@ -1,8 +1,4 @@
-"""
-Read the generations that are on disk: the links ``live`` and ``good``, their flags, release and binary.
-
-``home`` is the directory of a component's generations everywhere (its row's ``home``), and ``link`` one of the two links.
-"""
+"""Read the generations on disk below a component's ``home``: the links ``live`` and ``good``, their flags, release and binary."""
 
 import hashlib
 import os
@@ -44,33 +40,24 @@ class Binary(NamedTuple):
 
 
 class Staged(TypedDict):
-    """What ``staged_flags`` needs of a row."""
+    """What ``staged_flags`` needs of a component."""
 
     home: str
     settings: Settings
 
 
 def links(home: str) -> dict[Link, str | None]:
-    """Return the names of the generations that the links ``live`` and ``good`` below ``home`` lead to (None: no link)."""
+    """Return the names of the generations that the links lead to."""
     return {"live": target(home, "live"), "good": target(home, "good")}
 
 
 def flags(home: str, link: str = "live") -> Settings:
-    """
-    Return the flags of the generation that ``link`` leads to, read from its ``start``; {} without one.
-
-    A value is a str, and a list of str if the flag is there more than once.
-    """
+    """Return the flags in a generation's ``start``; {} without one. The value of a repeated flag is a list."""
     return flags_in(_start(home, link))
 
 
 def staged_flags(component: Staged, directory: str) -> Settings:
-    """
-    Return the flags that ``component`` declares, with the paths that its files have in ``directory``.
-
-    directory
-        Where its generation is drafted or prepared, but not live.
-    """
+    """Return the declared flags with the paths that the files have in ``directory``, where they are drafted or prepared."""
     old, new = f"{component['home']}/live/", f"{directory}/"
     return {
         flag: [part.replace(old, new) for part in value] if isinstance(value, list) else value.replace(old, new)
@@ -79,25 +66,18 @@ def staged_flags(component: Staged, directory: str) -> Settings:
 
 
 def with_flags(start: str, changed: Settings) -> str:
-    """
-    Return the text of a ``start`` with some flags changed.
-
-    changed
-        Flags (dict, as of ``flags``); None takes a flag away. All that ``start`` has of such a flag is changed.
-    """
+    """Return the text of a ``start`` with all occurrences of some flags changed. None removes a flag."""
     head, _, command = start.partition("\nexec ")
     flags = {flag: value for flag, value in {**flags_in(start), **changed}.items() if value is not None}
-    words = [shlex.split(command.splitlines()[0].removesuffix("\\"))[0], *script.arguments(flags)]
-    return f"{head}\n{shell.exec_command(words)}"
+    arguments = [shlex.split(command.splitlines()[0].removesuffix("\\"))[0], *script.arguments(flags)]
+    return f"{head}\n{shell.exec_command(arguments)}"
 
 
 def release(home: str, link: str = "live") -> str | None:
-    """Return the release of the generation that ``link`` leads to, or None."""
     return releases.of_start(_start(home, link))
 
 
 def binary(home: str, link: str = "live") -> Binary | None:
-    """Return the binary of the generation that ``link`` leads to; None without one."""
     start = _start(home, link)
     checksum, command = re.search(r"^# \S+ \S+ sha256:([0-9a-f]{64})$", start, re.M), re.search(r"^exec (.*)$", start, re.M)
     if not checksum or not command:
@@ -106,17 +86,13 @@ def binary(home: str, link: str = "live") -> Binary | None:
 
 
 def promoted_at(home: str) -> float | None:
-    """
-    Return when the link ``live`` below ``home`` was last moved (in seconds of ``time.monotonic``, less than 0 for before
-    this boot, never later than now), or None.
-    """
+    """Return when ``live`` was last moved, in ``time.monotonic``: negative before this boot, and never later than now."""
     with suppress(OSError):
         return time.monotonic() - max(0, time.time() - os.lstat(os.path.join(home, "live")).st_mtime)
     return None
 
 
 def sha256(home: str, file: str, link: str = "live") -> str:
-    """Return the SHA-256 (hex) of a file of the generation that ``link`` leads to, by its name."""
     with open(os.path.join(home, link, file), "rb") as handle:
         return hashlib.sha256(handle.read()).hexdigest()
 

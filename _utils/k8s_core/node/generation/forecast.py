@@ -1,9 +1,8 @@
 """
-What earlier steps of a real run would make first, so that a test run does not have it: binaries of another release, and files
-that the master would exchange.
+Stand-ins for what a test run lacks because a real run creates it first: new binaries, and files that the master replaces.
 
-In the place of such a file stands the live one. So all else can be compared and judged, and nobody judges a file that the next
-run replaces anyway.
+The live file stands in for such a file. So all else can be compared and checked, and nothing checks a file that the next run
+replaces anyway.
 """
 
 import base64
@@ -24,9 +23,7 @@ NO_CHECKSUM = "0" * 64
 
 
 def absent(component: Component) -> bool:
-    """
-    Tell whether this is a test run, and a real one would first fetch the binary of ``component`` in the place of a live one.
-    """
+    """Tell whether this is a test run, and a real one would first fetch a binary to replace the live one."""
     if not component["job"].test or not component["binary_managed"] or os.path.lexists(component["binary"]):
         return False
     return disk.binary(component["home"]) is not None
@@ -39,21 +36,13 @@ def checksum(component: Component) -> str:
 
 
 def secret(component: Component, name: str) -> str | None:
-    """
-    Return what stands for an encryption key that the master would make or exchange; None if it is known. With it
-    the preflight can judge another key.
-    """
+    """Return a stand-in for an encryption key that the master would create or replace, so that the preflight can check it."""
     file = component["pki"]["files"].get(name, name)
     return base64.b64encode(hashlib.sha256(file.encode()).digest()).decode() if file in _forecast(component) else None
 
 
 def texts(component: Component, name: str, references: Iterable[str]) -> dict[str, str]:
-    """
-    Return the texts that stand for a file of a generation, and for those beside it, by name; {} if the file is known as it is.
-
-    references
-        Names of the material that it is made of.
-    """
+    """Return the stand-ins for a file made of ``references``, and for those beside it, by name; {} if it needs none."""
     due = _due(component, references)
     present = disk.read(os.path.join(component["home"], "live")) if due else {}
     live = {entry: present[entry].text for entry in (name, *(f"{name}.{part}" for part in OF_KUBECONFIG)) if entry in present}
@@ -71,7 +60,7 @@ def marked_if_pending(component: Component, references: Iterable[str], text: str
 
 
 def _due(component: Component, references: Iterable[str]) -> list[dict[str, Any]]:
-    """Return what the master tells of the material that is yet to come."""
+    """Return the master's forecast for the material that is yet to be created."""
     forecast, known = _forecast(component), (component["pki"]["files"].get(reference, reference) for reference in references)
     return [forecast[file] for file in known if file in forecast]
 
@@ -85,10 +74,10 @@ def _forecast(component: Component) -> dict[str, Any]:
     return component["job"].pillar.get(COMING, {}).get(component["minion"], {}) if component["job"].test else {}
 
 
-def _is_live(coming: dict[str, Any], live: dict[str, str]) -> bool:
-    """Tell whether what comes is a former pair that is taken back, and is live."""
-    held = [key for text in live.values() for key in pem.public_keys(text if pem.BLOCK.search(text) else _certificate(text))]
-    return coming["key"] in held
+def _is_live(pending: dict[str, Any], live: dict[str, str]) -> bool:
+    """Tell whether the pending material is a previous pair that a rollback brings back, and is live."""
+    keys = [key for text in live.values() for key in pem.public_keys(text if pem.BLOCK.search(text) else _certificate(text))]
+    return pending["key"] in keys
 
 
 def _certificate(text: str) -> str:

@@ -14,21 +14,19 @@ def own_urls(etcd: Instance, flags: Settings) -> list[str]:
     """Return the URLs at which this node's member can be asked: for one of all addresses, the node's own."""
     urls = []
     for url in filter(None, flags.get("listen-client-urls", "").split(",")):
-        where = urllib.parse.urlsplit(url)
-        everywhere = (where.hostname or "") in net.WILDCARDS
-        urls.append(net.url(etcd["address"], where.port or etcd["port"], where.scheme) if everywhere else url)
+        parts = urllib.parse.urlsplit(url)
+        everywhere = (parts.hostname or "") in net.WILDCARDS
+        urls.append(net.url(etcd["address"], parts.port or etcd["port"], parts.scheme) if everywhere else url)
     return list(dict.fromkeys(urls))
 
 
 def lease(component: Component, link: str = "live") -> str:
     """
-    Return the lease by which a component elects its leader, as NAMESPACE/NAME; "" if it elects none.
+    Return the lease of a component's leader election as NAMESPACE/NAME; "" without an election.
 
-    link
-        The generation, as seen from the row's home: another one than the declared may name another lease, unless the
-        operator named it (``probe:lease``).
+    Each generation may name another lease, unless the operator set ``probe:lease``.
     """
-    taken = component["probe"].get("lease", "")
+    name = component["probe"].get("lease", "")
     if component["probe"].get("by_flags"):
         flags, config = disk.flags(component["home"], link=link), None
         file = flags.get("config", "")
@@ -36,8 +34,8 @@ def lease(component: Component, link: str = "live") -> str:
             file = os.path.join(component["home"], link, os.path.basename(file))
         with suppress(OSError, ValueError), open(file, encoding="utf-8") as handle:
             config = handle.read()
-        taken = election.lease(component["name"], flags, config)
-    return taken if "/" in taken or not taken else f"kube-system/{taken}"
+        name = election.lease(component["name"], flags, config)
+    return name if "/" in name or not name else f"kube-system/{name}"
 
 
 def unit_name(component: Instance) -> str:
@@ -45,7 +43,7 @@ def unit_name(component: Instance) -> str:
 
 
 def flags(component: Instance) -> Settings:
-    """Return the live flags. For a row of another home (in a rehearsal), paths are those of the copies."""
+    """Return the live flags. In a rehearsal, their paths are those of the copies."""
     flags = disk.flags(component["home"])
     if "stands_for" in component:
         flags = disk.staged_flags({"home": component["stands_for"], "settings": flags}, os.path.join(component["home"], "live"))
@@ -55,8 +53,8 @@ def flags(component: Instance) -> Settings:
 def address(component: Instance, flags: Settings) -> tuple[str, int]:
     """Return the address and port that the live flags bind."""
     if flags.get("listen-client-urls"):
-        where = urllib.parse.urlsplit(own_urls(component, flags)[0])
-        return where.hostname or component["address"], where.port or component["port"]
+        parts = urllib.parse.urlsplit(own_urls(component, flags)[0])
+        return parts.hostname or component["address"], parts.port or component["port"]
     address = flags.get("bind-address", "")
     return component["address"] if address in net.WILDCARDS else address, int(flags.get("secure-port", component["port"]))
 
@@ -74,11 +72,8 @@ def authority(component: Instance, flags: Settings) -> str | None:
     """
     if component["name"] == "etcd":
         return str(flags["trusted-ca-file"])
-    return (
-        os.path.join(component["home"], "live", "ca.crt")
-        if component["name"] == schema.API and "tls-cert-file" in flags
-        else None
-    )
+    has_certificate = component["name"] == schema.API and "tls-cert-file" in flags
+    return os.path.join(component["home"], "live", "ca.crt") if has_certificate else None
 
 
 def proxy_pair(flags: Settings) -> tuple[str, str] | None:

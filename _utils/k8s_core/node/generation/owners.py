@@ -4,7 +4,7 @@ Owners and modes: what is live belongs to the account that runs it.
 Generations belong to root; their mode and group say who reads them. Everybody may pass the directories above them. So
 generations of several accounts can lie side by side, and no promotion, rollback or kill locks one of them out. The
 ``directories`` that a component writes to belong to the account in the ``unit`` of the live generation. They change hands with
-the promotion, and with the way back.
+the promotion, and with a rollback.
 """
 
 import functools
@@ -52,15 +52,12 @@ ROOT = Account("root", "root")
 
 
 def make(path: str, mode: str = "0755") -> None:
-    """
-    Make a directory that is missing, and its missing parents with mode 0755, whatever the umask is; each is on disk before
-    anything is put there. ``mode`` is octal. A directory that exists stays as it is.
-    """
+    """Create a missing directory, and its parents with mode 0755, whatever the umask. Each is synced before it is filled."""
     missing: list[str] = []
-    at = path
-    while not os.path.isdir(at):
-        missing.insert(0, at)
-        at = os.path.dirname(at)
+    parent = path
+    while not os.path.isdir(parent):
+        missing.insert(0, parent)
+        parent = os.path.dirname(parent)
     for directory in missing:
         os.mkdir(directory)
         os.chmod(directory, int(mode, 8) if directory == path else PARENT)
@@ -68,10 +65,7 @@ def make(path: str, mode: str = "0755") -> None:
 
 
 def provide(component: Component) -> None:
-    """
-    Make the directories of a component that are missing, for the account that is live, or else declared. Those that exist stay as
-    they are.
-    """
+    """Create a component's missing directories, for the live account or else the declared one."""
     for directory in (component["home"], f"{component['home']}/generations"):
         make(directory, f"{PASSABLE:04o}")
     for directory, mode in component["directories"].items():
@@ -101,18 +95,13 @@ def drift_of(component: Component) -> dict[str, Any]:
         drift.path: {"old": drift.old, "new": drift.new} for drift in itertools.islice(_drifts(component, MOST), MOST)
     }
     if len(changes) > SHOWN:
-        rest = len(changes) - SHOWN
-        changes = {**dict(itertools.islice(changes.items(), SHOWN)), "more": rest}
+        changes = {**dict(itertools.islice(changes.items(), SHOWN)), "more": len(changes) - SHOWN}
     return changes
 
 
 def fix_ownership(component: Component) -> list[str]:
-    """
-    Correct owners and modes: of all that ``drift_of`` looks for, however much it is. Returns the paths.
-
-    What can be corrected is, before CommandExecutionError names the rest.
-    """
-    fixed, faults = [], []
+    """Fix all that ``drift_of`` looks for, without its limit, and return the paths. FormulaError names the rest afterwards."""
+    fixed, errors = [], []
     for path, old, new, fix in _drifts(component):
         try:
             fix()
@@ -120,11 +109,11 @@ def fix_ownership(component: Component) -> list[str]:
         except OSError as exc:
             if isinstance(exc, FileNotFoundError) and old:  # a component's own file that is gone meanwhile
                 continue
-            faults.append(f"{path}: {exc.strerror}; it is {old or 'missing'}, and has to be {new}")
+            errors.append(f"{path}: {exc.strerror}; it is {old or 'missing'}, and has to be {new}")
         except CommandExecutionError as exc:
-            faults.append(str(exc))
-    if faults:
-        raise FormulaError(faults[0] + (f" (and {len(faults) - 1} more like it)" if faults[1:] else ""))
+            errors.append(str(exc))
+    if errors:
+        raise FormulaError(errors[0] + (f" (and {len(errors) - 1} more like it)" if errors[1:] else ""))
     return fixed
 
 
@@ -137,7 +126,6 @@ def _knowable(component: Component) -> bool:
 
 
 def _drifts(component: Component, most: int | None = None) -> Iterator[Drift]:
-    """Yield path, what it is, what it has to be, and the function that fixes it."""
     home, owner = component["home"], _account(component)
     live = disk.links(home)["live"]
     if not live:
@@ -155,10 +143,7 @@ def _drifts(component: Component, most: int | None = None) -> Iterator[Drift]:
 
 
 def _generation(component: Component, name: str) -> Iterator[Drift]:
-    """
-    Yield the directory and the files of a generation whose owner or mode is not as they were prepared. That is not known if their
-    content has changed.
-    """
+    """Yield the paths of a generation whose owner or mode has changed. That cannot be known if their content has changed too."""
     directory, prepared = f"{component['home']}/generations/{name}", build.as_prepared(component, name)
     if not prepared or disk.digest_of(prepared) != disk.digest_in(name):
         return
@@ -166,9 +151,8 @@ def _generation(component: Component, name: str) -> Iterator[Drift]:
         path, owner, mode = f"{directory}/{part}".rstrip("/"), Account(file.user, file.group), int(file.mode, 8)
         status = os.lstat(path)
         if (status.st_uid, status.st_gid) != _known_ids(owner) or modes.S_IMODE(status.st_mode) != mode:
-            yield Drift(
-                path, _describe(status), _describe_wanted(owner, mode), functools.partial(_set, path, owner, mode, os.O_NOFOLLOW)
-            )
+            fix = functools.partial(_set, path, owner, mode, os.O_NOFOLLOW)
+            yield Drift(path, _describe(status), _describe_wanted(owner, mode), fix)
 
 
 def _beside(home: str, directories: Iterable[str]) -> Iterator[Drift]:

@@ -16,10 +16,7 @@ def arguments(flags: Settings) -> list[str]:
 
 
 def start_script(component: Component, checksum: str) -> str:
-    """
-    Return the text of a generation's ``start``: the exact binary and one flag per line. The binary's ``checksum`` is in it, so
-    that the digest covers it.
-    """
+    """Return a generation's ``start``: the exact binary, and one flag per line. It has the checksum so that the digest does."""
     secret = " ".join(sorted(name for name, file in component["files"].items() if set(file) & set(SECRET_SOURCES)))
     head = f"#!/bin/sh\n# {component['name']} {component['release']} sha256:{checksum}\n# never shown: {secret}\n"
     return head + shell.exec_command([component["binary"], *arguments(component["settings"])])

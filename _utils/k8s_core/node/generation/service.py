@@ -1,4 +1,4 @@
-"""The unit and the process of a component beside its live generation, and what it tells the master of a change."""
+"""The systemd unit and the process of a component, compared with its live generation."""
 
 import os
 
@@ -34,7 +34,7 @@ def replaced(component: Instance, pid: int) -> bool:
         return False
     try:
         started_from = checksums.checksum(f"/proc/{pid}/exe")
-    except (CommandExecutionError, OSError) as exc:  # it ended meanwhile
+    except (CommandExecutionError, OSError) as exc:  # it exited meanwhile
         log_ignored(exc)
         return False
     binary = disk.binary(component["home"])

@@ -1,8 +1,4 @@
-"""
-Write generations to disk, promote one by the rename of one link, remember failures, and delete old ones.
-
-``home`` is the directory of a component's generations everywhere (its row's ``home``), and ``link`` is ``live`` or ``good``.
-"""
+"""Write generations below a component's ``home``, promote one by renaming a link, record failures, and delete old ones."""
 
 import functools
 import json
@@ -21,12 +17,11 @@ FAILED = "failed.json"
 
 def prepare(component: Component) -> str:
     """
-    Write the declared generation beside the others, in a directory of its own, and return its name.
+    Write the declared generation beside the others, and return its name.
 
-    It is written under another name, synced, and renamed, so that a directory with a generation's name is whole.
-    Nothing is ever written into one that exists: a damaged one is left where it is and a new one gets a number; one that
-    has only other owners or modes gets its own again. Directories that the component writes to are made where they are
-    missing, and left as they are otherwise. Of generations that were never promoted no more are left than the pillar keeps.
+    Nothing is ever written into an existing generation: a damaged one stays, and the new one gets a number. One that differs only
+    in owners or modes gets them back. Missing directories of the component are created. Generations that were never promoted are
+    pruned to the number that the pillar keeps.
     """
     wanted, home = build.contents(component), component["home"]
     try:
@@ -43,12 +38,7 @@ def prepare(component: Component) -> str:
 
 
 def name_for(home: str, wanted: disk.Files, read: Callable[[str], disk.Files]) -> str:
-    """
-    Return the name of a generation: its digest, with a number if a damaged one has that name. It may be there already.
-
-    read
-        Returns the files of a generation that is there, by its name.
-    """
+    """Return a generation's name, which may exist already: its digest, with a number if a damaged generation has that name."""
     name = digest = disk.digest_of(wanted)
     number = 1
     while os.path.isdir(os.path.join(home, "generations", name)) and disk.digest_of(read(name)) != digest:
@@ -58,12 +48,7 @@ def name_for(home: str, wanted: disk.Files, read: Callable[[str], disk.Files]) -
 
 
 def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
-    """
-    Write a new generation: as a whole, or not at all. Raises FormulaError.
-
-    group
-        Name of the group that may enter its directory.
-    """
+    """Write a generation under another name, sync it, and rename it, so that it is complete or absent. Raises FormulaError."""
     parent, owner = os.path.join(home, "generations"), owners.ids(owners.Account("root", group))
     for stale in os.listdir(parent):
         if stale.startswith(".prepare-"):

@@ -7,7 +7,7 @@ from k8s_core.node.clients.neighbours import Neighbour
 
 
 def skewed(others: Mapping[str, Neighbour], limit_s: float, here: str) -> Iterator[Finding]:
-    """Yield a finding for each neighbour, which is its subject, whose clock differs by more than the limit."""
+    """Yield a finding for each neighbour whose clock differs by more than the limit."""
     for minion, neighbour in others.items():
         if abs(neighbour.behind_s) > limit_s + 0.5:
             detail = (

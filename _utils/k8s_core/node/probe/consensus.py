@@ -34,7 +34,7 @@ def findings(components: Components, timeout_s: float = 0, scan: bool = True) ->
         try:
             cluster = survey.survey(etcd, hashes=True, scan=scan)
         except CommandExecutionError as exc:
-            return [Finding(Cause.MEMBERS, f"etcd: the members could not be asked: {exc}.", needs=(ETCD,))]
+            return [Finding(Cause.MEMBERS, f"etcd: cannot query the members: {exc}.", needs=(ETCD,))]
         results = judge(etcd, cluster)
         if any(map(is_persistent, results)) or not known(results) or time.monotonic() >= deadline:
             return results
@@ -68,7 +68,7 @@ def known(results: list[Finding]) -> list[Finding]:
 
 
 def with_room(component: Component, check: Check) -> Check:
-    """Add the size of its data to the check of a member of etcd. A full one accepts no writes, so it is not healthy."""
+    """Add its database size to the check of an etcd member. A full one accepts no writes, so it is not healthy."""
     if component["name"] != ETCD or not check.ok or not (state := quota.state(component)):
         return check
     message = f"{check.message}  {state[1]}"
@@ -101,8 +101,8 @@ def _of_external(api: Component) -> list[Finding]:
     if len(reachable) < 2:
         return []
     statuses = etcdctl.statuses(api, access, reachable)
-    asked: Answers = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
-    results = [Finding(Cause.MEMBERS_DIFFER, error) for error in faults.data_faults({"members": None, "asked": asked})]
+    responses: Answers = {url: {"cluster": format(status["header"]["cluster_id"], "x")} for url, status in statuses.items()}
+    results = [Finding(Cause.MEMBERS_DIFFER, error) for error in faults.data_faults({"members": None, "asked": responses})]
     silent = [url for url in reachable if url not in statuses and not _denies_status(api, etcdctl.at(access, url))]
     return results + [_unknown(f"no status from {', '.join(silent)}")] * bool(silent)
 

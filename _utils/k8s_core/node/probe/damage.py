@@ -17,7 +17,7 @@ from k8s_core.node.etcd import datadir, leader, members, survey
 from k8s_core.node.generation import live
 from k8s_core.system import https, observations, processes
 
-# In the last words of a member. New data do not help against a fault of the host.
+# In the last error of a member. New data do not help against a fault of the host.
 DAMAGE = re.compile(r"database|bolt|\bwal|snap|raft|crc|corrupt|tocommit|page|freelist|backend|cluster.?id|fault address", re.I)
 OF_THE_HOST = re.compile(r"permission denied|no space left|read-only|bind:|too many open|cannot allocate|locked|timeout", re.I)
 FSYNCS = re.compile(r'^etcd_disk_wal_fsync_duration_seconds_bucket\{le="(0\.128|\+Inf)"\} (\S+)$', re.M)
@@ -27,7 +27,7 @@ SAMPLE_S, LEAST_FSYNCS, RECENT_S = 2, 3, 30
 
 
 def as_live(etcd: Component) -> Component:
-    """Return the row with the flags that etcd runs with. The pillar may already name other directories for its data."""
+    """Return etcd with the flags that it runs with. The pillar may already name other data directories."""
     return {**etcd, "settings": live.flags(etcd) or etcd["settings"]}
 
 
@@ -37,8 +37,10 @@ def look(etcd: Component, scan: bool = True) -> Survey:
     if cluster["members"] and len(cluster["members"]) < needed:
         lists = survey.member_lists(etcd, cluster["asked"])
         for agreed in (listed for listed in lists.values() if listed and [*lists.values()].count(listed) >= needed):
-            asked = {url: answer | {"apart": lists.get(url, agreed) != agreed} for url, answer in cluster["asked"].items()}
-            return {**cluster, "members": agreed, "asked": asked}
+            responses = {
+                url: response | {"apart": lists.get(url, agreed) != agreed} for url, response in cluster["asked"].items()
+            }
+            return {**cluster, "members": agreed, "asked": responses}
     return cluster
 
 
@@ -60,13 +62,13 @@ def broken(etcd: Component, cluster: Survey) -> Finding | None:
         return None
     if not datadir.has_data(etcd):
         return Finding(Cause.MEMBER_DAMAGED, f"{etcd['settings'].get('data-dir')} has no data.")
-    own = _own_answer(etcd, cluster)
+    own = _own_response(etcd, cluster)
     if own.get("apart"):
         return Finding(Cause.MEMBER_DIVERGED, f"It has become a cluster of its own. {OWN_WRITES}")
     voters = sum(not member["learner"] for member in cluster["members"] or [])
-    answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
+    responses = {net.host(url): response for url, response in cluster["asked"].items()}
     for key, label in (("cluster", "cluster ID"), ("hash", "hash at the same revision")):
-        counts = collections.Counter(answer.get(key) for answer in answers.values() if answer.get(key))
+        counts = collections.Counter(response.get(key) for response in responses.values() if response.get(key))
         if own.get(key) and any(value != own.get(key) and count >= quorum(voters) for value, count in counts.items()):
             return Finding(Cause.MEMBER_DIVERGED, f"Its {label} differs. {OWN_WRITES}")
     return None
@@ -92,8 +94,8 @@ def slow_disk(etcd: Component) -> Finding | None:
 
 
 def _cut_off(etcd: Component, cluster: Survey) -> Finding | None:
-    """The other members have a quorum. A member that starts without its peers answers nobody, so only a running one does harm."""
-    own = _own_answer(etcd, cluster)
+    """The others have a quorum. A member that starts without its peers does not respond, so only a running one does harm."""
+    own = _own_response(etcd, cluster)
     if own.get("state") == State.ANSWERS:
         return Finding(Cause.MEMBER_CUT_OFF) if not own.get("healthy") and leader.is_isolated(etcd) else None
     others = [member for member in cluster["members"] or [] if etcd["address"] not in transition.addresses(member)]
@@ -101,14 +103,13 @@ def _cut_off(etcd: Component, cluster: Survey) -> Finding | None:
     if not urls or any(etcdctl.reach(url, 1)["state"] == State.ANSWERS for url in urls):
         return None
     peer = urllib.parse.urlsplit(min(urls))
-    return Finding(
-        Cause.PEERS_UNREACHABLE, f"No connection to {', '.join(sorted(urls))}.", f"{peer.hostname} {peer.port} timeout=3"
-    )
+    detail = f"No connection to {', '.join(sorted(urls))}."
+    return Finding(Cause.PEERS_UNREACHABLE, detail, f"{peer.hostname} {peer.port} timeout=3")
 
 
-def _own_answer(etcd: Component, cluster: Survey) -> Answer:
-    answers = {net.host(url): answer for url, answer in cluster["asked"].items()}
-    return next((answers[host] for host in map(net.host, _own_urls(etcd)) if host in answers), Answer())
+def _own_response(etcd: Component, cluster: Survey) -> Answer:
+    responses = {net.host(url): response for url, response in cluster["asked"].items()}
+    return next((responses[host] for host in map(net.host, _own_urls(etcd)) if host in responses), Answer())
 
 
 def _fsyncs(etcd: Component) -> tuple[int, int]:

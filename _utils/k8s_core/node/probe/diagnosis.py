@@ -27,7 +27,7 @@ def symptom(component: Component, probed: Finding) -> Finding:
         return Finding(Cause.STOPPED, f"{name} is stopped.")
     if not unit.pid:
         complaint = processes.complaint(name)  # a leader that has lost its lease exits without one
-        detail = f"{name} exits again and again: {complaint or 'see its journal'}"
+        detail = f"{name} keeps crashing: {complaint or 'see its journal'}"
         return Finding(Cause.CRASHING, detail, name, needs=() if complaint or name == ETCD else needs(component))
     error = processes.last_error(name)
     detail = f"{name} is not ready: {probed.detail}" + (f". Its log: {error}" if error else "")

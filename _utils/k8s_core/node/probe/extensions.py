@@ -98,6 +98,5 @@ def unavailable_apis(api: Instance) -> Iterator[Finding]:
                 reasons[item["metadata"]["name"]] = condition.get("message") or condition.get("reason", "")
     for name, reasons in services.items():
         first = min(reasons)
-        yield Finding(
-            Cause.AGGREGATED_API, f"{messages.some(sorted(reasons), 3)} (service {name}): {reasons[first][:200]}", first
-        )
+        detail = f"{messages.some(sorted(reasons), 3)} (service {name}): {reasons[first][:200]}"
+        yield Finding(Cause.AGGREGATED_API, detail, first)

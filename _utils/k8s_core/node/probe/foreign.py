@@ -23,7 +23,7 @@ def process(component: Component) -> str | None:
         return (
             f"etcd: {other}, but not from this formula; it was not touched. Its data directory is {place}, and "
             f"kubernetes_controller:etcd:data_dir is {settings.get('data-dir', 'none')}, so another cluster would "
-            f"be founded in its place. Declare kubernetes_controller:etcd:data_dir: {place} first, and run this again."
+            f"be bootstrapped in its place. Declare kubernetes_controller:etcd:data_dir: {place} first, and run this again."
         )
     return (
         f"{name}: {other}, but not from this formula; it was not touched. To hand it over, stop it yourself, or, "

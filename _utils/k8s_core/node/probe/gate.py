@@ -30,7 +30,7 @@ TELL_S = 15
 DIAGNOSIS_S = 15
 OF_ETCD = ("etcd", "informer-sync", "poststarthook/")  # the checks of /readyz that fail when etcd does
 CONFIG_HASH = re.compile(r'^apiserver_encryption_config_controller_last_config_info{(?:.*,)?hash="([^"]*)"', re.M)
-# A leader that ended is followed only after its lease has run out. The others look every 2 to 4.4 s (--leader-elect-retry-period
+# A leader that exited is followed only after its lease has expired. The others look every 2 to 4.4 s (--leader-elect-retry-period
 # with the jitter of client-go), and count the duration from the moment at which they saw the last renewal. So a lease of 15 s may
 # be 24 s old before anything is wrong.
 LEASE_DURATIONS = 2
@@ -72,13 +72,13 @@ def _process_error(component: Component, since: float | None) -> str:
         complaint = processes.complaint(unit_name)
         return f"no process (unit is {unit.state})" + (f": {complaint}" if complaint else "")
     if since is not None and (unit.started or 0) < since:
-        return "the former process still runs"
+        return "the old process is still running"
     if unit.binary and os.path.basename(unit.binary).split(" ")[0] != name:
         if unit.state != "activating":
             return f"process {unit.pid} is not {name}, but {unit.binary}"
         complaint = processes.complaint(unit_name, since=since) if unit.restarts else ""
         message = f"process {unit.pid} has not started {name} yet, it is still {unit.binary}"  # for seconds, on a busy node
-        return message + (f". The one before it ended: {complaint}" if complaint else "")
+        return message + (f". The previous one exited: {complaint}" if complaint else "")
     if unit.binary and f"/{release}/" not in unit.binary and component["binary_managed"]:
         return f"process {unit.pid} runs {unit.binary}, not release {release}"
     if service.replaced(component, unit.pid):
@@ -162,7 +162,7 @@ def _check_apiserver(api: Component, flags: Settings, thorough: bool) -> None:
     """Raise unless the API server has the live release and encryption configuration, and serves this cluster's data."""
     client, release = apiserver.Client(api), disk.release(api["home"])
     if (version := client.call("/version", probe=True)["gitVersion"]).removeprefix("v") != release:
-        raise FormulaError(f"says it is {version}, not {release}")
+        raise FormulaError(f"reports version {version}, not {release}")
     if "stands_for" not in api and (error := identity.differs(api)):
         raise FormulaError(error)
     if thorough and is_on(flags.get("encryption-provider-config-automatic-reload")):
@@ -176,11 +176,11 @@ def _expect_ok(component: Component, flags: Settings, response: https.Answer, fa
     path, certificate = component["probe"]["path"], flags.get("tls-cert-file") or flags.get("cert-file")
     if response["status"] != 200:
         reasons = "; ".join(_with_reason(component, line) for line in failed_checks)
-        raise FormulaError(f"{path} said {response['status']} {reasons or apiserver.error_of(response)[:200]}")
+        raise FormulaError(f"{path} returned {response['status']} {reasons or apiserver.error_of(response)[:200]}")
     if certificate and response["certificate"] != _first_certificate(certificate):
         raise FormulaError("it serves a certificate other than the live one")
     if component["name"] == "etcd" and '"health":"true"' not in response["body"]:
-        raise FormulaError(f"{path} said {response['body'].strip()[:200]}")
+        raise FormulaError(f"{path} returned {response['body'].strip()[:200]}")
 
 
 def _with_reason(component: Component, line: str) -> str:

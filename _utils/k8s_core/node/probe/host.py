@@ -12,10 +12,7 @@ from k8s_core.system import files, observations, processes
 
 
 def unfit(components: Components) -> list[Finding]:
-    """
-    Return why this node's disks are not fit for the components' files: not mounted, mounted in a way that does
-    not serve, or out of the account's reach. Whatever else is asked would fail by the same, and say something else.
-    """
+    """Check that the disks are mounted, with the right options, and reachable. Other checks would fail with misleading errors."""
     started = {os.path.dirname(path) for component in components.values() for path in (component["binary"], component["etcdctl"])}
     written = {path for component in components.values() for path in (component["home"], *component["directories"])}
     errors = _missing_mounts(started | written) or _wrong_mounts(components, started, written) + _out_of_reach(components)
@@ -35,20 +32,16 @@ def _missing_mounts(paths: set[str]) -> list[str]:
 
 def _wrong_mounts(components: Components, started: set[str], written: set[str]) -> list[str]:
     errors = []
-    for paths, flag, word, harm in (
-        (
-            started,
-            os.ST_NOEXEC,
-            "noexec",
-            "nothing could be started from there. Remount it with exec, or choose another directory",
-        ),
-        (written, os.ST_RDONLY, "read-only", "nothing could be written there. See in `dmesg` whether the disk is damaged"),
+    for paths, flag, option, harm, advice in (
+        (started, os.ST_NOEXEC, "noexec", "started from", "Remount it with exec, or choose another directory"),
+        (written, os.ST_RDONLY, "read-only", "written", "See in `dmesg` whether the disk is damaged"),
     ):
         points: dict[str, list[str]] = {}
         for path in sorted(paths):
             if os.statvfs(space.existing(path)).f_flag & flag:
                 points.setdefault(_mount_point(path), []).append(path)
-        errors += [f"{', '.join(lost)}: {point} is mounted {word}, so {harm}." for point, lost in points.items()]
+        for point, affected in points.items():
+            errors.append(f"{', '.join(affected)}: {point} is mounted {option}, so nothing could be {harm} there. {advice}.")
     volatile, logs = _in_memory(), {component["log_dir"] for component in components.values()}
     for path in sorted(written):
         point = _mount_point(path)
@@ -61,9 +54,7 @@ def _out_of_reach(components: Components) -> list[str]:
     """Return a sentence for each directory above the components' files that their accounts may not pass."""
     errors: dict[str, str] = {}
     for component in components.values():
-        managed = (
-            {component["log_dir"], *_of_release(component["binary"])} if component["binary_managed"] else {component["log_dir"]}
-        )
+        managed = {component["log_dir"], *(_of_release(component["binary"]) if component["binary_managed"] else ())}
         for path in (component["binary"], component["home"], *component["directories"]):
             above = os.path.dirname(path)
             while above != "/":

@@ -71,10 +71,10 @@ def _new_settings(component: Component, unit: Process, sources: Mapping[str, str
     return findings
 
 
-def inheritance(subject: str, variable: str, origin: str) -> Finding:
+def inheritance(beginning: str, variable: str, origin: str) -> Finding:
     """The next command does not print the value."""
     command = f"grep -no {variable} {origin}" if origin else f"systemctl unset-environment {variable}"
-    detail = f"{subject} {variable} from {origin or 'systemd'}. Remove it, or declare it in the component's unit."
+    detail = f"{beginning} {variable} from {origin or 'systemd'}. Remove it, or declare it in the component's unit."
     return Finding(Cause.HOST_SETTING, detail, command)
 
 
@@ -95,7 +95,7 @@ def _damaged_files(component: Component, unit: Process) -> list[Finding]:
     for flag, path in disk.flags(home).items():
         if READ.fullmatch(flag) and str(path).startswith("/") and not str(path).startswith(f"{home}/"):
             paths = [part for part in str(path).split(",") if not os.path.exists(part)]
-            detail = f"{name} would not start again: {', '.join(paths)} (--{flag}) is missing. Put it back."
+            detail = f"{name} would not start again: {', '.join(paths)} (--{flag}) is missing. Restore it."
             findings += [Finding(Cause.HOST_SETTING, detail, f"ls -l {os.path.dirname(paths[0])}")] if paths else []
     return findings
 

@@ -23,9 +23,8 @@ def conflicts(component: Component) -> Iterator[Finding]:
         if reason is None or (address, port) in bound and processes.of_unit(name).pid:
             continue
         if reason != errno.EADDRINUSE:
-            yield Finding(
-                Cause.REFUSED, f"{key}:settings:{flag}: {name} cannot bind {address}:{port} here ({os.strerror(reason)})."
-            )
+            detail = f"{key}:settings:{flag}: {name} cannot bind {address}:{port} here ({os.strerror(reason)})."
+            yield Finding(Cause.REFUSED, detail)
             continue
         listener = processes.listener(port, address or None) or processes.Listener()
         if not listener.pid or listener.pid != processes.of_unit(name).pid:
@@ -43,8 +42,8 @@ def _bound(component: Component, flags: Settings) -> list[tuple[str, int, str]]:
         for flag in ("listen-client-urls", "listen-peer-urls", "listen-metrics-urls"):
             for url in filter(None, flags.get(flag, "").split(",")):
                 with suppress(ValueError):  # nobody is asked at such a URL, and none is declared
-                    where = urllib.parse.urlsplit(url)
-                    places.append((where.hostname or "", where.port or 0, flag))
+                    parts = urllib.parse.urlsplit(url)
+                    places.append((parts.hostname or "", parts.port or 0, flag))
         return places
     port = flags.get("secure-port", str(component["port"]))
     address = flags.get("bind-address", "")
@@ -53,22 +52,18 @@ def _bound(component: Component, flags: Settings) -> list[tuple[str, int, str]]:
 
 
 def _cannot_bind(address: str, port: int) -> int | None:
-    """
-    Return why (errno) a TCP address cannot be bound, or None. It is bound for a moment, and never listened at. "" stands for all
-    addresses, of IPv4 and of IPv6.
-    """
+    """Return the errno of a trial bind, which never listens, or None. The address "" stands for all of IPv4 and IPv6."""
+    flags = socket.AI_PASSIVE | socket.AI_NUMERICHOST
     try:
-        candidates = socket.getaddrinfo(
-            address or None, port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE | socket.AI_NUMERICHOST
-        )
+        candidates = socket.getaddrinfo(address or None, port, type=socket.SOCK_STREAM, flags=flags)
     except socket.gaierror as exc:
         log_ignored(exc)
         return None  # a name, or no address at all: the binary says what it thinks of it
-    for family, kind, _, _, where in candidates:
+    for family, kind, _, _, endpoint in candidates:
         try:
             with socket.socket(family, kind) as probe:
                 probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
-                probe.bind(where)
+                probe.bind(endpoint)
         except (OSError, OverflowError) as exc:
             reason = getattr(exc, "errno", None) or errno.EINVAL
             if address or reason != errno.EAFNOSUPPORT:  # a kernel may be without IPv6

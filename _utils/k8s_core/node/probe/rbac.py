@@ -56,14 +56,7 @@ def missing_rbac(api: Instance, pattern: str = "") -> Finding | None:
     if "RBAC" not in flags.get("authorization-mode", "") and not flags.get("authorization-config"):
         return None
     with Client(api) as client:
-        listings = {
-            kind: _metadata(client, f"{RBAC}/{scope}{kind}")
-            for scope, kinds in (
-                ("", ("clusterroles", "clusterrolebindings")),
-                ("namespaces/kube-system/", ("roles", "rolebindings")),
-            )
-            for kind in kinds
-        }
+        listings = {kind: _metadata(client, kind) for kind in DEFAULTS}
     controllers = {
         name
         for kind in ("clusterroles", "clusterrolebindings")
@@ -103,6 +96,7 @@ def _is_reconciled(document: dict[str, Any]) -> bool:
     return bool(document["metadata"].get("annotations", {}).get(AUTOUPDATE) != "false")
 
 
-def _metadata(client: Client, path: str) -> dict[str, dict[str, Any]]:
-    """Return the metadata of a collection's objects, by name."""
+def _metadata(client: Client, kind: str) -> dict[str, dict[str, Any]]:
+    """Return the metadata of the RBAC objects of a kind, by name."""
+    path = f"{RBAC}/{kind}" if kind.startswith("cluster") else f"{RBAC}/namespaces/kube-system/{kind}"
     return {item["metadata"]["name"]: item["metadata"] for item in client.items(path, accept=apiserver.HEADS, probe=True)}

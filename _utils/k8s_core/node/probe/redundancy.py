@@ -15,10 +15,7 @@ from k8s_core.system import https, observations
 
 
 def refusals(component: Component, directory: str | None = None) -> list[str]:
-    """
-    Return a sentence for each neighbour that is not ready, so that nothing may be interrupted here now. Neighbours are API
-    servers, or for etcd its members.
-    """
+    """Return an error for each neighbour that is not ready: the other API servers, or for etcd the other members."""
     flags = disk.staged_flags(component, directory) if directory else disk.flags(component["home"])
     if component["name"] == "etcd":
         peer = (flags["peer-cert-file"], flags["peer-key-file"])
@@ -31,41 +28,38 @@ def refusals(component: Component, directory: str | None = None) -> list[str]:
 
 
 def _not_ready(component: Component, path: str, ports: list[int], authority: str, pair: tuple[str, str] | None) -> list[str]:
-    """Return a sentence for each neighbour that the cluster had before and that does not answer ``path`` with 200."""
+    """Return an error for each neighbour that is not new and does not return 200."""
     errors, newcomers = [], cluster_mark.newcomers(component)
     for minion, address in component["neighbours"].items():
         if minion in newcomers:
             continue
-        faults = []
+        reasons = []
         places = dict.fromkeys([address, cluster_mark.former_address(component, minion) or address])  # one may have yet to move
         for place, port in itertools.product(places, ports):
             try:
-                answer = readiness.request(place, port, path, authority, pair, anonymous=component["name"] != "etcd")
+                response = readiness.request(place, port, path, authority, pair, anonymous=component["name"] != "etcd")
             except https.NoAnswer as exc:
-                faults.append(str(exc))
+                reasons.append(str(exc))
                 continue
-            if answer["status"] == 200:
+            if response["status"] == 200:
                 break
-            faults.append(f"{path} said {answer['status']}")
+            reasons.append(f"{path} returned {response['status']}")
         else:
-            errors.append(f"{minion} is not ready ({'; '.join(dict.fromkeys(faults))})")
+            errors.append(f"{minion} is not ready ({'; '.join(dict.fromkeys(reasons))})")
     return errors
 
 
 def wait(component: Component, directory: str | None = None) -> None:
-    """
-    Wait until every neighbour is ready; raise FormulaError naming those that are not, and the override. If the operator
-    gave that already, nobody is asked.
-    """
+    """Wait until every neighbour is ready, unless the operator overrides that. Raises FormulaError."""
     if "neighbours" in component["ignore"]:
         return
     timeout_s = component["turn"]["neighbours_timeout_s"]
     deadline = time.monotonic() + timeout_s
     while errors := refusals(component, directory):
         if time.monotonic() > deadline:
-            what = "A second etcd member would be down" if component["name"] == "etcd" else "A second API server would be down"
+            risk = "A second etcd member would be down" if component["name"] == "etcd" else "A second API server would be down"
             raise FormulaError(
-                f"{'; '.join(errors)}. {what}. Nothing was changed. Waited {timeout_s} s "
+                f"{'; '.join(errors)}. {risk}. Nothing was changed. Waited {timeout_s} s "
                 f"(kubernetes_controller:rollout:lock:neighbours_timeout_s). Repair it first: `salt 'controller-*' "
                 f"k8s_health.status` says what is wrong. {messages.override('neighbours')}"
             )
@@ -73,17 +67,12 @@ def wait(component: Component, directory: str | None = None) -> None:
 
 
 def _ports(api: Instance) -> list[int]:
-    """
-    Return where a neighbour's API server listens: at the declared port, or, before its own turn, at the one that was live here.
-    """
+    """Return the ports of a neighbour's API server: the declared one, or until its own restart the one that was live here."""
     return list(dict.fromkeys([api["port"], int(disk.flags(api["home"]).get("secure-port", api["port"]))]))
 
 
 def quorum_refusals(etcd: Component, directory: str | None = None) -> list[str]:
-    """
-    Return why this node's member must not be interrupted now (list of sentences): etcd would lose its quorum, by the members
-    that it really has.
-    """
+    """Return an error if etcd, by its actual members, would lose its quorum without this node's."""
     cluster = survey.survey(etcd, directory)
     if cluster["members"] is None:
         return []  # the neighbours say why

@@ -3,20 +3,18 @@
 import os
 from collections.abc import Iterable
 
-from k8s_core.errors import suppress
+from k8s_core.errors import describe, suppress
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.types import Component, Components
 
 MIB = 1024 * 1024
 LEAST_FILES = 1000  # that can still be made; a run makes some hundred
-# etcd makes the next file of its log, of 64 MB, before it needs it, and ends if it cannot.
+# etcd makes the next file of its log, of 64 MB, before it needs it, and exits if it cannot.
 NEXT_LOG_MIB = 64
 
 
 def short(directories: Iterable[str], least_mib: int) -> list[Finding]:
-    """
-    Return a finding for each file system of these directories that is short of space or inodes; none if ``least_mib`` is 0.
-    """
+    """Return a finding for each file system that is short of space or inodes; none if ``least_mib`` is 0."""
     errors: list[str] = []
     places: dict[int, tuple[str, dict[str, None]]] = {}
     for directory in directories:
@@ -32,7 +30,7 @@ def short(directories: Iterable[str], least_mib: int) -> list[Finding]:
         if _free_mib(stat) < least_mib:
             errors.append(
                 f"{named}: {_free_mib(stat)} MiB free, expected at least {least_mib} "
-                '(kubernetes_controller:rollout:preflight:min_free_mib). Make room there: docs/runbook.md, "A disk is full".'
+                '(kubernetes_controller:rollout:preflight:min_free_mib). Free up space: docs/runbook.md, "A disk is full".'
             )
     return [Finding(Cause.DISK_FULL, error) for error in errors]
 
@@ -43,14 +41,14 @@ def wanting(components: Components) -> list[Finding]:
     try:
         return short(written, next((component["preflight"]["min_free_mib"] for component in components.values()), 0))
     except OSError as exc:  # the disk is damaged
-        return [Finding(Cause.DISK_FULL, str(exc))]
+        return [Finding(Cause.DISK_FULL, describe(exc))]
 
 
 def full(component: Component) -> Finding | None:
     """Return the full disk that keeps a component from writing."""
     for directory, free in free_mib(component).items():
         if free < NEXT_LOG_MIB:
-            return Finding(Cause.DISK_FULL, f"{directory} has {free} MiB free: make room there, then run this again")
+            return Finding(Cause.DISK_FULL, f"{directory} has {free} MiB free: free up space, then run this again")
     return None
 
 

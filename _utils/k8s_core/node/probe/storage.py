@@ -28,7 +28,7 @@ from k8s_core.system import https, processes
 STUCK_CACHE = re.compile(r"cacher \(([\w.-]+)\): unexpected ListAndWatch error")
 CONVERSION = re.compile(r"conversion webhook for .*")
 WEBHOOK_URL = re.compile(r'https://[^/"\s]+')
-# What the API server says of bytes that it has fetched and cannot use. Before 1.37, it passes on the decoder's own words.
+# What the API server says of bytes that it has fetched and cannot use. Before 1.37, it passes on the decoder's own error.
 BAD_BYTES = re.compile(
     r"not transformable|not decodable|unable to transform|could not be decoded|no matching (prefix|key)|read encrypted data"
     r"|not large enough for encryption|the stored data |message authentication failed|invalid (padding|PKCS7)"
@@ -104,7 +104,9 @@ def judge(api: Component, key: str, value: bytes, resource: str = "secrets") -> 
         return Finding(Cause.MISSING_KEY, detail) if is_encrypted else Finding(Cause.READ_FAILS, detail, schema.API)
     silent = [node for node, response in others.items() if not response or not _blames_bytes(response)]
     if silent and is_encrypted:
-        detail = f"It cannot decrypt {key}. The API server of {', '.join(silent)} may have the key, but does not tell."
+        detail = (
+            f"It cannot decrypt {key}. The API server of {', '.join(silent)} may have the key, but that could not be checked."
+        )
         return Finding(Cause.MISSING_KEY, detail, uncertain=True)
     reason = "is encrypted with a key that no API server has" if lacks_key and is_encrypted else "cannot be decrypted or decoded"
     return Finding(Cause.UNREADABLE_OBJECT, f"{key} {reason}.", key)

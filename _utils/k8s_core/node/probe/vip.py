@@ -43,12 +43,10 @@ def live_address(api: Component) -> Address:
 
 def probe(shared: Address, api: Component, others: bool = True) -> Check:
     """
-    Ask for the API servers at the address that the controllers share, and at this node's own load balancer.
+    Probe the API servers through this node's load balancer and the shared address.
 
-    others
-        False: the address is not asked if another node has it.
-
-    While the port moves (``rollout:ignore: [api-port]``), another node that has the address may still listen at the former one.
+    Without ``others``, the address is skipped if another node holds it. So it is while the port changes (``rollout:ignore:
+    [api-port]``), as that node may still listen on the old one.
     """
     units = {name: processes.of_unit(name) for name in UNITS}
     if not any(unit.pid for unit in units.values()) and is_unknown(api):
@@ -60,18 +58,18 @@ def probe(shared: Address, api: Component, others: bool = True) -> Check:
     here = is_here(shared["address"])
     places = ["127.0.0.1", shared["address"]]  # this node's load balancer, and that of the node which has the address
     for address in places if here or others and "api-port" not in api["ignore"] else places[:1]:
-        where = net.url(address, shared["port"])
+        url = net.url(address, shared["port"])
         try:
-            result = https.request(address, shared["port"], "/readyz", authority)
+            response = https.request(address, shared["port"], "/readyz", authority)
         except https.NoAnswer as exc:
-            return failed(f"{where}: {exc}", Cause.ENDPOINT)
-        if result["status"] not in (200, 401, 403):  # 401: anonymous requests are off; 403: they may not ask this
-            return failed(f"{where}: /readyz said {result['status']}", Cause.ENDPOINT)
-    return Check(where + "  this node has it" * here)
+            return failed(f"{url}: {exc}", Cause.ENDPOINT)
+        if response["status"] not in (200, 401, 403):  # 401: anonymous requests are off; 403: they may not ask this
+            return failed(f"{url}: /readyz returned {response['status']}", Cause.ENDPOINT)
+    return Check(url + "  this node has it" * here)
 
 
 def wait(shared: Address, api: Component, timeout_s: float, others: bool = True) -> Check:
-    """Ask until the address answers, or until so many seconds passed; see ``probe``."""
+    """Repeat ``probe`` until it passes or times out."""
     deadline = time.monotonic() + timeout_s
     while not (result := probe(shared, api, others)).ok and time.monotonic() < deadline:
         observations.pause(0.5)
@@ -153,12 +151,9 @@ def is_unknown(api: Component) -> bool:
 
 def peers(api: Component, left: Collection[str] = ()) -> list[str]:
     """
-    Return the addresses of the other machines that may have the address.
+    Return the addresses of the other machines that may hold the shared address, except those that have ``left``.
 
-    Former controllers stay among them: one that comes back after it was off hears who has the address, and does not take it.
-
-    left
-        Addresses at which none of them is any more.
+    Removed controllers stay among them: one that comes back after it was off hears who holds the address, and does not take it.
     """
     declared = [*api["neighbours"].values()]
     known = {*live(api).get("peers", ()), *cluster_mark.former(api).values()}
@@ -166,5 +161,4 @@ def peers(api: Component, left: Collection[str] = ()) -> list[str]:
 
 
 def is_here(address: str) -> bool:
-    """Tell whether an interface of this node has an address."""
     return link.interface_of(address) is not None
