@@ -94,7 +94,7 @@ CORRECT = (
     "Correct the declaration: without the rehearsal, the cluster would fail in the same way. If the rehearsal only needs more "
     "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
-ASK = "This step needs an answer from etcd. `salt 'controller-*' k8s_health.status`"
+ASK = "This step needs a response from etcd. `salt 'controller-*' k8s_health.status`"
 CHANGED = {"scheduler": {"settings": {"v": 4}}}
 
 
@@ -197,7 +197,7 @@ def test_an_etcd_that_gives_no_copy_has_to_answer_first(node, stage, live, decla
     node.fake("node.clients.readiness.serves", return_value=True)
     ret = node.state(STATE, NAME, components=declare(CHANGED, {"rollout": {"rehearsal": {"data": "snapshot"}}}))
     assert ret.result is False
-    assert ret.comment.startswith("The rehearsal failed: etcd gives no copy of its data: ")
+    assert ret.comment.startswith("The rehearsal failed: Cannot take a snapshot of etcd: ")
     assert ASK in ret.comment
     assert ONCE not in ret.comment
 
@@ -220,7 +220,7 @@ def test_a_lack_of_memory_is_no_fault_of_a_generation(node, stage, live, declare
     assert ret.comment.endswith(f"The generation itself was not tested. Nothing was touched. {OFF}")
 
 
-@pytest.mark.parametrize("error", ["etcd gives no copy", "no place"])
+@pytest.mark.parametrize("error", ["Cannot take a snapshot", "no place"])
 def test_an_upgrade_without_a_snapshot_is_refused_with_the_way(node, live, tmp_path, error):
     row = {**live["kube-apiserver"], "snapshots": {"directory": str(tmp_path / "kept"), "keep": 3}}
     row["etcdctl"] = str(tmp_path / "etcdctl")

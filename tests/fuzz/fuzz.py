@@ -86,7 +86,7 @@ def checksums_seeds():
 
 
 def usage(data):
-    confined.run = lambda _: {"said": data.decode(errors="replace"), "status": 0}
+    confined.run = lambda _: {"output": data.decode(errors="replace"), "status": 0}
     accepted.options("binary")
 
 

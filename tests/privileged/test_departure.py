@@ -93,7 +93,7 @@ def heard(*silent, members=(1, 2, 3)):
             }  # fmt: skip
         )
         well = number not in silent
-        asked[url] = {"state": "answers" if well else "refuses", "said": "" if well else "refused", "healthy": well}
+        asked[url] = {"state": "answers" if well else "refuses", "reason": "" if well else "refused", "healthy": well}
         asked[url] |= {"member": f"{number}" * 4} if well else {}
     return {"members": listed, "asked": asked}
 

@@ -154,7 +154,7 @@ def test_an_encryption_key_in_use_is_not_lost_by_a_declaration(node, rows, mater
     assert len(found) == 1, found
     assert found[0].startswith("kubernetes_controller:encryption: secretbox key encryption-key1 of the live configuration ")
     assert says in found[0]
-    assert "Restore it." in found[0]
+    assert "Put it back." in found[0]
     assert "drop_encryption_keys" not in found[0], "a way to lose data is not offered"
     assert_no_secrets(found[0], material)
     allowed = rows(layer, {"rollout": {"drop_encryption_keys": True}})["kube-apiserver"]
@@ -430,9 +430,7 @@ def test_a_binary_that_hangs_does_not_hang_the_preflight(node, scheduler, monkey
     (found,) = problems(node, row)
     assert time.monotonic() - started < 60
     assert found.startswith(f"kube-scheduler 1.37.2: {row['binary']} ")
-    assert found.endswith(
-        "could not be asked: it did not end within 0.5 s (is the node busy, or out of memory?). Run this again."
-    )
+    assert found.endswith("did not finish: timed out after 0.5 s (is the node busy, or out of memory?). Run this again.")
     deadline = time.monotonic() + 10  # what was killed goes when it gets a processor
     while left := [pid for pid in os.listdir("/proc") if pid.isdigit() and f"sleep\0{nap}" in arguments(pid)]:
         assert time.monotonic() < deadline, left
@@ -460,14 +458,14 @@ def test_a_binary_that_is_not_managed_is_not_said_to_be_fetched(node, rows):
 def test_a_binary_that_is_ended_by_the_kernel_is_to_be_asked_again_and_not_removed(node, scheduler, at):
     killed = "kill -KILL $$\n"
     (found,) = problems(node, scheduler(killed, help=HELP if at == "when it starts" else killed))
-    assert found.endswith("could not be asked: it was ended by SIGKILL (is the node busy, or out of memory?). Run this again.")
+    assert found.endswith("did not finish: it was killed by SIGKILL (is the node busy, or out of memory?). Run this again.")
 
 
 def test_a_node_that_can_start_nothing_is_no_fault_of_the_binary(node, scheduler, monkeypatch):
     row = scheduler()
     monkeypatch.setattr("subprocess.Popen", lambda *_, **__: (_ for _ in ()).throw(OSError(12, "Cannot allocate memory")))
     (found,) = problems(node, row)
-    assert "--help could not be asked: it cannot be run, Cannot allocate memory (is the node busy" in found
+    assert "--help did not finish: Cannot allocate memory (is the node busy" in found
     assert "Remove" not in found
 
 
@@ -849,7 +847,7 @@ def moving(node, rows):
     node.fake("node.clients.etcdctl.closed", return_value="Connection refused")
     mark = {"state": "founded", "since": "then", "at": 1, "kube_system": "uid"}
     node.opts["pillar"]["kubernetes_controller_pki"]["cluster.json"] = json.dumps(mark)
-    node.fake("node.clients.etcdctl.reach", return_value={"state": "refuses", "said": "Connection refused"})
+    node.fake("node.clients.etcdctl.reach", return_value={"state": "refuses", "reason": "Connection refused"})
     external = {"etcd": {"managed": False, "servers": ["https://10.9.9.9:2379"]}}
     for row in rows(external).values():
         name = node.core["node.generation.store.prepare"](row)

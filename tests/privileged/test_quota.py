@@ -105,10 +105,10 @@ def etcdctl(node, rows, tmp_path_factory):
 
 def test_a_full_etcd_gives_no_turn_and_the_refusal_names_the_ways_out(node, etcdctl):
     row, _ = etcdctl(script='echo "Error: etcdserver: mvcc: database space exceeded" >&2; exit 1')
-    with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd has no room") as raised:
+    with pytest.raises(Exception, match="database space exceeded; nothing was touched. A full etcd cannot store") as raised:
         node.core["node.etcd.restart_lock.acquire"](row)
     assert "`salt-run k8s_rollout.defragment`" in str(raised.value)
-    assert '"ignore": ["turn"]' in str(raised.value)
+    assert '"ignore": ["lock"]' in str(raised.value)
 
 
 def test_a_full_etcd_answers_all_the_same(node, etcdctl):

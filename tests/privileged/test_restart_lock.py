@@ -99,7 +99,7 @@ def test_a_turn_whose_holder_cannot_be_told_is_given_back(node, prepared):
     node.fake("node.clients.etcdctl.put", side_effect=CommandExecutionError("etcdserver: no leader"))
     node.fake("node.etcd.quota.ask", return_value=[])  # it would run the same program, and replace the holder's pid
     with pytest.raises(
-        CommandExecutionError, match="no leader; nothing was touched. This step needs an answer from etcd"
+        CommandExecutionError, match="no leader; nothing was touched. This step needs a response from etcd"
     ) as told:
         node.core["node.etcd.restart_lock.acquire"](row | {"etcdctl": str(etcdctl)})
     assert "ignore" not in str(told.value)

@@ -127,7 +127,7 @@ def test_what_a_program_says_there_is_the_reason_and_a_killed_one_had_no_memory(
         restore(node, place)
     assert node.core["node.rehearsal.sandbox.out_of_memory"]() == []
     program(place / "etcdutl", "kill -KILL $$\n")
-    with pytest.raises(CommandExecutionError, match="/etcdutl snapshot restore .*: it was ended by SIGKILL"):
+    with pytest.raises(CommandExecutionError, match="/etcdutl snapshot restore .*: it was killed by SIGKILL"):
         restore(node, place)
     assert node.core["node.rehearsal.sandbox.out_of_memory"]() == ["etcdutl"]
     node.core["node.rehearsal.sandbox.clear"]()
@@ -156,11 +156,9 @@ def test_a_snapshot_that_memory_did_not_suffice_for_is_not_called_damaged(node, 
     kept = {**row(place), "snapshots": {"directory": str(place / "kept"), "keep": 1}}
     with pytest.raises(CommandExecutionError) as told:
         node.core["node.etcd.snapshot.keep"](kept, "etcd-3.7.3")
-    assert "could not be verified: it was ended by SIGKILL (is there no memory left on this node?). Run this again." in str(
-        told.value
-    )
+    assert "could not be verified: it was killed by SIGKILL (is this node out of memory?). Run this again." in str(told.value)
     program(place / "etcdctl", f"[ $3 = endpoint ] && echo '{status}' || kill -KILL $$\n")
-    with pytest.raises(CommandExecutionError, match="no copy of its data: .*/etcdctl: it was ended by SIGKILL"):
+    with pytest.raises(CommandExecutionError, match="snapshot of etcd: .*/etcdctl: it was killed by SIGKILL"):
         node.core["node.etcd.snapshot.keep"](kept, "etcd-3.7.3")
 
 
@@ -194,7 +192,7 @@ def test_a_snapshot_is_saved_as_nobody_and_is_roots_then(node, place):
 def test_the_member_of_this_node_is_asked_first_however_its_address_is_written(node, place):
     program(place / "etcdctl", f"echo $ETCDCTL_ENDPOINTS >> {place}/environment; exit 1\n")
     servers = ["https://[fd00::2]:2379", "https://[FD00:0::1]:2379"]
-    node.fake("node.clients.etcdctl.reach", return_value={"state": State.ANSWERS, "said": ""})
+    node.fake("node.clients.etcdctl.reach", return_value={"state": State.ANSWERS, "reason": ""})
     node.fake("node.clients.etcdctl.environment", return_value={"ETCDCTL_ENDPOINTS": ",".join(servers)})
     with pytest.raises(CommandExecutionError):
         node.core["node.etcd.snapshot.save"]({**row(place), "address": "fd00::1"}, str(place / "a.db"))

@@ -156,7 +156,7 @@ def test_neighbours_are_asked_as_the_front_proxy_and_verified(node, rows, api_se
 @pytest.mark.parametrize(
     ("answers", "says", "serves"),
     [
-        ({"status": 403}, "/version said 403", True),
+        ({"status": 403}, "/version returned 403", True),
         ({"names": ["10.9.9.9"]}, "CERTIFICATE_VERIFY_FAILED", False),
         (None, "refused", False),
     ],

@@ -4,6 +4,7 @@ import re
 from pathlib import Path
 from typing import get_args
 
+from k8s_core.model.config.kinds import RENAMED
 from k8s_core.model.config.sections import Override
 
 CORE = Path(__file__).parents[2] / "_utils/k8s_core"
@@ -11,5 +12,7 @@ USE = re.compile(r"""["']([\w-]+)["'] (?:not )?in (?:ignore\b|[\w\[\]]+\["ignore
 
 
 def test_node_names_only_known_overrides():
-    names = {checked or offered for path in CORE.rglob("*.py") for checked, offered in USE.findall(path.read_text())}
-    assert {"quorum", "skew", "turn"} <= names <= set(get_args(Override))
+    uses = [use for path in CORE.rglob("*.py") for use in USE.findall(path.read_text())]
+    assert {"quorum", "skew", "turn"} <= {checked for checked, _ in uses if checked} <= set(get_args(Override))
+    assert "lock" in (offers := {offered for _, offered in uses if offered})
+    assert offers <= {RENAMED.get(name, name) for name in get_args(Override)}, "messages use the names of the manual"

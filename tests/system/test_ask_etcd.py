@@ -88,7 +88,7 @@ def test_a_majority_is_enough_and_less_is_refused_while_this_node_serves(ask, me
     (line,) = ask(member, *dead)
     assert "1 of 3 accept" in line
     assert "https://127.0.0.1:1: Connection refused" in line
-    assert "This step needs an answer from etcd. `salt 'controller-*' k8s_health.status` says which" in line
+    assert "This step needs a response from etcd. `salt 'controller-*' k8s_health.status` shows which" in line
     assert ask(member, *dead, serves=False) == []
     assert ask(*dead, serves=False) == []
 
@@ -184,7 +184,7 @@ def test_a_full_etcd_can_be_read_gives_no_turn_and_takes_writes_again_when_it_ha
     assert not ok and "of 15.3 MiB" in said and "`salt-run k8s_rollout.defragment`" in said
     assert set(core["node.clients.etcdctl.complaints"](small).values()) == {None}
     assert all(one["healthy"] for one in core["node.etcd.survey.survey"](small)["asked"].values())
-    with pytest.raises(CommandExecutionError, match="A full etcd has no room for a lock"):
+    with pytest.raises(CommandExecutionError, match="A full etcd cannot store a lock"):
         core["node.etcd.restart_lock.acquire"](small)
     assert core["node.etcd.quota.outlook"](small)[0] == "full"
     core["node.etcd.quota.compact"](small)

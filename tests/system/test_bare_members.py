@@ -271,7 +271,7 @@ def test_a_dead_controller_leaves_and_is_cleaned_when_it_is_back(bare_shared, sh
     declare(bare_shared, first.name, last.name)
     ok, said = rolled_out(bare_shared)
     assert ok, said[-3000:]
-    assert f"of {second.name} has to leave (not declared any more, and does not answer)" in said
+    assert f"of {second.name} has to leave (not declared any more, and does not respond)" in said
     assert f"`salt {second.name} state.apply kubernetes_controller.clean`" in " ".join(said.split())
     assert sorted(member_ids(first, shell)) == [first.name, last.name]
     bare_shared.lab.boot()

@@ -335,7 +335,7 @@ class Cluster:
             urls = {"peer_urls": [f"https://{address(node)}:2380"], "client_urls": [client]}
             members.append({"id": member, "name": node, "learner": False, "started": True, **urls})
             state = State.ANSWERS if runs else State.REFUSES
-            asked[client] = {"state": state, "healthy": runs, "leads": node == self.leader, "said": ""}
+            asked[client] = {"state": state, "healthy": runs, "leads": node == self.leader, "reason": ""}
         return {"members": members, "asked": asked}
 
     def _back_up(self, run, resume, prune=True):

@@ -136,7 +136,7 @@ def test_a_pinned_sum_needs_no_published_one(binary, row, mirror, pin):
         ({}, {"checksum": f"{1:064}\n{2:064}"}, ["is not a checksum"]),
         ({"/kubectl": None}, {}, ["kubernetes_controller:binaries:mirror: cannot fetch", "/kubectl: 404"]),
         ({"/kubectl.sha512": None}, {}, ["kubernetes_controller:binaries:mirror: cannot fetch", "/kubectl.sha512: 404"]),
-        ({"/kubectl": ConnectionAbortedError}, {}, ["kubernetes_controller:binaries:mirror: ", "/kubectl broke off"]),
+        ({"/kubectl": ConnectionAbortedError}, {}, ["kubernetes_controller:binaries:mirror: ", "/kubectl was interrupted"]),
     ],
 )
 def test_a_fault_names_the_pillar_key_and_changes_nothing(binary, row, mirror, helpers, tmp_path, files, changed, says):
@@ -171,7 +171,7 @@ def test_a_place_that_cannot_be_written_is_a_sentence(binary, row, tmp_path):
 @pytest.mark.parametrize(
     ("bound", "value", "says"),
     [
-        ("MOST_MIB", 0, "/kubectl is larger than 0 MiB; it was not read on."),
+        ("MOST_MIB", 0, "/kubectl is larger than 0 MiB; download aborted."),
         ("WHOLE", -1, "/kubectl is too slow: 0.0 MiB came in -5 s, -1 times kubernetes_controller:binaries:timeout_s."),
     ],
 )
@@ -483,7 +483,7 @@ def test_the_check_of_a_mirror_follows_redirects(core, row, mirror):
         ("ftp://127.0.0.1:1/asset", "(redirected to ftp://127.0.0.1:1): "),
         ("http://[/asset", "redirects to an invalid URL"),
         ("/missing", "): 404 "),
-        ("/broken", ") broke off"),
+        ("/broken", ") was interrupted"),
     ],
 )
 def test_a_failure_after_a_redirect_names_the_host_without_the_signature(binary, row, mirror, location, expected):

@@ -9,9 +9,9 @@ from k8s_core.model.etcd.types import State
 from k8s_core.node.probe import checks, damage, extensions, rbac
 
 ROW = {"name": "etcd", "address": "10.0.0.1", "home": "/nowhere", "settings": {"data-dir": "/var/lib/etcd"}}
-WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "said": ""}, {"said": "connection refused"}
-LEADERLESS = {**WELL, "state": State.ANSWERS, "healthy": False, "said": "it knows no leader"}
-ALARMED = {**WELL, "healthy": False, "said": "memberID:1 alarm:CORRUPT ", "errors": ["memberID:1 alarm:CORRUPT "]}
+WELL, DOWN = {"healthy": True, "cluster": "a", "hash": "1", "reason": ""}, {"reason": "connection refused"}
+LEADERLESS = {**WELL, "state": State.ANSWERS, "healthy": False, "reason": "it knows no leader"}
+ALARMED = {**WELL, "healthy": False, "reason": "memberID:1 alarm:CORRUPT ", "errors": ["memberID:1 alarm:CORRUPT "]}
 
 
 @pytest.fixture

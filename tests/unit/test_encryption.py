@@ -290,7 +290,7 @@ def test_a_key_that_a_kms_told_before_does_not_count(encryption, etcd, monkeypat
     assert asked == ["GET /readyz"] * 3
     held.metrics = told(("one", b"old"), at=now - 30)
     monkeypatch.setattr(sys.modules["k8s_core.node.cluster.kms"], "TIMEOUT_S", -1)
-    with pytest.raises(CommandExecutionError, match=r"^the API server got no answer from KMS one for 3\d s, so nobody knows"):
+    with pytest.raises(CommandExecutionError, match=r"^KMS one has not responded to the API server for 3\d s, so the key"):
         encryption.left(held.row)
 
 

@@ -61,7 +61,7 @@ def survey(node, rows, monkeypatch):
     def asked(*looks):
         etcd, naps = Etcd(*looks), []
         node.fake("node.clients.etcdctl.ask", side_effect=etcd.run)
-        node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
+        node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "reason": ""})
         monkeypatch.setattr(observations, "time", type("Clock", (), {"sleep": naps.append}))
         found = node.core["node.etcd.survey.survey"](row, hashes=True)
         controllers = {row_id: url.split("/")[2].split(":")[0] for row_id, url in zip(("a", "b", "c"), URLS, strict=True)}

@@ -98,7 +98,7 @@ def test_an_intermediate_is_a_ca_as_kubernetes_takes_it(https_server, new_author
 @pytest.mark.parametrize("text", [b"HTTP/1.1 200 OK\r\nX: y\r\n", ALL.replace(b"2\r", b"999\r")], ids=["head", "body"])
 def test_a_server_that_drips_has_no_more_time_than_one_that_is_silent(server, text):
     one, began = server(drip(text)), time.monotonic()
-    with pytest.raises(https.NoAnswer, match="in time|timed out"):
+    with pytest.raises(https.NoAnswer, match="timed out"):
         https.request(*one.place, "/", one.authority, whole_s=0.5)
     assert 0.4 < time.monotonic() - began < 2
 
@@ -111,7 +111,7 @@ def test_an_answer_is_read_up_to_the_size_that_was_asked_for(server):
         connection.sendall(b"0\r\n\r\n")
 
     one = server(say)
-    with pytest.raises(https.NoAnswer, match="^the answer is larger than 1 MiB$"):
+    with pytest.raises(https.NoAnswer, match="^the response is larger than 1 MiB$"):
         https.request(*one.place, "/", one.authority)
     assert len(https.request(*one.place, "/", one.authority, most_mib=3)["body"]) == 3 << 20
 

@@ -23,7 +23,7 @@ def member(number, *, started=True, learner=False, name=None):
 def answer(number, **more):
     said = {
         "state": "answers",
-        "said": "",
+        "reason": "",
         "cluster": "c",
         "member": f"{number}" * 4,
         "healthy": True,
@@ -33,8 +33,8 @@ def answer(number, **more):
     return {f"https://10.8.0.10{number}:2379": {**said, **more}}
 
 
-def silent(number, state="is silent", said="timed out"):
-    return {f"https://10.8.0.10{number}:2379": {"state": state, "said": said}}
+def silent(number, state="is silent", reason="timed out"):
+    return {f"https://10.8.0.10{number}:2379": {"state": state, "reason": reason}}
 
 
 def heard(members, *answers):
@@ -90,7 +90,7 @@ def test_members_that_are_declared_vote_and_agree_are_in_order(faults):
         ),
         (
             heard([member(1), member(2), member(3)], answer(1), answer(2), answer(3, member="2222")),
-            ["member 2222 answers at https://10.8.0.103:2379, but etcd lists member 3333 there", "move its data away"],
+            ["member 2222 responds at https://10.8.0.103:2379, but etcd lists member 3333 there", "move its data away"],
         ),
         (heard(None, silent(1), silent(2)), ["no member returns the list of members", "https://10.8.0.101:2379: timed out"]),
     ],
@@ -111,9 +111,9 @@ def test_a_member_that_answers_by_a_name_or_on_the_loopback_is_where_etcd_lists_
 
 def test_a_member_whose_ipv6_address_is_written_in_another_way_is_where_etcd_lists_it(core):
     listed = {**member(1), "peer_urls": ["https://[FD00:0:0::1]:2380"], "client_urls": ["https://[FD00:0:0::1]:2379"]}
-    away = {"https://[fd00::1]:2379": {"state": "is silent", "said": "timed out"}}
+    away = {"https://[fd00::1]:2379": {"state": "is silent", "reason": "timed out"}}
     assert core["model.etcd.transition.whose"](listed, {"controller-1": "fd00::1"}, {}) == "controller-1"
-    assert core["model.etcd.transition.heard_of"](listed, away)["said"] == "timed out"
+    assert core["model.etcd.transition.heard_of"](listed, away)["reason"] == "timed out"
 
 
 @pytest.mark.parametrize(
@@ -211,7 +211,7 @@ def test_what_could_not_be_compared_is_told_and_may_pass(core, faults):
     assert "catches up by itself. If this stays, they may hold different data. Change nothing" in said
     assert core["model.etcd.faults.data_faults"](found) == []
     assert core["model.etcd.faults.is_open"](found["asked"], [BUSY]) is True
-    ill = heard(members, answer(1, **FURTHER), answer(2, **FURTHER), answer(3, healthy=False, said="no leader", **BEHIND))
+    ill = heard(members, answer(1, **FURTHER), answer(2, **FURTHER), answer(3, healthy=False, reason="no leader", **BEHIND))
     (said,) = faults(ill)
     assert "controller-3 is not healthy" in said
     assert core["model.etcd.faults.is_open"](ill["asked"], [BUSY]) is False
@@ -225,7 +225,7 @@ def test_what_could_not_be_compared_is_told_and_may_pass(core, faults):
     [
         (ALL, False),
         (heard([member(1), member(2), member(3)], answer(1), answer(2), silent(3)), True),
-        (heard([member(1), member(2), member(3)], answer(1), answer(2), answer(3, healthy=False, said="NOSPACE")), True),
+        (heard([member(1), member(2), member(3)], answer(1), answer(2), answer(3, healthy=False, reason="NOSPACE")), True),
         (heard([member(1)], answer(1)), False),
         (heard([member(1), member(2)], answer(1), answer(2)), False),
         (heard([member(1), member(2)], answer(1), silent(2)), True),
@@ -257,7 +257,7 @@ def test_the_refusal_names_who_is_missing_and_counts(core):
 
 @pytest.fixture
 def start(core):
-    def decide(found, mark, has_master=True, now=NOW, node="controller-2", controllers=CONTROLLERS, told=False, **more):
+    def decide(found, mark, has_master=True, now=NOW, node="controller-2", controllers=CONTROLLERS, confirmed=False, **more):
         me = {
             "known": {},
             "blank": False,
@@ -271,7 +271,7 @@ def start(core):
             "data_dir": "/var/lib/etcd",
             **more,
         }
-        return core["model.etcd.first_start.decide"](me, mark, found, now, has_master=has_master, told=told)
+        return core["model.etcd.first_start.decide"](me, mark, found, now, has_master=has_master, confirmed=confirmed)
 
     return decide
 
@@ -363,14 +363,14 @@ def test_a_cluster_that_exists_is_never_founded_again(start, found, has_master):
 @pytest.mark.parametrize(
     ("found", "mark", "words"),
     [
-        (NOBODY, {}, ["the master has not said whether this cluster exists", "kubernetes_controller.orchestrate.pki"]),
-        (NOBODY, {**FOUNDING, "controllers": ["controller-1"]}, ["is being founded by controller-1 without it"]),
+        (NOBODY, {}, ["the master has not recorded whether this cluster exists", "kubernetes_controller.orchestrate.pki"]),
+        (NOBODY, {**FOUNDING, "controllers": ["controller-1"]}, ["is being bootstrapped by controller-1 without it"]),
         (NOBODY, {**FOUNDING, "at": NOW - 901}, ["more than 15 minutes off", "the clocks of master and node"]),
         (NOBODY, {**FOUNDING, "at": NOW + 901}, ["more than 15 minutes off"]),
         (
             ONE_IS_OFF,
             FOUNDING,
-            ["controller-1 cannot be reached (controller-1: timed out", "nobody knows whether this cluster exists"],
+            ["controller-1 cannot be reached (controller-1: timed out", "it is not known whether this cluster exists"],
         ),
         (None, FOUNDING, ["controller-1, controller-3 cannot be reached"]),
     ],
@@ -394,15 +394,15 @@ def test_the_first_rollout_founds(start):
 def test_without_a_master_a_closed_port_is_no_proof_that_there_is_no_cluster(start, found):
     """The one that had the data was stopped, and the other two founded an empty cluster."""
     said = start(found, {}, has_master=False).refusal
-    assert "the one that has the data may be stopped" in said
-    assert 'pillar=\'{"kubernetes_controller": {"rollout": {"found": true}}}\'' in said
+    assert "the one with the data may be stopped" in said
+    assert 'pillar=\'{"kubernetes_controller": {"rollout": {"bootstrap": true}}}\'' in said
 
 
 def test_without_a_master_the_operator_says_once_that_there_is_no_cluster_yet(start):
-    assert start(NOBODY, {}, has_master=False, told=True).state == "new"
-    assert "controller-1 cannot be reached" in start(ONE_IS_OFF, {}, has_master=False, told=True).refusal
-    assert "this cluster exists" in start(NOBODY, FOUNDED, has_master=False, told=True).refusal
-    assert "the master has not said" in start(NOBODY, {}, told=True).refusal, "where there is a master it alone says so"
+    assert start(NOBODY, {}, has_master=False, confirmed=True).state == "new"
+    assert "controller-1 cannot be reached" in start(ONE_IS_OFF, {}, has_master=False, confirmed=True).refusal
+    assert "this cluster exists" in start(NOBODY, FOUNDED, has_master=False, confirmed=True).refusal
+    assert "the master has not recorded" in start(NOBODY, {}, confirmed=True).refusal, "where there is a master it alone says so"
 
 
 WAITING = "waits for the others"
@@ -430,7 +430,7 @@ def test_what_listens_and_tells_nothing_may_be_a_cluster_unless_it_is_being_foun
         assert f"something on controller-{number} listens" in plan.refusal
         assert "unknown ca (TLS)" in plan.refusal
     if state == WAITING:
-        assert start(found, {}, has_master=False, told=True).state == "new"
+        assert start(found, {}, has_master=False, confirmed=True).state == "new"
 
 
 # -- another directory ------------------------------------------------------------------------------------------------

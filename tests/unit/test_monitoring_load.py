@@ -98,7 +98,7 @@ def findings(node, resolve, etcd, monkeypatch):
         "system.processes.last_error": "",
     }.items():
         node.fake(name, return_value=value)
-    node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "said": ""})
+    node.fake("node.clients.etcdctl.reach", side_effect=lambda url: {"state": "answers", "reason": ""})
     node.fake("node.clients.etcdctl.ask", side_effect=etcd.ask)
     node.fake("node.cluster.encrypted._stored", side_effect=etcd.range)
     node.fake("node.probe.storage._list_error", side_effect=lambda *_: etcd.range() or "")

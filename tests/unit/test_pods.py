@@ -92,6 +92,6 @@ def test_cluster_info_gets_the_live_cas_once(authorities, new_authority):
     assert cluster_info.with_authorities(kubeconfig(former), "") is None
     other = authorities["etcd"].crt
     assert cluster_info.with_authorities(kubeconfig(other), new) is None
-    assert cluster_info.with_authorities(kubeconfig(other), new, former=other) == kubeconfig(new)
+    assert cluster_info.with_authorities(kubeconfig(other), new, previous=other) == kubeconfig(new)
     for foreign in ("", "text", "{", "clusters: [{cluster: {server: x}}]"):
         assert cluster_info.with_authorities(foreign, new) is None

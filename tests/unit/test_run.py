@@ -37,9 +37,9 @@ def is_running(pid):
 @pytest.mark.parametrize(
     ("script", "limit", "reason"),
     [
-        ("sleep 60", {"timeout_s": 1}, "it did not end within 1 s"),
-        ("exec sleep 60 >&- 2>&-", {"timeout_s": 1}, "it did not end within 1 s"),
-        ("while :; do echo on; done", {"timeout_s": 1}, "it did not end within 1 s"),
+        ("sleep 60", {"timeout_s": 1}, "timed out after 1 s"),
+        ("exec sleep 60 >&- 2>&-", {"timeout_s": 1}, "timed out after 1 s"),
+        ("while :; do echo on; done", {"timeout_s": 1}, "timed out after 1 s"),
         ("exec yes", {"most_mib": 1}, "killed: output exceeded 1 MiB"),
     ],
 )
@@ -66,8 +66,8 @@ def test_a_program_that_is_not_there_is_named():
         ("echo some; echo 'Error: no space\n' >&2; exit 3", "Error: no space"),
         ("echo no space; exit 3", "no space"),
         ("exit 3", "status 3"),
-        ("kill -KILL $$", "it was ended by SIGKILL (is there no memory left on this node?)"),
-        ("kill -SEGV $$", "it was ended by SIGSEGV"),
+        ("kill -KILL $$", "it was killed by SIGKILL (is this node out of memory?)"),
+        ("kill -SEGV $$", "it was killed by SIGSEGV"),
     ],
 )
 def test_what_a_program_said_last_is_why_it_failed(script, reason):

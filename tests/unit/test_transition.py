@@ -31,10 +31,10 @@ def heard(*members):
             }
         )
         if state in (SILENT, REFUSES, MUTE, "added"):
-            asked[url] = {"state": REFUSES if state == "added" else state, "said": "timed out"}
+            asked[url] = {"state": REFUSES if state == "added" else state, "reason": "timed out"}
         else:
             asked[url] = {
-                "state": "answers", "said": "", "member": f"{number}" * 4, "healthy": state != "ill", "leads": state == "leads",
+                "state": "answers", "reason": "", "member": f"{number}" * 4, "healthy": state != "ill", "leads": state == "leads",
             }  # fmt: skip
     return {"members": listed, "asked": asked}
 
@@ -120,14 +120,14 @@ def test_hindrance_names_each_unhealthy_voter(core):
     survey["members"][3]["name"] = ""
     change = core["model.etcd.transition.changes"](controllers(1, 2, 3), survey, known(4))[0]
     reason = core["model.etcd.transition.hindrance"](change, survey)
-    assert "(controller-2: timed out; controller-3: answers; 4444: no answer)" in reason
+    assert "(controller-2: timed out; controller-3: answers; 4444: no response)" in reason
 
 
 def test_the_operator_reads_what_happens_and_why(core):
     found = heard(*WELL[:2], (3, SILENT))
     said = list(map(str, core["model.etcd.transition.changes"](controllers(1, 2, 4), found, known(1, 2, 3))))
     assert said == [
-        "member 3333 of controller-3 has to leave (not declared any more, and does not answer)",
+        "member 3333 of controller-3 has to leave (not declared any more, and does not respond)",
         "controller-4 has to join (it is declared)",
     ]
 

@@ -1,9 +1,14 @@
 """
-The mark that a cluster exists: since when, who founded it, and whose data it has. A cluster is founded once.
+The mark that a cluster exists: since when, who bootstrapped it, and whose data it has. A cluster is bootstrapped once.
 
 The master keeps the mark with the certificates and hands it out with them; nodes keep it beside etcd's generations. With a mark,
-no member founds an empty cluster in place of the existing one. etcd derives the ids of a cluster from names and URLs, so the ids
-of an empty cluster can be those of the former one.
+no member bootstraps an empty cluster in place of the existing one. etcd derives its IDs from names and URLs, so an empty cluster
+can have those of the previous one.
+
+``state`` is ``founding`` (the master allows the ``controllers`` to bootstrap) or ``founded``. ``since`` and ``at`` (seconds since
+the epoch) say when. ``members`` (IDs by minion; {} after a restore), ``etcd_cluster`` and ``kube_system`` (a UID) say whose data
+it has, as far as they are known. ``nodes`` (addresses by minion) are the controllers at the end of the last complete rollout, and
+``coming`` those that were declared since.
 """
 
 import datetime
@@ -14,19 +19,14 @@ from typing import Any
 from k8s_core.errors import log_ignored
 from k8s_core.model.config import certificates
 
-Mark = dict[str, Any]  # as ``node.generation.cluster_mark.mark`` describes it
+Mark = dict[str, Any]
 FILE = certificates.MARK
 FOUNDED, FOUNDING = "founded", "founding"
 PLACES = ("nodes", "coming")  # only the master knows when these are complete
 
 
 def traces(mark: Mark) -> dict[str, list[str]]:
-    """
-    Return the addresses and ids of members of each controller that the cluster has, had, or was about to get: {minion: list}.
-
-    mark
-        The mark.
-    """
+    """Return the addresses and member IDs of each controller that the cluster has, had, or was about to get, by minion."""
     by_minion: dict[str, list[str]] = {}
     for key in (*PLACES, "members"):
         for minion, trace in (mark.get(key) or {}).items():
@@ -36,35 +36,25 @@ def traces(mark: Mark) -> dict[str, list[str]]:
 
 def is_new_place(mark: Mark, address: str) -> bool:
     """Tell whether the cluster had no controller at an address when its last rollout had ended; False if that is not known."""
-    had = mark.get("nodes") or {}
-    return bool(had) and address not in had.values()
+    nodes = mark.get("nodes") or {}
+    return bool(nodes) and address not in nodes.values()
 
 
 def expecting(present: Mark, controllers: Mapping[str, str]) -> Mark:
     """
-    Return the mark (dict) of a cluster that exists, with those controllers as ``coming`` that it does not have yet.
-
-    present
-        The mark.
-    controllers
-        {minion: address} of all that the pillar declares.
-
-    So it is known what a rollout left half done, even if the pillar has changed again.
+    Add the new ``controllers`` as ``coming``, so that what a rollout left half done is known even if the pillar changes again.
     """
-    nodes, coming = present.get("nodes"), present.get("coming") or {}
+    nodes, pending = present.get("nodes"), present.get("coming") or {}
     new = {minion: address for minion, address in controllers.items() if nodes and nodes.get(minion) != address}
-    return {**present, "coming": {**coming, **new}} if {**coming, **new} != coming else present
+    return {**present, "coming": {**pending, **new}} if {**pending, **new} != pending else present
 
 
 def restored(mark: Mark, controllers: Mapping[str, str]) -> Mark:
     """
-    Return the mark (dict) of a cluster whose members have all got other data: only the declared controllers have a member, and
-    its id is not known yet. Plain function.
+    Return the mark after a restore: only the declared ``controllers`` have a member, and its ID is not known yet.
 
-    mark
-        The mark before. It may be that of another cluster, which runs on, and of which this one is a copy.
-    controllers
-        {minion: address} of all that the pillar declares. One that moved has yet to be rolled out at its new address.
+    ``mark`` may be that of another cluster, which keeps running and of which this one is a copy. A controller that moved has yet
+    to be rolled out at its new address.
     """
     lasting = {key: value for key, value in mark.items() if key != "etcd_cluster"}
     return {**lasting, "members": {}, "nodes": {**controllers, **(mark.get("nodes") or {})}}

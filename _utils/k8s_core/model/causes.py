@@ -281,7 +281,7 @@ def unknown(check: str, reason: str = "", needs: Iterable[str] = ()) -> Finding:
     """Return the finding of a check that could not run. Without a reason, it ran out of time."""
     if reason:
         return Finding(Cause.CHECK_FAILED, f"Unknown: the check of {check} failed: {reason}", needs=tuple(needs))
-    return Finding(Cause.TIMEOUT, f"Unknown: the check of {check} did not end in time.", str(LONGER_S), needs=tuple(needs))
+    return Finding(Cause.TIMEOUT, f"Unknown: the check of {check} timed out.", str(LONGER_S), needs=tuple(needs))
 
 
 def at(component: str, node: str) -> str:
@@ -306,7 +306,7 @@ def with_quorum(findings: Sequence[tuple[str, Finding]], has_leader: Mapping[str
     """
     Tell a lost quorum from a member that is cut off, which look the same on its node.
 
-    ``has_leader`` has the nodes whose voting member answered, and ``size`` is the number of controllers. Stopping a member is
+    ``has_leader`` has the nodes whose voting member responded, and ``size`` is the number of controllers. Stopping a member is
     advised only if most controllers were seen to have a leader without it.
     """
     if not any(has_leader.values()):

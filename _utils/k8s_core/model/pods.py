@@ -1,4 +1,4 @@
-"""Which running pods may still depend on a former service-account key or cluster CA."""
+"""Which running pods may still depend on an old service-account key or cluster CA."""
 
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from typing import Any

@@ -4,7 +4,7 @@ from collections.abc import Iterable, Mapping
 from typing import Any, NamedTuple
 
 Object = Mapping[str, Any]
-# Verbs by which somebody gets more than he was given, and those by which he does with some resources
+# Verbs by which somebody gets more than was granted, and those that do so with some resources
 # (https://kubernetes.io/docs/concepts/security/rbac-good-practices/). Of a subresource only the end counts: "*/exec" is one, too.
 ABOVE = {"escalate", "bind", "impersonate"}
 WRITE = {"*", "create", "update", "patch"}
@@ -34,7 +34,8 @@ def powerful(roles: Iterable[Object], bindings: Iterable[Object]) -> list[Entry]
         reference, place = binding["roleRef"], binding["metadata"].get("namespace", "")
         name = reference["name"] if reference["kind"] == "ClusterRole" else f"{place}/{reference['name']}"
         subjects = [
-            f"{who['kind']} {who.get('namespace', '')}/{who['name']}".replace(" /", " ") for who in binding.get("subjects") or []
+            f"{subject['kind']} {subject.get('namespace', '')}/{subject['name']}".replace(" /", " ")
+            for subject in binding.get("subjects") or []
         ]
         if name in strong:
             line = _entry(binding, f"{name} for {', '.join(subjects) or 'nobody'}")

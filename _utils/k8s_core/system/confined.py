@@ -5,6 +5,7 @@ It calls the C library, as no program does the same: `mount` of util-linux 2.38 
 complaint and leaves all writable, and `setpriv` and `unshare` hide no sockets. Python can enter a namespace since 3.12 only.
 """
 
+import concurrent.futures
 import contextlib
 import contextvars
 import ctypes
@@ -18,9 +19,8 @@ import socket
 import stat
 import struct
 import subprocess
-import threading
 from collections.abc import Callable
-from typing import Any, ParamSpec, TypedDict, TypeVar, cast
+from typing import ParamSpec, TypedDict, TypeVar
 
 from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.system.run import FIRST_TO_GO, NOBODY, PATH, Account, CutOff, Failed, finish
@@ -44,11 +44,9 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Answer(TypedDict):
-    """How a program ended, and what it said."""
-
+class Result(TypedDict):
     status: int
-    said: str
+    output: str  # both streams
 
 
 class Damaged(FormulaError):
@@ -65,12 +63,11 @@ def is_a(path: str, *kinds: Callable[[int], bool]) -> bool:
     return any(kind(mode) for kind in kinds)
 
 
-def run(command: list[str], writable: str | None = None, account: Account = NOBODY) -> Answer:
+def run(command: list[str], writable: str | None = None, account: Account = NOBODY) -> Result:
     """
-    Run a command with the rights of an account for at most TIMEOUT_S seconds, where it can reach and bind nothing, and write to
-    the directory ``writable`` only; return ``status`` and ``said`` (both streams).
+    Run a command as an account for at most TIMEOUT_S. It can reach and bind nothing, and write only to ``writable``.
 
-    Raises subprocess.SubprocessError if no namespace can be made. ``--help`` and ``--version``, which start nothing, are then run
+    Raises subprocess.SubprocessError if no namespace can be created. ``--help`` and ``--version``, which start nothing, then run
     without one.
     """
     is_question = command[-1] in ("--help", "--version")
@@ -83,7 +80,7 @@ def run(command: list[str], writable: str | None = None, account: Account = NOBO
             process = _popen(command, functools.partial(_step_back, account))
     except OSError as exc:
         if exc.errno in PASSING:
-            raise _unasked(command, f"it cannot be run, {exc.strerror}") from exc
+            raise _unasked(command, str(exc.strerror)) from exc
         raise Damaged(f"{command[0]} cannot be run ({exc.strerror}): is it damaged?") from exc
     try:
         output = finish(process, command, TIMEOUT_S, MOST_MIB).stdout
@@ -92,39 +89,24 @@ def run(command: list[str], writable: str | None = None, account: Account = NOBO
     except Failed as exc:
         raise FormulaError(f"{_asked(command)}: {exc.reason}.") from exc
     if process.returncode == -signal.SIGKILL:
-        raise _unasked(command, "it was ended by SIGKILL")
+        raise _unasked(command, "it was killed by SIGKILL")
     if process.returncode < 0:
-        ended = f"{_asked(command)} was ended by {signal.Signals(-process.returncode).name}"
-        raise Damaged(f"{ended}: is it damaged?") if is_question else FormulaError(f"{ended}.")
-    return {"status": process.returncode, "said": output}
+        error = f"{_asked(command)} was killed by {signal.Signals(-process.returncode).name}"
+        raise Damaged(f"{error}: is it damaged?") if is_question else FormulaError(f"{error}.")
+    return {"status": process.returncode, "output": output}
 
 
 def in_network(namespace: str, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
-    """
-    Call a function in another network namespace and return its result.
+    """Call a function in the network namespace at a path, and return its result."""
 
-    namespace
-        Path of the network namespace.
-    function, args, kwargs
-        The function and its arguments.
-    """
-    answer: dict[str, Any] = {}
-
-    def call() -> None:
-        try:
-            with open(namespace, "rb") as handle:
-                _checked(LIBC.setns(handle.fileno(), CLONE_NEWNET), "setns")
-            answer["value"] = function(*args, **kwargs)
-        except Exception as exc:  # noqa: BLE001 (raised again where the caller is)
-            answer["error"] = exc
+    def call() -> T:
+        with open(namespace, "rb") as handle:
+            _checked(LIBC.setns(handle.fileno(), CLONE_NEWNET), "setns")
+        return function(*args, **kwargs)
 
     # A thread has a network namespace of its own; Salt's loader needs the context of the one that called.
-    thread = threading.Thread(target=contextvars.copy_context().run, args=(call,))
-    thread.start()
-    thread.join()
-    if "error" in answer:
-        raise answer["error"]
-    return cast(T, answer["value"])
+    with concurrent.futures.ThreadPoolExecutor(1) as executor:
+        return executor.submit(contextvars.copy_context().run, call).result()
 
 
 class MountAttributes(ctypes.Structure):
@@ -140,8 +122,7 @@ def _popen(command: list[str], before: Callable[[], None]) -> subprocess.Popen[b
 
 
 def _unasked(command: list[str], reason: str) -> FormulaError:
-    message = f"{_asked(command)} could not be asked: {reason} (is the node busy, or out of memory?). Run this again."
-    return FormulaError(message)
+    return FormulaError(f"{_asked(command)} did not finish: {reason} (is the node busy, or out of memory?). Run this again.")
 
 
 def _asked(command: list[str]) -> str:

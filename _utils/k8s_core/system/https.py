@@ -19,10 +19,7 @@ Greeting = Literal["refused", "taken", "none"]  # see ``greet``
 
 
 class NoAnswer(OSError):
-    """
-    A request got no whole answer. The text says why; ``hung_up`` is True if a server was there and ended the connection, because
-    it wants another client certificate or speaks no TLS.
-    """
+    """A request got no complete response. ``hung_up``: the server wants another client certificate, or speaks no TLS."""
 
     def __init__(self, cause: Exception) -> None:
         super().__init__(str(cause) or type(cause).__name__)
@@ -30,7 +27,7 @@ class NoAnswer(OSError):
 
 
 class Answer(TypedDict):
-    """Status and text of an answer, its header ``Date`` (None without one), and the certificate that was served (DER)."""
+    """Status and text of a response, its header ``Date`` (None without one), and the certificate that was served (DER)."""
 
     status: int
     body: str
@@ -44,13 +41,13 @@ class _Socket(ssl.SSLSocket):
     until = 0.0
     silence_s: float = TIMEOUT_S
 
-    def send(self, *args: Any, **words: Any) -> int:
+    def send(self, *args: Any, **kwargs: Any) -> int:
         self.settimeout(_left(self.until, self.silence_s))
-        return super().send(*args, **words)
+        return super().send(*args, **kwargs)
 
-    def recv_into(self, *args: Any, **words: Any) -> int:
+    def recv_into(self, *args: Any, **kwargs: Any) -> int:
         self.settimeout(_left(self.until, self.silence_s))
-        return super().recv_into(*args, **words)
+        return super().recv_into(*args, **kwargs)
 
 
 class Session:
@@ -87,24 +84,10 @@ class Session:
         silence_s: float | None = None,
     ) -> Answer:
         """
-        Make one request.
+        Make one request. Raises NoAnswer.
 
-        address, port, path
-            Where.
-        authority
-            File of the CA to verify the server against; None for not at all.
-        pair
-            Files of a client certificate and its key (default: none).
-        method, body, headers
-            What is asked (default: GET, without a body).
-        whole_s
-            Seconds until the whole answer must be there (default: ``TIMEOUT_S``).
-        most_mib
-            Size in MiB of the largest answer that is taken (default 1).
-        silence_s
-            Seconds for which the server may be silent once it has completed the handshake (default: ``TIMEOUT_S``).
-
-        Raises NoAnswer.
+        ``authority`` is the CA file, or None to skip verification, and ``pair`` the files of a client certificate and its key.
+        ``whole_s`` limits the whole request, and ``silence_s`` each silence after the handshake; both default to ``TIMEOUT_S``.
         """
         until, place = time.monotonic() + (whole_s or TIMEOUT_S), (address, port, authority, *(pair or ()))
         try:
@@ -112,36 +95,33 @@ class Session:
                 self.close()
                 self._connection, self._place = http.client.HTTPConnection(address, port), place
             connection = self._connection
-            if connection.sock is None:  # it is new, or the server ended it with its last answer
+            if connection.sock is None:  # it is new, or the server closed it after its last response
                 connection.sock = _open(address, port, authority, pair, until)
             assert isinstance(connection.sock, _Socket)
             connection.sock.until, connection.sock.silence_s = until, silence_s or TIMEOUT_S
             data = None if body is None else body.encode()  # http.client would take another code than UTF-8
             connection.request(method, urllib.parse.quote(path, safe=string.punctuation), data, dict(headers or {}))
             certificate = connection.sock.getpeercert(binary_form=True)
-            answer = connection.getresponse()
-            text = _read(answer, most_mib).decode("utf-8", "replace")
+            response = connection.getresponse()
+            text = _read(response, most_mib).decode("utf-8", "replace")
         except (OSError, http.client.HTTPException, ValueError, OverflowError) as exc:
             self.close()
             raise NoAnswer(exc) from exc
-        return {"status": answer.status, "body": text, "date": answer.getheader("Date"), "certificate": certificate}
+        return {"status": response.status, "body": text, "date": response.getheader("Date"), "certificate": certificate}
 
 
-def request(address: str, port: int, path: str, authority: str | None, *args: Any, **words: Any) -> Answer:
+def request(address: str, port: int, path: str, authority: str | None, *args: Any, **kwargs: Any) -> Answer:
     """Make one request on a connection of its own; see ``Session.request``."""
     with Session() as session:
-        return session.request(address, port, path, authority, *args, **words)
+        return session.request(address, port, path, authority, *args, **kwargs)
 
 
 def greet(address: str, port: int, authority: str, pair: Sequence[str], timeout_s: float) -> tuple[Greeting, str]:
     """
-    Return how a server takes a client, and why: ``("refused", reason)`` if one of them does not believe the other's certificate
-    or it is no TLS, ``("taken", "")``, or ``("none", reason)`` without an answer.
+    Try a TLS handshake, and return its outcome and the reason. ``timeout_s`` applies to each wait.
 
-    address, port, authority, pair
-        See ``Session.request``.
-    timeout_s
-        How long to wait for each answer, in seconds.
+    ``refused`` means that one side does not trust the other's certificate, or that the server speaks no TLS. ``none`` means that
+    it did not respond.
     """
     greeted = False
     try:
@@ -186,17 +166,17 @@ def _left(until: float, silence_s: float | None = None) -> float:
     """Return how long a silence may last now, in seconds."""
     left = until - time.monotonic()
     if left <= 0:
-        raise TimeoutError("the answer did not come to its end in time")
+        raise TimeoutError("timed out before the response was complete")
     return min(left, silence_s or TIMEOUT_S)
 
 
-def _read(answer: http.client.HTTPResponse, most_mib: int) -> bytes:
+def _read(response: http.client.HTTPResponse, most_mib: int) -> bytes:
     parts, size = [], 0
-    while part := answer.read(PIECE):
+    while part := response.read(PIECE):
         parts.append(part)
         size += len(part)
         if size > most_mib * MIB:
-            raise ValueError(f"the answer is larger than {most_mib} MiB")
-    if answer.length:
-        raise http.client.IncompleteRead(b"", answer.length)
+            raise ValueError(f"the response is larger than {most_mib} MiB")
+    if response.length:
+        raise http.client.IncompleteRead(b"", response.length)
     return b"".join(parts)

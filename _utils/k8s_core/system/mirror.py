@@ -1,7 +1,7 @@
 """
 Get the file of a release: from a mirror, from the master's file server, or from where it lies on this node already.
 
-A download is bounded in size and time, and ends before the disk is short of room. A login comes from the ``.netrc`` of the
+A download is bounded in size and time, and stops before the disk runs out of space. A login comes from the ``.netrc`` of the
 minion's user and a proxy from its environment, as ``requests`` has it.
 """
 
@@ -27,7 +27,7 @@ MASTER, PLAIN = "salt://", "http://"
 MIB = 1 << 20
 MOST_MIB = 1024  # of one file: the largest that is published has some 100
 SUMS_MIB = 1
-WHOLE = 20  # a whole download may take this many times the limit for one answer
+WHOLE = 20  # a whole download may take this many times the limit for one response
 PIECE = 1 << 16  # bytes that are read at once
 UNVERIFIED = "CERTIFICATE_VERIFY_FAILED"
 WAYS = {  # what requests says, and what helps
@@ -67,7 +67,7 @@ class Request:
 
 
 def pin(download: Download) -> tuple[str, str]:
-    """Return algorithm and digest of a row's pinned checksum. Raises FormulaError if it is not one."""
+    """Return algorithm and digest of the pinned checksum. Raises FormulaError if it is invalid."""
     entries = digests.parse(download["checksum"])
     if len(entries) != 1:
         raise FormulaError(
@@ -77,7 +77,7 @@ def pin(download: Download) -> tuple[str, str]:
 
 
 def at_hand(download: Download) -> str | None:
-    """Return the path (str) of a row's file that somebody put on this node, if it has the pinned checksum, or None."""
+    """Return the path of the file if somebody put it on this node, and it has the pinned checksum."""
     path = os.path.join(download["directory"], os.path.basename(download["source"]))
     if not download["checksum"] or not os.path.isfile(path):
         return None
@@ -86,10 +86,7 @@ def at_hand(download: Download) -> str | None:
 
 
 def untrusted(download: Download) -> str | None:
-    """
-    Return why a row's file must not be fetched from its mirror (a sentence), or None: over plain http, whoever can exchange the
-    file can exchange the published checksum, too.
-    """
+    """Return an error for a mirror with plain http: whoever can replace the file can replace the published checksum, too."""
     if download["checksum"] or not download["sums"].lower().startswith(PLAIN) or "plain-mirror" in download["ignore"]:
         return None
     return (
@@ -99,9 +96,7 @@ def untrusted(download: Download) -> str | None:
 
 
 def unreachable(download: Download) -> str | None:
-    """
-    Return why nothing of a row's mirror can be fetched (a sentence), or None. Any answer counts, even that there is no such file.
-    """
+    """Return an error if the mirror does not respond. Any response counts, even 404."""
     if download["source"].startswith(MASTER):
         return None
     request = Request(download, download["source"])
@@ -117,7 +112,7 @@ def unreachable(download: Download) -> str | None:
 
 
 def published(download: Download) -> tuple[str, str]:
-    """Return algorithm and digest that the mirror publishes for the file of a row. Raises FormulaError unless there is one."""
+    """Return algorithm and digest that the mirror publishes for the file. Raises FormulaError unless there is exactly one."""
     entries = digests.of_file(digests.parse(b"".join(_parts(download, download["sums"], SUMS_MIB))), download["source"])
     candidates = {entry.digest for entry in entries if entry.algorithm == entries[0].algorithm}
     if len(candidates) != 1:
@@ -130,7 +125,7 @@ def published(download: Download) -> tuple[str, str]:
 
 def fetch(download: Download, path: str) -> None:
     """
-    Write the file of a row to ``path``: the one on this node if it has the pinned checksum, otherwise the mirror's.
+    Write the file to ``path``: the one on this node if it has the pinned checksum, otherwise the mirror's.
 
     Raises FormulaError that names the pillar key, and OSError for what this node's disk refuses.
     """
@@ -153,13 +148,13 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
         return
     request, until, size = Request(download, url), time.monotonic() + WHOLE * download["timeout_s"], 0
     try:
-        with request.send("GET") as answer:
-            answer.raise_for_status()
-            read = getattr(answer.raw, "read1", answer.raw.read)  # Salt 3006 has an urllib3 without the first
+        with request.send("GET") as response:
+            response.raise_for_status()
+            read = getattr(response.raw, "read1", response.raw.read)  # Salt 3006 has an urllib3 without the first
             while part := read(PIECE, decode_content=True):
                 size += len(part)
                 if size > most_mib * MIB:
-                    raise FormulaError(f"{download['mirror_key']}: {request} is larger than {most_mib} MiB; it was not read on.")
+                    raise FormulaError(f"{download['mirror_key']}: {request} is larger than {most_mib} MiB; download aborted.")
                 if time.monotonic() > until:
                     raise FormulaError(
                         f"{download['mirror_key']}: {request} is too slow: {size / MIB:.1f} MiB came in "
@@ -169,7 +164,7 @@ def _parts(download: Download, url: str, most_mib: int) -> Iterator[bytes]:
     except requests.RequestException as exc:
         raise FormulaError(_no_fetch(request, exc)) from exc
     except urllib3.exceptions.HTTPError as exc:
-        raise FormulaError(f"{download['mirror_key']}: {request} broke off: {exc}") from exc
+        raise FormulaError(f"{download['mirror_key']}: {request} was interrupted: {exc}") from exc
 
 
 def _of_master(download: Download, url: str) -> Iterator[bytes]:
@@ -192,7 +187,7 @@ def _refuse_to_fill(download: Download, path: str) -> None:
         raise FormulaError(
             f"{download['directory']}: {free} MiB free, expected at least {download['min_free_mib']} "
             f"(kubernetes_controller:rollout:preflight:min_free_mib), so {download['source']} was not fetched. "
-            'Make room there: docs/runbook.md, "A disk is full". '
+            'Free up space: docs/runbook.md, "A disk is full". '
             f"{messages.override({'preflight': {'min_free_mib': 0}})}"
         )
 
@@ -209,11 +204,11 @@ def _no_fetch(request: Request, exc: requests.RequestException) -> str:
     """Return the sentence for a failed request, with the way out if it is known."""
     download, message = request.download, str(exc.args[0]) if exc.args else type(exc).__name__
     message = re.sub(r" (for|with) url: \S+|\?\S+", "", message)
-    way = next((f". {words}" for sign, words in WAYS.items() if sign in message), "")
+    advice = next((f". {text}" for sign, text in WAYS.items() if sign in message), "")
     if download["ca"] and UNVERIFIED in message:
-        way = (
+        advice = (
             f". Only the CAs in {download['ca']} count (kubernetes_controller:binaries:ca), for etcd's mirror, too. Add this "
             "mirror's CA to that file on the nodes; /etc/ssl/certs/ca-certificates.crt has those of public servers"
         )
     reason = message.rsplit(": ", 1)[-1].strip("'\")>") if "Max retries" in message else message  # requests nests what it tells
-    return f"{download['mirror_key']}: cannot fetch {request}: {reason}{way}"
+    return f"{download['mirror_key']}: cannot fetch {request}: {reason}{advice}"

@@ -91,14 +91,14 @@ def listener(port: int, address: str | None = None) -> Listener | None:
 
 def of_another_account(process: Process) -> bool:
     """
-    Tell whether a process runs as another account than its unit would start it as now: a run that put back the former
+    Tell whether a process runs as another account than its unit would start it as now: a run that rolled back to the previous
     account was interrupted before its restart.
     """
     if not process.pid or process.state != "active":  # while it starts it is root's for a moment
         return False
     try:
         return os.stat(f"/proc/{process.pid}").st_uid != pwd.getpwnam(process.user or "root").pw_uid
-    except (OSError, KeyError) as exc:  # it ended meanwhile, or the unit names its account by number
+    except (OSError, KeyError) as exc:  # it exited meanwhile, or the unit names its account by number
         log_ignored(exc)
         return False
 
@@ -125,12 +125,12 @@ def journal(name: str, since: float | None = None, pattern: str = "") -> list[st
     command = ["journalctl", "--no-pager", "--reverse", "-o", "cat", "-n", "300", "-u", f"{name}.service"]
     if since:
         command.append(f"--since=@{int(time.time() - time.monotonic() + since)}")
-    answer = run.program([*command, f"--grep={pattern}"] if pattern else command)
+    result = run.program([*command, f"--grep={pattern}"] if pattern else command)
     # A power cut leaves damaged files, which journalctl skips with a warning until they are rotated away.
-    errors = [line for line in answer.stderr.splitlines() if line.strip() and not line.endswith(", ignoring file.")]
-    if pattern and (answer.returncode != 1 or errors):  # 1 alone: no line matches
-        run.output(answer)
-    return [line for line in reversed(answer.stdout.splitlines()) if line[:1].strip()]  # help texts are indented
+    errors = [line for line in result.stderr.splitlines() if line.strip() and not line.endswith(", ignoring file.")]
+    if pattern and (result.returncode != 1 or errors):  # 1 alone: no line matches
+        run.output(result)
+    return [line for line in reversed(result.stdout.splitlines()) if line[:1].strip()]  # help texts are indented
 
 
 def complaint(name: str, since: float | None = None) -> str:
@@ -162,10 +162,10 @@ def _quote(line: str) -> str:
 
 
 def systemctl(*arguments: str, check: bool = True) -> str:
-    answer = run.program(["systemctl", *arguments])
-    if check and answer.returncode:  # its last line often says only where to look
-        raise FormulaError(f"systemctl {' '.join(arguments)}: {(answer.stderr or answer.stdout).strip()}")
-    return answer.stdout
+    result = run.program(["systemctl", *arguments])
+    if check and result.returncode:  # its last line often says only where to look
+        raise FormulaError(f"systemctl {' '.join(arguments)}: {(result.stderr or result.stdout).strip()}")
+    return result.stdout
 
 
 def available_mib() -> int | None:

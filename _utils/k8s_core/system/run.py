@@ -1,6 +1,4 @@
-"""
-Run another program: with a time limit, an environment of its own, and all that it says read as it comes, up to a bound.
-"""
+"""Run another program with a timeout, an environment of its own, and a limit on its output."""
 
 import collections
 import os
@@ -18,7 +16,7 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 TIMEOUT_S = 120
 MOST_MIB, MIB = 16, 1 << 20
 PIECE = 1 << 16  # bytes that are read at once
-NOT_STARTED = (126, 127)  # how setpriv ends then
+NOT_STARTED = (126, 127)  # setpriv's exit statuses for that
 PATH = "/usr/sbin:/usr/bin:/sbin:/bin"
 LITTLE = 20  # of processor time and disk, where system.slice has 100
 FIRST_TO_GO = 900  # the kernel's oom_score_adj; whatever serves has 0 or less
@@ -37,16 +35,16 @@ NOBODY = Account(65533, 65533)  # of no account, so nobody's files can be writte
 
 
 class Failed(FormulaError):
-    """A program did not do its work; ``reason`` is why, without the name of the program."""
+    """A program failed. ``reason`` is without its name."""
 
     def __init__(self, command: Command, reason: str) -> None:
-        words = " ".join(map(os.fsdecode, command[:4]))
-        super().__init__(f"{words}{' …' if len(command) > 4 else ''}: {reason}")
+        beginning = " ".join(map(os.fsdecode, command[:4]))
+        super().__init__(f"{beginning}{' …' if len(command) > 4 else ''}: {reason}")
         self.reason = reason
 
 
 class CutOff(Failed):
-    """A program was ended before it could do its work: its time was up, or by a signal."""
+    """A program timed out, or was killed by a signal."""
 
 
 class Killed(CutOff):
@@ -61,36 +59,22 @@ def program(
     within: str | None = None,
     account: Account | None = None,
     directory: str | None = None,
-    told: str = "",
+    stdin: str = "",
 ) -> subprocess.CompletedProcess[str]:
     """
-    Run a program and return how it ended and what it said: ``returncode``, ``stdout`` and ``stderr``.
+    Run a program and return its status, which is for the caller to judge (see ``output``), and its output.
 
-    command
-        The program and its arguments.
-    env
-        Its environment (default: only this process' PATH, which it always has).
-    timeout_s
-        Seconds after which it is killed, with all that it started (default 120).
-    most_mib
-        MiB that it may say before it is killed (default 16).
-    within
-        For a program that reads or writes all of the data: the systemd slice in which it loses against what serves, with little
-        weight, and the first to go if memory runs out. It ends with this process.
-    account
-        Whose rights it has, for what was fetched (default: those of this process).
-    directory
-        Where it starts (default: where this process is). It need not be able to pass what lies above.
-    told
-        What it reads from its standard input, less than the 64 KiB that a pipe takes at once (default: nothing).
+    Its environment has only ``env`` and PATH. After ``timeout_s``, or ``most_mib`` of output, it is killed with its children.
+    That raises Failed, as does a failure to start. It has the rights of ``account``, and starts in ``directory`` even if it
+    cannot pass the parents. ``stdin`` must be less than the 64 KiB that a pipe buffers.
 
-    Raises Failed if it cannot be started, does not end in time or says too much. Its status is for the caller to judge, see
-    ``output``.
+    A program that reads or writes all of the data runs ``within`` a systemd slice, with a low weight, as the first victim if
+    memory runs out, and exits with this process.
     """
-    begun = [*(_low_priority(within) if within else []), *(as_account(account) if account else []), *command]
+    arguments = [*(_low_priority(within) if within else []), *(as_account(account) if account else []), *command]
     try:
         process = subprocess.Popen(
-            begun,
+            arguments,
             env=_environment(env),
             stdin=subprocess.PIPE,
             stdout=subprocess.PIPE,
@@ -101,41 +85,31 @@ def program(
     except OSError as exc:
         raise Failed(command, exc.strerror or str(exc)) from exc
     assert process.stdin
-    with suppress(BrokenPipeError), process.stdin as words:  # it may have ended
-        words.write(told.encode())
-    answer = finish(process, command, timeout_s, most_mib)
-    if account and answer.returncode in NOT_STARTED and answer.stderr.startswith("setpriv: failed to execute "):
-        raise Failed(command, answer.stderr.strip().rpartition(": ")[2])
-    return answer
+    with suppress(BrokenPipeError), process.stdin as pipe:  # it may have exited
+        pipe.write(stdin.encode())
+    result = finish(process, command, timeout_s, most_mib)
+    if account and result.returncode in NOT_STARTED and result.stderr.startswith("setpriv: failed to execute "):
+        raise Failed(command, result.stderr.strip().rpartition(": ")[2])
+    return result
 
 
 def as_account(account: Account, end: str = "KILL") -> list[str]:
     """
-    Return the words to put before a command so that it has the rights of an account and cannot gain others.
-
-    end
-        The signal that it gets when the thread that started it ends.
+    Return the prefix that runs a command as an account, without new privileges. It gets signal ``end`` when this thread exits.
     """
-    whose = [f"--reuid={account.user}", f"--regid={account.group}", "--clear-groups"]
-    return ["setpriv", *whose, "--no-new-privs", "--pdeathsig", end, "--"]
+    ids = [f"--reuid={account.user}", f"--regid={account.group}", "--clear-groups"]
+    return ["setpriv", *ids, "--no-new-privs", "--pdeathsig", end, "--"]
 
 
-def output(answer: subprocess.CompletedProcess[str]) -> str:
-    """
-    Return what a program printed that had to succeed.
-
-    answer
-        What ``program`` returned.
-
-    Raises Failed with the last line that it said if its status is not 0, and CutOff if a signal ended it.
-    """
-    if answer.returncode == -signal.SIGKILL:
-        raise Killed(answer.args, "it was ended by SIGKILL (is there no memory left on this node?)")
-    if answer.returncode < 0:
-        raise CutOff(answer.args, f"it was ended by {signal.Signals(-answer.returncode).name}")
-    if answer.returncode:
-        raise Failed(answer.args, last_line(answer.stderr) or last_line(answer.stdout) or f"status {answer.returncode}")
-    return answer.stdout
+def output(result: subprocess.CompletedProcess[str]) -> str:
+    """Return the output of a program that had to succeed. Raises Failed with its last line, or CutOff after a signal."""
+    if result.returncode == -signal.SIGKILL:
+        raise Killed(result.args, "it was killed by SIGKILL (is this node out of memory?)")
+    if result.returncode < 0:
+        raise CutOff(result.args, f"it was killed by {signal.Signals(-result.returncode).name}")
+    if result.returncode:
+        raise Failed(result.args, last_line(result.stderr) or last_line(result.stdout) or f"status {result.returncode}")
+    return result.stdout
 
 
 def last_line(text: str) -> str:
@@ -148,12 +122,7 @@ def finish(
     process: subprocess.Popen[bytes], command: Command, timeout_s: float, most_mib: int
 ) -> subprocess.CompletedProcess[str]:
     """
-    Read what a process says until it ends; then, or if it does not, kill what is left of its process group.
-
-    process
-        A process that leads a group of its own, with pipes as its streams.
-    command, timeout_s, most_mib
-        See ``program``, which also tells what is returned and raised.
+    Read a process' output until it exits or times out, as in ``program``. Then kill what is left of the group that it leads.
     """
     output = {pipe: bytearray() for pipe in (process.stdout, process.stderr) if pipe}
     deadline = time.monotonic() + timeout_s
@@ -174,7 +143,7 @@ def finish(
                     raise Failed(command, f"killed: output exceeded {most_mib} MiB")
         process.wait(max(0, deadline - time.monotonic()))
     except subprocess.TimeoutExpired as exc:
-        raise CutOff(command, f"it did not end within {timeout_s:g} s") from exc
+        raise CutOff(command, f"timed out after {timeout_s:g} s") from exc
     finally:
         with suppress(ProcessLookupError):
             os.killpg(process.pid, signal.SIGKILL)
@@ -209,11 +178,10 @@ class Companion:
         return self._process.stdout.readline().decode(errors="replace") if ready else None
 
     def runs(self) -> bool:
-        """Tell whether it has not ended yet."""
         return self._process.poll() is None
 
     def end(self) -> str:
-        """End it, if it has not ended by itself, and return the last line of its complaints ("" without any)."""
+        """Terminate it, and return the last line of its standard error."""
         self._process.terminate()
         try:
             self._process.wait(5)
@@ -235,7 +203,7 @@ def _environment(env: Mapping[str, str] | None) -> dict[str, str]:
 
 
 def _low_priority(within: str) -> list[str]:
-    """Return the words to put before a command so that it gets less priority than what serves, and ends with this process."""
+    """Return the prefix that gives a command less priority than the components, and makes it exit with this process."""
     weights = [f"--property={name}={LITTLE}" for name in ("CPUWeight", "IOWeight")]
     scope = ["systemd-run", "--scope", "--quiet", "--collect", f"--slice={within}", *weights]
     return ["setpriv", "--pdeathsig", "KILL", *scope, "--", "choom", "-n", str(FIRST_TO_GO), "--"]

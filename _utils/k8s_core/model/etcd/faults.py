@@ -19,32 +19,29 @@ DIFFER = 'Change nothing, and keep a copy of each data directory (docs/runbook.m
 
 
 def unwell(controllers: dict[str, str], cluster: Survey) -> dict[str, str | None]:
-    """
-    Return a sentence for each member that is not healthy now, with its minion. This may pass by itself, as after a restart.
-
-    controllers
-        {minion: address} of all that the pillar declares.
-    """
+    """Return an error for each member that is not healthy now, with its minion. This may be transient, as after a restart."""
     if cluster["members"] is None:
-        reasons = "; ".join(f"{url}: {answer['said']}" for url, answer in cluster["asked"].items() if answer["said"])
-        return {f"etcd: no member returns the list of members ({reasons or 'no answer'}).": None}
+        reasons = "; ".join(f"{url}: {response['reason']}" for url, response in cluster["asked"].items() if response["reason"])
+        return {f"etcd: no member returns the list of members ({reasons or 'no response'}).": None}
     errors = {}
     for member in cluster["members"]:
-        who, answer = _who(member, controllers), transition.heard_of(member, cluster["asked"])
+        owner, response = _who(member, controllers), transition.heard_of(member, cluster["asked"])
         minion = _controller(member, controllers)
-        if member["started"] and answer is not None and not answer.get("healthy"):
-            errors[f"etcd: member {member['id']} of {who} is not healthy: {answer['said'] or answer['state']}."] = minion
+        if member["started"] and response is not None and not response.get("healthy"):
+            errors[f"etcd: member {member['id']} of {owner} is not healthy: {response['reason'] or response['state']}."] = minion
         elif not member["started"] and minion:
-            error = f"etcd: member {member['id']} of {who} was added and has not started yet. Apply kubernetes_controller there."
+            error = (
+                f"etcd: member {member['id']} of {owner} was added and has not started yet. Apply kubernetes_controller there."
+            )
             errors[error] = minion
     return errors | dict.fromkeys(_not_compared(cluster["asked"]))
 
 
-def without_hash(asked: Answers) -> list[str]:
+def without_hash(responses: Answers) -> list[str]:
     """Return the URLs of the healthy members that were asked for a hash and gave none, unless a compaction is the reason."""
-    if any(answer.get("compacted") for answer in asked.values()):
+    if any(response.get("compacted") for response in responses.values()):
         return []
-    return [url for url, answer in asked.items() if answer.get("healthy") and "hash" in answer and not answer["hash"]]
+    return [url for url, response in responses.items() if response.get("healthy") and "hash" in response and not response["hash"]]
 
 
 def strangers(controllers: dict[str, str], members: list[Member], known: transition.Known) -> list[str]:
@@ -60,51 +57,41 @@ def strangers(controllers: dict[str, str], members: list[Member], known: transit
 
 def of_another(me: Me, data: str | None, members: list[Member] | None) -> str | None:
     """
-    Return why this node's member must not start with the data that it has (a sentence), or None. Another member may have written
-    them.
+    Return why this node's member must not start with its data, if another member has written them.
 
-    data
-        Id of the member that wrote the data; None if unknown.
-    members
-        What etcd lists (the key ``members`` of ``survey``); None if nobody could be asked.
+    ``data`` is the ID of the member that wrote them, and ``members`` what etcd lists. Either is None if it is not known.
     """
-    mine = [
-        member for member in members or [] if set(member["peer_urls"]) & set(me["peers"]) or me["address"] in addresses(member)
-    ]
-    mine += [member for member in members or [] if transition.whose(member, me["controllers"], me["known"]) == me["id"]]
-    if not data or not members or data in [member["id"] for member in mine]:
+    if not data or not members:
         return None
-    what = f"etcd: the data in {me['data_dir']} belong to member {data}, "
-    if not mine and transition.are_others(members, me["controllers"], me["known"]):
-        return f"{what}and the members that answer ({describe(members)}) to no declared controller: {transition.COPY}"
-    if not mine:
-        way = f"move them away, and this node joins as a new member. {REPAIR}"
-        return f"{what}which etcd does not list (it has {describe(members)}): {way}"
-    listed = mine[0]
-    way = (
-        "move them away, and it joins"
-        if not listed["started"]
-        else f"its own data are elsewhere: bring them back, or replace the member ({PAGE})"
-    )
-    return f"{what}not to this node's ({listed['id']}, which etcd lists at {', '.join(listed['peer_urls'])}): {way}."
+    own = [member for member in members if set(member["peer_urls"]) & set(me["peers"]) or me["address"] in addresses(member)]
+    own += [member for member in members if transition.whose(member, me["controllers"], me["known"]) == me["id"]]
+    if data in [member["id"] for member in own]:
+        return None
+    error = f"etcd: the data in {me['data_dir']} belong to member {data}, "
+    if not own and transition.are_others(members, me["controllers"], me["known"]):
+        return f"{error}and the members that respond ({describe(members)}) to no declared controller: {transition.COPY}"
+    if not own:
+        advice = f"move them away, and this node joins as a new member. {REPAIR}"
+        return f"{error}which etcd does not list (it has {describe(members)}): {advice}"
+    listed, advice = own[0], "move them away, and it joins"
+    if listed["started"]:
+        advice = f"its own data are elsewhere: bring them back, or replace the member ({PAGE})"
+    return f"{error}not to this node's ({listed['id']}, which etcd lists at {', '.join(listed['peer_urls'])}): {advice}."
 
 
 def data_faults(survey: Survey) -> list[str]:
-    """
-    Return a list with a sentence if the members that answer are several clusters or hold different data, or if one answers at
-    the address of another.
-    """
+    """Return an error if the members form several clusters or hold different data, or if one has the address of another."""
     clusters: dict[str, list[str]] = {}
     hashes: dict[str, list[str]] = {}
     looks = survey.get("looks", [])
-    for url, answer in survey["asked"].items():
-        if answer.get("cluster"):
-            clusters.setdefault(answer["cluster"], []).append(url)
-        if digest := answer.get("hash"):
+    for url, response in survey["asked"].items():
+        if response.get("cluster"):
+            clusters.setdefault(response["cluster"], []).append(url)
+        if digest := response.get("hash"):
             hashes.setdefault(digest, []).append(url)
     if len(clusters) > 1:
         listed = "; ".join(f"{', '.join(urls)}: cluster {cluster}" for cluster, urls in clusters.items())
-        return [f"etcd: the controllers run different clusters ({listed}): API servers answer with different data. {DIFFER}"]
+        return [f"etcd: the controllers run different clusters ({listed}): API servers return different data. {DIFFER}"]
     if len(hashes) > 1:
         listed = "; ".join(f"{', '.join(urls)}: {value}" for value, urls in hashes.items())
         return [f"etcd: the members hold different data at the same revision (hashkv, {listed}). {DIFFER}"]
@@ -115,24 +102,19 @@ def data_faults(survey: Survey) -> list[str]:
     return _strangers(survey)
 
 
-def is_open(asked: Answers, looks: list[Look]) -> bool:
+def is_open(responses: Answers, looks: list[Look]) -> bool:
     """Tell whether it takes one more look to decide if the members hold the same data."""
-    hashes = {answer["hash"] for answer in asked.values() if answer.get("hash")}
-    if len(hashes) > 1 or _are_several(asked):
+    hashes = {response["hash"] for response in responses.values() if response.get("hash")}
+    if len(hashes) > 1 or _are_several(responses):
         return False
     parted = _parted(looks[-1])
     if len(looks) > 1 and parted & _parted(looks[-2]):
         return False
-    return bool(parted or _not_compared(asked))
+    return bool(parted or _not_compared(responses))
 
 
 def moved_data(etcd: Component, before: Settings, has_data: bool, once: str) -> list[str]:
-    """
-    Return why etcd's declared data directory must not be used (list of sentences).
-
-    before
-        Flags of the good generation, which had data; {} for none.
-    """
+    """Return why etcd's declared data directory must not be used. ``before`` has the good generation's flags, if it had data."""
     errors = []
     for flag in ("data-dir", "wal-dir") if before else ():
         old, new = before.get(flag, "none"), etcd["settings"].get(flag, "none")
@@ -150,9 +132,8 @@ def moved_data(etcd: Component, before: Settings, has_data: bool, once: str) -> 
     return errors
 
 
-def _are_several(asked: Answers) -> bool:
-    """Tell whether the members that answer are of several clusters."""
-    return len({answer["cluster"] for answer in asked.values() if answer.get("cluster")}) > 1
+def _are_several(responses: Answers) -> bool:
+    return len({response["cluster"] for response in responses.values() if response.get("cluster")}) > 1
 
 
 def _parted(look: Look) -> set[tuple[str, str]]:
@@ -166,13 +147,13 @@ def _parted(look: Look) -> set[tuple[str, str]]:
     return pairs
 
 
-def _not_compared(asked: Answers) -> list[str]:
+def _not_compared(responses: Answers) -> list[str]:
     """Return a list with a sentence if healthy members could not be compared: one lacks what another has compacted away."""
     listed: dict[bool, list[str]] = {True: [], False: []}
-    for url, answer in asked.items():
-        if answer.get("healthy") and "compacted" in answer:
-            listed[answer["compacted"]].append(f"{url} (revision {answer['revision']})")
-    if not listed[True] or not listed[False] or _are_several(asked):
+    for url, response in responses.items():
+        if response.get("healthy") and "compacted" in response:
+            listed[response["compacted"]].append(f"{url} (revision {response['revision']})")
+    if not listed[True] or not listed[False] or _are_several(responses):
         return []
     return [
         f"etcd: the data of the members could not be compared: {', '.join(listed[True])} compacted beyond what "
@@ -182,24 +163,23 @@ def _not_compared(asked: Answers) -> list[str]:
 
 
 def _strangers(cluster: Survey) -> list[str]:
-    """Return a sentence for each host where the member that answers is not the one that etcd lists."""
+    """Return an error for each host where the member that responds is not the one that etcd lists."""
     listed: dict[str | None, list[str]] = {}
     errors = []
     for member in cluster.get("members") or []:
         for host in addresses(member):
             listed.setdefault(host, []).append(member["id"])
-    for url, answer in cluster["asked"].items():
+    for url, response in cluster["asked"].items():
         here = listed.get(net.host(url), [])
-        if answer.get("member") and here and answer["member"] not in here:
+        if response.get("member") and here and response["member"] not in here:
             errors.append(
-                f"etcd: member {answer['member']} answers at {url}, but etcd lists member {', '.join(here)} there: that machine "
-                f"has data of another member. Stop etcd there, move its data away, and replace the member ({PAGE})."
+                f"etcd: member {response['member']} responds at {url}, but etcd lists member {', '.join(here)} there: that "
+                f"machine has data of another member. Stop etcd there, move its data away, and replace the member ({PAGE})."
             )
     return errors
 
 
 def _controller(member: Member, controllers: dict[str, str]) -> str | None:
-    """Return the minion to which a member belongs, or None."""
     return next((minion for minion, address in controllers.items() if address in addresses(member)), None)
 
 
@@ -217,12 +197,12 @@ def others_have_quorum(etcd: Component, cluster: Survey) -> bool:
     """Tell whether the other members alone are a quorum, and agree on their data. An alarm about this one does not count."""
     voters = [member for member in cluster["members"] or [] if not member["learner"]]
     others = [member for member in voters if etcd["address"] not in transition.addresses(member)]
-    answers = [transition.heard_of(member, cluster["asked"]) or {} for member in others]
-    healthy = [answer for answer in answers if answer.get("healthy") or _is_corrupt(answer)]
-    agreeing = collections.Counter((answer.get("cluster"), answer.get("hash")) for answer in healthy)
+    responses = [transition.heard_of(member, cluster["asked"]) or {} for member in others]
+    healthy = [response for response in responses if response.get("healthy") or _is_corrupt(response)]
+    agreeing = collections.Counter((response.get("cluster"), response.get("hash")) for response in healthy)
     return max(agreeing.values(), default=0) >= quorum(len(voters))
 
 
-def _is_corrupt(answer: Answer) -> bool:
+def _is_corrupt(response: Answer) -> bool:
     """Tell whether the alarm CORRUPT, which may be about another member, is all that is wrong with a member."""
-    return {"alarm:CORRUPT" in error for error in answer.get("errors", ())} == {True}
+    return {"alarm:CORRUPT" in error for error in response.get("errors", ())} == {True}

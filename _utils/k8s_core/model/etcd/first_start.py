@@ -8,9 +8,9 @@ from k8s_core.model import bootstrap, messages, net
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.etcd import faults, transition
 from k8s_core.model.etcd.transition import Change
-from k8s_core.model.etcd.types import FirstStart, Me, State, Survey
+from k8s_core.model.etcd.types import Answer, FirstStart, Me, State, Survey
 
-FOUNDING_S = 900  # members without data may found a cluster for this long after the master allowed it
+FOUNDING_S = 900  # members without data may bootstrap a cluster for this long after the master allowed it
 STRANGE = (State.ANSWERS, State.STRANGER, State.MUTE)  # of one that may have a cluster, if no member lists the others
 RESTORE = 'docs/runbook.md, "Restore etcd from a snapshot by hand"'
 HEAL = (
@@ -18,11 +18,11 @@ HEAL = (
     f"that there is no quorum, restore them ({RESTORE})."
 )
 MAKE_PKI = "`salt-run state.orchestrate kubernetes_controller.orchestrate.pki`"
-NOT_TOLD = (
-    "and without a master nobody knows whether this cluster exists: no member answers, but the one that has the data may be "
-    "stopped. If the cluster never existed (no controller has data of it, not even a stopped one), say so for one run on all "
-    f"controllers at once: {messages.once({'found': True})}. If it exists, start etcd where the data are. If they are lost for "
-    f"good, restore a snapshot ({RESTORE})."
+UNCONFIRMED = (
+    "and without a master it is not known whether this cluster exists: no member responds, but the one with the data may be "
+    "stopped. If the cluster never existed (no controller has its data, not even a stopped one), bootstrap it in one run on all "
+    f"controllers at once: {messages.once({'bootstrap': True})}. If it exists, start etcd where the data are. If they are lost "
+    f"for good, restore a snapshot ({RESTORE})."
 )
 
 
@@ -36,9 +36,7 @@ class LocalData(TypedDict):
 
 
 def unclaimed(declared: str, data: LocalData, adopt: bool) -> str | None:
-    """
-    Return why no cluster is founded here (a sentence), or None. There may be data of a member that this formula did not create.
-    """
+    """Return an error if data that this formula did not create forbid a bootstrap."""
     if data["foreign"] and (data["runs"] or not data["there"]):
         places = [data["foreign"]]
     elif data["there"]:
@@ -54,82 +52,71 @@ def unclaimed(declared: str, data: LocalData, adopt: bool) -> str | None:
     )
 
 
-def decide(me: Me, mark: Mark, cluster: Survey | None, now: float, has_master: bool = True, told: bool = False) -> FirstStart:
+def decide(
+    me: Me, mark: Mark, cluster: Survey | None, now: float, has_master: bool = True, confirmed: bool = False
+) -> FirstStart:
     """
-    Decide how a member without data may start.
+    Decide how a member without data may start. ``cluster`` is None if no member could be queried.
 
-    mark
-        What is known of the cluster (``cluster_mark.mark``); {} for nothing.
-    cluster
-        What ``survey`` returned, or None if nobody could be asked.
-    now
-        Seconds since the epoch.
-    has_master
-        False: there is no master and so no mark; only the other declared controllers are asked.
-    told
-        Whether the operator said that there is no cluster yet (``rollout:found``). This counts only without a master.
-
-    Returns ``refusal`` (a sentence, or None), ``state`` (``new`` or ``existing``), ``initial_cluster``, and ``before``: the
-    changes of membership that must be made first. Make the first one, and ask again. ``transient`` is True if the refusal may
-    pass by itself.
+    Without a master there is no mark. Only then does it count that the operator has ``confirmed`` that no cluster exists
+    (``rollout:bootstrap``). If the result has changes ``before``, make the first one and call this again.
     """
     if cluster is not None and cluster["members"] is not None:
         return _join(me, cluster)
     if has_master:
-        refusal, founders = forbidden(me, mark, now), mark.get("controllers", [])
+        refusal, initial = forbidden(me, mark, now), mark.get("controllers", [])
     else:
-        refusal, founders = None if told else NOT_TOLD, list(me["controllers"])
-    why = _exists(me, mark, cluster) or refusal or _may_exist(me, founders, cluster)
-    if why:
-        return FirstStart(f"{me['id']} has no data in {me['data_dir']}, {why}")
+        refusal, initial = None if confirmed else UNCONFIRMED, list(me["controllers"])
+    if reason := _exists(me, mark, cluster) or refusal or _may_exist(me, initial, cluster):
+        return FirstStart(f"{me['id']} has no data in {me['data_dir']}, {reason}")
     return FirstStart(state="new", initial_cluster=me["initial_cluster"])
 
 
 def _exists(me: Me, mark: Mark, cluster: Survey | None) -> str | None:
-    """Return why nothing is founded in the place of a cluster that is known to exist, in words that go on after a comma."""
+    """Return the refusal to bootstrap a cluster that is known to exist, as a clause that follows a comma."""
     if mark.get("state") != bootstrap.FOUNDED:
         return None
     return (
         f"but this cluster exists (since {mark.get('since', '?')}), and no member that has its data "
-        f"answers{_silence(_others(me), cluster)}. If the directory is a mount that is missing, mount it. Otherwise start etcd "
+        f"responds{_silence(_others(me), cluster)}. If the directory is a mount that is missing, mount it. Otherwise start etcd "
         f"on the other controllers first. If their data are lost for good, restore a snapshot ({RESTORE}). An empty cluster "
         "never replaces one that exists."
     )
 
 
 def forbidden(me: Me, mark: Mark, now: float) -> str | None:
-    """Return why the master does not allow this node to found a cluster at this moment, in words that go on after a comma."""
-    founders = mark.get("controllers", [])
+    """Return why the master does not allow this node to bootstrap a cluster now, as a clause that follows a comma."""
+    initial = mark.get("controllers", [])
     if mark.get("state") != bootstrap.FOUNDING:
         return (
-            "and the master has not said whether this cluster exists (pillar kubernetes_controller_pki:cluster.json). On the "
+            "and the master has not recorded whether this cluster exists (pillar kubernetes_controller_pki:cluster.json). On the "
             f"master, run {MAKE_PKI}. Then run this again."
         )
-    if me["id"] not in founders:
+    if me["id"] not in initial:
         return (
-            f"and the cluster is being founded by {', '.join(founders)} without it. Run `salt-run k8s_rollout.deploy`, which "
+            f"and the cluster is being bootstrapped by {', '.join(initial)} without it. Run `salt-run k8s_rollout.deploy`, which "
             "asks all controllers first."
         )
     if abs(now - mark.get("at", 0)) > FOUNDING_S:
         return (
-            f"and its clock is more than {FOUNDING_S // 60} minutes off the time at which the master allowed the cluster to be "
-            f"founded ({mark.get('since', '?')}), so the cluster may exist by now. If the clocks of master and node differ, "
+            f"and its clock is more than {FOUNDING_S // 60} minutes off the time at which the master allowed the bootstrap "
+            f"({mark.get('since', '?')}), so the cluster may exist by now. If the clocks of master and node differ, "
             f"correct them. On the master, run {MAKE_PKI}, which asks all controllers. Then run this again."
         )
     return None
 
 
-def _may_exist(me: Me, founders: Collection[str], cluster: Survey | None) -> str | None:
-    """Return what speaks for a cluster that exists and cannot be asked, in words that go on after a comma."""
+def _may_exist(me: Me, initial: Collection[str], cluster: Survey | None) -> str | None:
+    """Return the evidence of a cluster that exists and cannot be queried, as a clause that follows a comma."""
     strange = {
         minion: address
         for minion, address in me["controllers"].items()
-        if (state := _state(address, cluster)) in STRANGE or state == State.WAITS and minion not in founders
+        if (state := _state(address, cluster)) in STRANGE or state == State.WAITS and minion not in initial
     }
     if strange:
         return (
-            f"and something on {', '.join(strange)} listens on etcd's port but does not answer this "
-            f"node{_silence(strange, cluster)}. It may be a cluster that exists, so no other one is founded. If it is this one, "
+            f"and something on {', '.join(strange)} listens on etcd's port but does not respond to this "
+            f"node{_silence(strange, cluster)}. It may be an existing cluster, so none is bootstrapped. If it is this one, "
             "declare the CAs that it trusts (kubernetes_controller:pki), and adopt it (docs/adopt.md). "
             "Otherwise stop it, and move its data away."
         )
@@ -137,9 +124,9 @@ def _may_exist(me: Me, founders: Collection[str], cluster: Survey | None) -> str
     silent = [minion for minion, address in others.items() if _state(address, cluster) not in (State.REFUSES, State.WAITS)]
     if silent:
         return (
-            f"and {', '.join(silent)} cannot be reached{_silence(others, cluster)}, so nobody knows whether this cluster exists. "
-            "A cluster is founded only while all its controllers answer. Start them, or remove those that were never part of it "
-            "from kubernetes_controller:controllers."
+            f"and {', '.join(silent)} cannot be reached{_silence(others, cluster)}, so it is not known whether this cluster "
+            "exists. A cluster is bootstrapped only while all its controllers respond. Start them, or remove those that were "
+            "never part of it from kubernetes_controller:controllers."
         )
     return None
 
@@ -149,35 +136,35 @@ def _others(me: Me) -> dict[str, str]:
 
 
 def _join(me: Me, cluster: Survey) -> FirstStart:
-    """Decide what has to change before this node's member can join a cluster that answers, and as which member it starts."""
-    members, nothing = cluster["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
+    """Decide what has to change before this node's member can join a cluster that responds, and as which member it starts."""
+    members, no_data = cluster["members"] or [], f"{me['id']} has no data in {me['data_dir']}"
     if "members" not in me["ignore"] and transition.are_others(members, me["controllers"], me["known"]):
-        error = f"{nothing}, and the members that answer ({faults.describe(members)}) belong to no declared controller:"
+        error = f"{no_data}, and the members that respond ({faults.describe(members)}) belong to no declared controller:"
         return FirstStart(f"{error} {transition.COPY} {messages.override('members')}")
     lost = [*me["replace"], me["id"]] if me["blank"] else me["replace"]
     steps = transition.changes(me["controllers"], cluster, me["known"], lost)
-    mine = next((step for step in steps if step.how == "add" and step.minion == me["id"]), None)
-    if mine is None:
+    own = next((step for step in steps if step.how == "add" and step.minion == me["id"]), None)
+    if own is None:
         listed = next(member for member in members if transition.whose(member, me["controllers"], me["known"]) == me["id"])
         if not transition.is_gone(listed, cluster["asked"]):
-            return FirstStart(f"{nothing}, but etcd lists it as member {listed['id']}, which answers: it runs somewhere else.")
-        once = messages.override({"replace": [me["id"]]})
+            return FirstStart(f"{no_data}, but etcd lists it as member {listed['id']}, which responds: it runs somewhere else.")
+        override = messages.override({"replace": [me["id"]]})
         return FirstStart(
-            f"{nothing}, but this cluster exists, and etcd lists it as member {listed['id']}, which had data. If the directory "
-            f"is a mount that is missing, mount it. If the data are lost for good, replace the member. {once}"
+            f"{no_data}, but this cluster exists, and etcd lists it as member {listed['id']}, which had data. If the directory "
+            f"is a mount that is missing, mount it. If the data are lost for good, replace the member. {override}"
         )
-    if mine.member:
-        name = {mine.member: me["name"]}
+    if own.member:
+        name = {own.member: me["name"]}
         pairs = [
             f"{name.get(member['id']) or member['name'] or member['id']}={url}"
             for member in members
             for url in member["peer_urls"]
         ]
         return FirstStart(state="existing", initial_cluster=",".join(pairs))
-    before = [*filter(None, map(_cleared, steps)), mine]  # etcd takes one learner at a time
-    why = transition.hindrance(before[0], cluster)
-    if why:
-        error = f"{nothing}, but this cluster exists, and another change of its members must wait ({before[0]}): {why}. {HEAL}"
+    before = [*filter(None, map(_cleared, steps)), own]  # etcd accepts one learner at a time
+    reason = transition.hindrance(before[0], cluster)
+    if reason:
+        error = f"{no_data}, but this cluster exists, and another change of its members must wait ({before[0]}): {reason}. {HEAL}"
         return FirstStart(error, transient=True)
     return FirstStart(state="existing", before=before)
 
@@ -190,17 +177,18 @@ def _cleared(step: Change) -> Change | None:
 
 
 def _silence(others: dict[str, str], cluster: Survey | None) -> str:
-    """Return the answers of those that were asked, in brackets, or ""."""
-    asked = (cluster or {"asked": {}})["asked"]
+    """Return why some controllers did not respond, in brackets, or ""."""
     reasons = [
-        f"{minion}: {answer['said'] or answer['state']}"
+        f"{minion}: {response['reason'] or response['state']}"
         for minion, address in others.items()
-        for url, answer in asked.items()
-        if net.host(url) == address
+        for response in _responses(address, cluster)
     ]
     return f" ({'; '.join(reasons)})" if reasons else ""
 
 
 def _state(address: str, cluster: Survey | None) -> State | None:
-    asked = (cluster or {"asked": {}})["asked"]
-    return next((answer["state"] for url, answer in asked.items() if net.host(url) == address), None)
+    return next((response["state"] for response in _responses(address, cluster)), None)
+
+
+def _responses(address: str, cluster: Survey | None) -> list[Answer]:
+    return [response for url, response in cluster["asked"].items() if net.host(url) == address] if cluster else []

@@ -18,20 +18,20 @@ ADVICE = (
     "`salt-run k8s_rollout.defragment` frees unused space. If that is not enough, delete objects that you do not need, or "
     f"raise {KEY} and run `salt-run k8s_rollout.deploy`."
 )
-# What is to be done: nothing; the alarm can go; it can go when all members have the declared quota; there is no room.
+# What is to be done: nothing; the alarm can go; it can go when all members have the declared quota; there is no space.
 Remedy = Literal["none", "disarm", "wait", "full"]
 
 
 class Usage(NamedTuple):
-    """What one member says of its data."""
+    """The database size of one member."""
 
     size: int  # bytes of its file
     used: int  # of them in use; the rest comes back by defragmentation
     quota: int  # bytes that the file may have; 0 for any number
-    full: bool  # the alarm is raised: no member takes writes until somebody disarms it
+    full: bool  # the alarm is raised: no member accepts writes until somebody disarms it
 
     def fits(self, quota: int | None = None) -> bool:
-        """Tell whether there is room for more writes, within the present quota or another one."""
+        """Tell whether more writes fit within the present quota, or within another one."""
         most = self.quota if quota is None else quota
         return not most or self.size + SPARE < most
 
@@ -45,7 +45,7 @@ class Usage(NamedTuple):
 
 
 def of(status: Mapping[str, Any]) -> Usage:
-    """Return the room of a member by what ``etcdctl endpoint status`` has of it."""
+    """Parse a member's entry of ``etcdctl endpoint status``."""
     full = any(NO_SPACE.search(error) for error in status.get("errors") or [])
     size = status.get("dbSize", 0)
     return Usage(size, status.get("dbSizeInUse", size), limit(status.get("dbSizeQuota", 0)), full)
@@ -59,12 +59,7 @@ def limit(quota: Any) -> int:
 
 
 def remedy(usages: list[Usage], declared: int | None) -> Remedy:
-    """
-    Return the next step out of an alarm.
-
-    declared
-        The quota that the pillar declares, in bytes (see ``limit``); None if etcd is not managed.
-    """
+    """Return the next step out of an alarm. ``declared`` is the pillar's quota (see ``limit``); None for an external etcd."""
     if not any(usage.full for usage in usages):
         return "none"
     if all(usage.fits() for usage in usages):
@@ -73,7 +68,7 @@ def remedy(usages: list[Usage], declared: int | None) -> Remedy:
 
 
 def assess(usage: Usage) -> tuple[bool, str]:
-    """Return whether a member takes writes, and what the operator reads of its data."""
+    """Return whether a member accepts writes, and a message on its size."""
     if usage.full:
         return False, f"{usage.in_full()}. etcd is full and accepts no writes (NOSPACE). {ADVICE}"
     if usage.quota and usage.size >= NEARLY * usage.quota:

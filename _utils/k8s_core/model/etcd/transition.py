@@ -22,41 +22,32 @@ COPY = (
 
 class Change(NamedTuple):
     """
-    A change of membership. ``str`` gives the words for an operator, for instance ``controller-4 has to join (declared)``.
+    A change of membership. ``str`` gives its message, such as ``controller-4 has to join (it is declared)``.
 
-    ``remove`` is done to a member that does not answer, and ``release`` to one that does and that nobody needs any more.
-    ``move`` tells the others its new address.
+    ``remove`` is for a member that does not respond, and ``release`` for one that does and is no longer needed. ``move`` tells
+    the others its new address.
     """
 
     how: How
     minion: str
     member: str  # its id; "" for one that is not there yet
-    why: str
+    reason: str
 
     def __str__(self) -> str:
-        what = {
+        actions = {
             "add": f"{self.minion} has to join",
             "move": f"member {self.member} of {self.minion} has to move",
             "vote": f"learner {self.member} of {self.minion} has to be promoted",
         }
-        return f"{what.get(self.how, f'member {self.member} of {self.minion} has to leave')} ({self.why})"
+        return f"{actions.get(self.how, f'member {self.member} of {self.minion} has to leave')} ({self.reason})"
 
 
 def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: Collection[str] = ()) -> list[Change]:
     """
-    Return the changes (list of ``Change``) that lead from the members to the declared controllers, in their order.
+    Return the changes that lead from the members to the declared ``controllers`` (addresses by minion), in order.
 
-    controllers
-        {minion: address} of all that the pillar declares.
-    survey
-        What ``survey`` returned.
-    known
-        What the mark of the cluster knows (``bootstrap.traces``).
-    lost
-        Minions whose members have lost their data for good: another member takes the place of each.
-
-    Members that are gone leave first, as etcd takes no other one beside them. Those that answer leave last, the leader after the
-    others: until then they are needed.
+    The members of ``lost`` minions have lost their data for good, and are replaced. Members that are gone leave first, as etcd
+    accepts no new one beside them. Those that respond are needed until the end, and leave last, the leader after the others.
     """
     gone: list[Change] = []
     present: list[Change] = []
@@ -69,7 +60,7 @@ def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: 
             continue
         if minion not in controllers:
             if silent:
-                gone.append(Change("remove", minion, member["id"], "not declared any more, and does not answer"))
+                gone.append(Change("remove", minion, member["id"], "not declared any more, and does not respond"))
                 continue
             leads = (heard_of(member, survey["asked"]) or {}).get("leads", False)
             leaving.append((leads, Change("release", minion, member["id"], "not declared any more")))
@@ -85,7 +76,7 @@ def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: 
                 present.append(Change("vote", minion, member["id"], "it is declared"))
     replaced = {change.minion for change in gone}
     added = [
-        Change("add", minion, "", "in the place of the member that it had" if minion in replaced else "it is declared")
+        Change("add", minion, "", "to replace its previous member" if minion in replaced else "it is declared")
         for minion in controllers
         if minion not in joined
     ]
@@ -95,13 +86,10 @@ def changes(controllers: Mapping[str, str], survey: Survey, known: Known, lost: 
 
 def hindrance(change: Change, survey: Survey) -> str | None:
     """
-    Return why a change must not be made now (words that go on after a colon), or None.
+    Return why a change must not be made now, as a clause that follows a colon, or None.
 
-    change
-        One of those that ``changes`` returned for ``survey``.
-
-    Nothing changes without a quorum. While a member with a vote does not answer, only such a member is removed or moved: one
-    more, or one less of those that answer, would cost the quorum as soon as another one fails.
+    Nothing changes without a quorum. While a voting member does not respond, only such a member is removed or moved: one more, or
+    one less of those that respond, would cost the quorum as soon as another one fails.
     """
     voters = [voter for voter in survey["members"] or [] if not voter["learner"]]
     unwell = {voter["id"]: _unwell(voter, survey["asked"]) for voter in voters}
@@ -115,65 +103,43 @@ def hindrance(change: Change, survey: Survey) -> str | None:
 
 
 def whose(member: Member, controllers: Mapping[str, str], known: Known) -> str | None:
-    """
-    Return the controller (minion id) that a member belongs to: a declared one, or one that the cluster had; None for a stranger.
-
-    member
-        One of the key ``members`` of ``survey``.
-    controllers, known
-        See ``changes``.
-    """
+    """Return the minion of a member: a declared controller, or one that the cluster had. None for a stranger."""
     hosts = addresses(member)
     declared = (minion for minion, address in controllers.items() if address in hosts)
     return next(declared, None) or next((minion for minion, of in known.items() if {*of} & {*hosts, member["id"]}), None)
 
 
 def are_others(members: Collection[Member], controllers: Mapping[str, str], known: Known) -> bool:
-    """
-    Tell whether no member belongs to a declared controller, so that another cluster may answer, or all controllers are replaced.
-
-    members
-        The key ``members`` of ``survey``.
-    controllers, known
-        See ``changes``.
-    """
+    """Tell whether no member belongs to a declared controller: this is another cluster, or all controllers are replaced."""
     return not any(whose(member, controllers, known) in controllers for member in members)
 
 
 def is_gone(member: Member, responses: Answers) -> bool:
-    """Tell whether a member does not answer, and nobody listens at its address."""
+    """Tell whether nothing listens at a member's address."""
     response = heard_of(member, responses)
     return response is None or response["state"] in GONE
 
 
 def addresses(member: Member) -> set[str | None]:
-    """
-    Return the hosts (set) of a member's peer URLs.
-
-    member
-        One of the key ``members`` of ``survey``.
-    """
+    """Return the hosts of a member's peer URLs."""
     return {net.host(url) for url in member["peer_urls"]}
 
 
 def heard_of(member: Member, responses: Answers) -> Answer | None:
-    """Return what was heard from a member, by its own id or at one of its URLs; None for nothing."""
+    """Return a member's response, by its ID or at one of its URLs."""
     by_id = next((response for response in responses.values() if response.get("member") == member["id"]), None)
     places = {net.place(url) for url in member["client_urls"]}
     return by_id or next((response for url, response in responses.items() if net.place(url) in places), None)
 
 
 def _unwell(member: Member, responses: Answers) -> str:
-    response = heard_of(member, responses) or {"said": "no answer"}
-    return "" if response.get("healthy") else f"{member['name'] or member['id']}: {response['said'] or response.get('state')}"
+    response = heard_of(member, responses) or {"reason": "no response"}
+    return "" if response.get("healthy") else f"{member['name'] or member['id']}: {response['reason'] or response.get('state')}"
 
 
 def interruption_risks(cluster: Survey, mine: Collection[str]) -> list[str]:
     """
-    Return why this node's member must not be interrupted (list of sentences): etcd would lose its quorum.
-
-    mine
-        Ids of this node's members: one, or none.
+    Return an error if etcd would lose its quorum without this node's member. ``mine`` has its ID, if there is one.
 
     If all voters are healthy, one of them may restart; with one or two voters this interrupts etcd in any case. Otherwise a
     quorum must be left without this member.
@@ -181,9 +147,9 @@ def interruption_risks(cluster: Survey, mine: Collection[str]) -> list[str]:
     voters = [member for member in cluster["members"] or [] if not member["learner"]]
     others = [(member, heard_of(member, cluster["asked"]) or {}) for member in voters if member["id"] not in mine]
     unwell = [
-        f"{member['name'] or member['id']} ({answer.get('said') or 'no answer'})"
-        for member, answer in others
-        if not answer.get("healthy")
+        f"{member['name'] or member['id']} ({response.get('reason') or 'no response'})"
+        for member, response in others
+        if not response.get("healthy")
     ]
     left, needed = len(voters) - len(unwell) - 1, quorum(len(voters))
     if not unwell or left >= needed or len(others) == len(voters):

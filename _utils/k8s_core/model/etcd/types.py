@@ -8,23 +8,23 @@ from k8s_core.model.config.sections import Override
 
 
 class State(str, enum.Enum):
-    """How a member takes a question. Its text is for the operator."""
+    """How a member reacts to a request. The value is for the operator."""
 
     ANSWERS = "answers"
-    REFUSES = "refuses"  # the machine answers, and the port is closed
-    SILENT = "is silent"  # the machine does not answer
-    WAITS = "waits for the others"  # it listens and is not ready, as members are that wait for the others to found a cluster
-    STRANGER = "does not know this node"  # one of them does not believe the other's certificate
-    MUTE = "does not answer"  # it believes it, and tells nothing
+    REFUSES = "refuses"  # the machine responds, and the port is closed
+    SILENT = "is silent"  # the machine does not respond
+    WAITS = "waits for the others"  # it listens and is not ready, as during a bootstrap
+    STRANGER = "does not know this node"  # one of them does not trust the other's certificate
+    MUTE = "does not answer"  # although it trusts the certificate
 
     __str__ = str.__str__
 
 
 class Answer(TypedDict, total=False):
-    """What a member says of itself. One that does not answer has only ``state`` and ``said``."""
+    """The status of a member. One that does not respond has only ``state`` and ``reason``."""
 
     state: State
-    said: str  # why there is no answer, or why it is not healthy
+    reason: str  # why there is no response, or why it is not healthy
     errors: list[str]  # etcd's own, such as alarms
     cluster: str  # hex
     member: str  # hex
@@ -60,8 +60,6 @@ class Member(TypedDict):
 
 
 class Asked(TypedDict):
-    """What was heard of the members."""
-
     members: list[Member] | None  # None if no member could be asked
     asked: Answers  # of each declared controller, and of each member
 
@@ -89,7 +87,7 @@ class Me(TypedDict):
 
 
 class FirstStart(NamedTuple):
-    """How a member without data may start: why not, or ``new`` or ``existing`` with which members, after which changes."""
+    """How a member without data may start: a refusal, or its state and members, and the changes that must come ``before``."""
 
     refusal: str | None = None
     state: Literal["new", "existing"] | None = None

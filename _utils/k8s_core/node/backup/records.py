@@ -12,7 +12,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
 
 # After ``tasks.key``. All but MASTER have ``at``, in seconds since the epoch.
-TAKEN = ""  # the last scheduled backup that was good and came to its end: node, file, keys
+TAKEN = ""  # the last scheduled backup that was good and finished: node, file, keys
 PROVEN = "-proven"  # the newest backup that passed a drill: file
 FAILED = "-failed"  # the last scheduled backup that did not: node, error
 UPLOADED = "-uploaded"  # the last good one that reached the destination: destination, file

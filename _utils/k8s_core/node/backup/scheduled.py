@@ -67,10 +67,9 @@ def checks(cfg: NodeConfig) -> dict[str, Check]:
     except CommandExecutionError as exc:
         log_ignored(exc)
         finding = causes.unknown("scheduled tasks", str(exc), (causes.ETCD, causes.READS))
-        is_asked = (
-            cfg["backups"]["schedule"] or _client(cfg)["name"] in (schema.API, causes.ETCD) and disk.flags(_client(cfg)["home"])
-        )
-        return {"last backup": Check(finding.detail, finding)} if is_asked else {}
+        client = _client(cfg)
+        expected = cfg["backups"]["schedule"] or client["name"] in (schema.API, causes.ETCD) and disk.flags(client["home"])
+        return {"last backup": Check(finding.detail, finding)} if expected else {}
     except OSError as exc:
         log_ignored(exc)
         message = "none is scheduled on this node yet. Apply kubernetes_controller here"

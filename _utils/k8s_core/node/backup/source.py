@@ -18,20 +18,17 @@ QUORUM_S = 5  # longer than an election
 
 
 def members(component: Component) -> list[Member]:
-    """Return the members that answer, the best source first. Raises FormulaError if there is none."""
+    """Return the members that respond, the best source first. Raises FormulaError if there is none."""
     access = etcdctl.environment(component)
     servers = etcdctl.own_first(component, access)
     responses = [*observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), servers).values()]
-    if not (answering := [response for response in responses if isinstance(response, Member)]):
-        raise FormulaError(f"No member of etcd gives its data: {str(responses[0]).rstrip('.')}.")
-    return backup.rank(answering, len(servers), files.load(os.path.join(component["home"], identity.FILE)))
+    if not (sources := [response for response in responses if isinstance(response, Member)]):
+        raise FormulaError(f"No member of etcd can provide a snapshot: {str(responses[0]).rstrip('.')}.")
+    return backup.rank(sources, len(servers), files.load(os.path.join(component["home"], identity.FILE)))
 
 
 def save(component: Component, path: str, sources: list[Member]) -> dict[str, Any]:
-    """
-    Save and verify a snapshot of the first of ``sources`` that gives one. Returns ``snapshot.facts``, and the fields of a
-    note on its origin.
-    """
+    """Save and verify a snapshot of the first source that gives one. Returns ``snapshot.facts``, and fields on its origin."""
     for member in sources:
         try:
             snapshot.save(component, path, server=member.url)
@@ -43,12 +40,12 @@ def save(component: Component, path: str, sources: list[Member]) -> dict[str, An
             break
     facts = snapshot.facts(component, path)
     if not facts.get("totalKey"):
-        raise FormulaError("the snapshot has nothing in it")
+        raise FormulaError("the snapshot is empty")
     return {**facts, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
 
 
 def _probe(component: Component, access: etcdctl.Access) -> Member | str:
-    """A member answers a linearizable read only within a quorum, and only when it has all that was committed before."""
+    """A member serves a linearizable read only within a quorum, and only when it has all that was committed before."""
     (url,) = etcdctl.servers(access)
     if reason := etcdctl.closed(url):
         return f"{url}: {reason}"
@@ -61,9 +58,8 @@ def _probe(component: Component, access: etcdctl.Access) -> Member | str:
         except etcdctl.EtcdError as exc:
             reason = exc.reason
             continue
-        member = Member(
-            url, consistency == "l", data["revision"], "" if data["empty"] else data["kube_system"], data["etcd_cluster"]
-        )
+        cluster = "" if data["empty"] else data["kube_system"]
+        member = Member(url, consistency == "l", data["revision"], cluster, data["etcd_cluster"])
         return member._replace(peers=_peers(component, access)) if member.quorum else member
     return f"{url}: {reason}"
 

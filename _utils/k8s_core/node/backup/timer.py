@@ -132,11 +132,8 @@ class Backup:
 
     def _store(self) -> tuple[str, dict[str, Any], list[str]]:
         """Return the path of a new backup, the facts of its snapshot, and why it is not a good one."""
-        directory, recipients, deadline = (
-            self._declared["directory"],
-            self._declared["recipients"],
-            time.monotonic() + QUORUM_WAIT_S,
-        )
+        directory, recipients = self._declared["directory"], self._declared["recipients"]
+        deadline = time.monotonic() + QUORUM_WAIT_S
         while time.monotonic() < deadline:
             with suppress(FormulaError):
                 if (sources := source.members(self._component))[0].quorum:

@@ -17,7 +17,7 @@ from k8s_core.system import confined, https, observations
 FORMULA_USER = {"X-Remote-User": schema.FORMULA, "X-Remote-Group": "system:masters"}
 REQUEST_S = 65  # an API server may wait for webhooks until its own request timeout, 60 s by default, and then says why
 PAGE, PAGE_MIB = 500, 1024  # an object may have more than 1 MiB
-HEADS = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"  # of a list: the API server reads all, and tells names
+HEADS = "application/json;as=PartialObjectMetadataList;g=meta.k8s.io;v=v1"  # of a list: all is read, only metadata returned
 HEAD = "application/json;as=PartialObjectMetadata;g=meta.k8s.io;v=v1"  # likewise, of one object
 NO_ANSWER, TOO_MANY = 0, 429  # an API server returns the latter while a cache fills
 Object = dict[str, Any]

@@ -73,12 +73,11 @@ def environment(component: Component, directory: str | None = None) -> Access:
 
 
 def access_to(urls: str, *files: str | None) -> Access:
-    """Return the environment in which etcdctl reaches servers (joined by commas), with the files of CA, certificate and key."""
+    """Return the access to servers (joined by commas) with the files of CA, certificate and key."""
     return {VARIABLES[0]: urls, **{name: file for name, file in zip(VARIABLES[1:], files, strict=False) if file}}
 
 
 def servers(access: Access) -> list[str]:
-    """Return the URLs that an environment of etcdctl names."""
     return access[VARIABLES[0]].split(",")
 
 
@@ -89,10 +88,10 @@ def at(access: Access, *urls: str) -> Access:
 
 def whole(component: Component, directory: str | None = None) -> Access:
     """
-    Return the environment in which etcdctl reaches the cluster by whichever member answers.
+    Return the access to the cluster through any member that responds.
 
     For etcd, ``environment`` has only this node's member, which may be about to restart: the restart lock has to outlive it. One
-    whose generation is only prepared (``directory``) is no member yet, or has no vote, so only the others are asked.
+    whose generation is only prepared (``directory``) is no member yet, or has no vote, so only the others are used.
     """
     access = environment(component, directory)
     if component["name"] != "etcd":
@@ -102,9 +101,7 @@ def whole(component: Component, directory: str | None = None) -> Access:
 
 
 def others(etcd: Component) -> list[str]:
-    """
-    Return the URLs of the members of all other controllers: of the declared ones, and of those that have yet to leave.
-    """
+    """Return the URLs of the members of all other controllers: the declared ones, and those that have yet to leave."""
     return [*neighbours(etcd), *(net.url(address, etcd["port"]) for address in cluster_mark.former(etcd).values())]
 
 
@@ -197,12 +194,10 @@ def query(component: Component, arguments: run.Command, access: Access, **option
 def ask(component: Component, arguments: run.Command, access: Access, **options: Any) -> str:
     """Return etcdctl's output; see ``execute``. Raises EtcdError; PermissionDenied names the permissions that are needed."""
     _expect_one(servers(access))
-    is_small_read = (
-        tuple(arguments[:2]) == ("member", "list") or {*arguments[:1]} <= {"get", "endpoint"}
-    ) and "most_mib" not in options
+    is_read = tuple(arguments[:2]) == ("member", "list") or {*arguments[:1]} <= {"get", "endpoint"}
     program = _installed(component["etcdctl"])
     try:
-        if is_small_read:
+        if is_read and "most_mib" not in options:
             return _observe(program, tuple(arguments), tuple(access.items()), **options)
         return execute(program, arguments, access, **options)
     except EtcdError as exc:
@@ -227,7 +222,7 @@ def execute(
     """
     command = [program, f"--dial-timeout={dial_s}s", f"--command-timeout={timeout_s}s", *arguments]
     try:
-        process = run.program(command, access, timeout_s=timeout_s + 3 * dial_s, account=reader(access), told=stdin, **options)
+        process = run.program(command, access, timeout_s=timeout_s + 3 * dial_s, account=reader(access), stdin=stdin, **options)
         if process.returncode < 0:
             run.output(process)
     except run.Failed as exc:
@@ -280,45 +275,43 @@ def _installed(program: str) -> str:
 
 
 def complaints(component: Component, directory: str | None = None) -> dict[str, str | None]:
-    """Return for each etcd server why it does not answer or has no quorum; None if it is well, full or not: {url: reason}."""
+    """Return for each etcd server why it does not respond or has no quorum; None if it is healthy, even if full."""
     access = environment(component, directory)
     return observations.parallel(lambda url: _trouble(component, url, access), servers(access))
 
 
 @observations.observed
 def reach(server: str, timeout_s: float = TIMEOUT_S) -> Answer:
-    """Tell whether somebody listens at a URL, whether at least its machine answers, or neither: ``state``, and ``said`` (why)."""
-    where = urllib.parse.urlsplit(server)
+    """Tell whether a process listens at a URL, only its machine responds, or neither."""
+    parts = urllib.parse.urlsplit(server)
     try:
-        socket.create_connection((where.hostname, where.port or 2379), timeout=timeout_s).close()
+        socket.create_connection((parts.hostname, parts.port or 2379), timeout=timeout_s).close()
     except ConnectionRefusedError as exc:
-        return {"state": State.REFUSES, "said": exc.strerror or str(exc)}
+        return {"state": State.REFUSES, "reason": exc.strerror or str(exc)}
     except (OSError, ValueError, OverflowError) as exc:
-        return {"state": State.SILENT, "said": getattr(exc, "strerror", None) or str(exc)}
-    return {"state": State.ANSWERS, "said": ""}
+        return {"state": State.SILENT, "reason": getattr(exc, "strerror", None) or str(exc)}
+    return {"state": State.ANSWERS, "reason": ""}
 
 
 def closed(server: str) -> str | None:
-    """Return why nothing can be asked at a URL, or None. etcdctl would wait out its time."""
-    answer = reach(server)
-    return None if answer["state"] == State.ANSWERS else answer["said"]
+    """Return why a URL accepts no connection, or None. etcdctl would wait for its timeout."""
+    response = reach(server)
+    return None if response["state"] == State.ANSWERS else response["reason"]
 
 
 def greeting(server: str, access: Access, timeout_s: float = 1) -> tuple[https.Greeting, str]:
     """
-    Return how a member takes this node's identity, and why: ``("refused", reason)`` if one of them does not believe the other's
-    certificate or it is no TLS, ``("taken", "")``, or ``("none", reason)`` without an answer (a member that is not ready listens,
-    and says nothing).
+    Return the result of ``https.greet`` with this node's identity. A member that is not ready listens, and does not respond.
     """
-    where, pair = urllib.parse.urlsplit(server), (access["ETCDCTL_CERT"], access["ETCDCTL_KEY"])
-    return https.greet(where.hostname or "", where.port or 2379, access["ETCDCTL_CACERT"], pair, timeout_s)
+    parts, pair = urllib.parse.urlsplit(server), (access["ETCDCTL_CERT"], access["ETCDCTL_KEY"])
+    return https.greet(parts.hostname or "", parts.port or 2379, access["ETCDCTL_CACERT"], pair, timeout_s)
 
 
 def must_answer() -> str:
-    """Return a sentence on how to make etcd answer, for steps that cannot go on without it."""
+    """Return the advice for a step that cannot continue without etcd."""
     return (
-        "This step needs an answer from etcd. `salt 'controller-*' k8s_health.status` says which member or API server does not "
-        "serve, and why. Repair that, then run this again."
+        "This step needs a response from etcd. `salt 'controller-*' k8s_health.status` shows which member or API server is down, "
+        "and why. Fix that, then run this again."
     )
 
 
@@ -332,8 +325,8 @@ def _trouble(component: Component, server: str, access: Access) -> str | None:
     except EtcdError as exc:
         if NO_SPACE.search(exc.reason):
             return None
-        how, alert = greeting(server, access)  # of TLS; etcdctl often writes too soon to see it
-        return alert if how == "refused" else str(exc)
+        outcome, alert = greeting(server, access)  # of TLS; etcdctl often writes too soon to see it
+        return alert if outcome == "refused" else str(exc)
     return None
 
 

@@ -14,12 +14,12 @@ from k8s_core.system import https, observations
 
 
 class Neighbour(NamedTuple):
-    """What the API server of another controller says."""
+    """The response of another controller's API server."""
 
     release: str | None = None  # None if it is not known
     clock: float | None = None  # its ``Date``, in seconds since the epoch
     here: float = 0  # this node's clock then
-    serves: bool = False  # anything answered
+    serves: bool = False  # it responded at all
     message: str = ""  # why not
 
     @property
@@ -30,11 +30,9 @@ class Neighbour(NamedTuple):
 
 def neighbours(component: Component, directory: str | None = None) -> dict[str, Neighbour]:
     """
-    Return what the API servers of the other controllers say: {minion: answer}. All are asked at once, with this node's front
-    proxy identity.
+    Query the other controllers' API servers in parallel, with this node's front proxy identity, and return them by minion.
 
-    directory
-        Where the API server's declared generation is staged; for a node on which none is live yet.
+    ``directory`` has the API server's declared generation, for a node on which none is live yet.
     """
     access = _access(component, directory)
     if access is None:
@@ -43,7 +41,7 @@ def neighbours(component: Component, directory: str | None = None) -> dict[str, 
 
 
 def read(component: Component, path: str) -> dict[str, https.Answer | None]:
-    """Return each other API server's answer for the metadata of one object, by minion; None if it gives none."""
+    """Return each other API server's response for the metadata of one object, by minion; None without one."""
     access, headers = _access(component, None), {**apiserver.FORMULA_USER, "Accept": apiserver.HEAD}
 
     def get(address: str) -> https.Answer | None:
@@ -70,16 +68,16 @@ def _access(component: Component, directory: str | None) -> tuple[int, str, tupl
 
 @observations.observed
 def _ask(address: str, port: int, authority: str, pair: tuple[str, str]) -> Neighbour:
-    answer = Neighbour()
+    neighbour = Neighbour()
     try:
-        got = https.request(address, port, "/version", authority, pair, headers=apiserver.FORMULA_USER)
-        answer = answer._replace(serves=True, here=time.time())
-        if got["date"]:
-            answer = answer._replace(clock=email.utils.parsedate_to_datetime(got["date"]).timestamp())
-        if got["status"] == 200:
-            answer = answer._replace(release=json.loads(got["body"])["gitVersion"].removeprefix("v"))
+        response = https.request(address, port, "/version", authority, pair, headers=apiserver.FORMULA_USER)
+        neighbour = neighbour._replace(serves=True, here=time.time())
+        if response["date"]:
+            neighbour = neighbour._replace(clock=email.utils.parsedate_to_datetime(response["date"]).timestamp())
+        if response["status"] == 200:
+            neighbour = neighbour._replace(release=json.loads(response["body"])["gitVersion"].removeprefix("v"))
         else:
-            answer = answer._replace(message=f"/version said {got['status']}")
+            neighbour = neighbour._replace(message=f"/version returned {response['status']}")
     except (OSError, ValueError, KeyError) as exc:
-        answer = answer._replace(message=str(exc) or type(exc).__name__)
-    return answer
+        neighbour = neighbour._replace(message=str(exc) or type(exc).__name__)
+    return neighbour

@@ -12,17 +12,10 @@ from k8s_core.model.status import PROGRESS
 
 def tell(job: Job, name: str, step: str, said: str, **facts: Any) -> bool:
     """
-    Tell the master at once how far a component's change is; the return of a run comes only at its end.
+    Send the master a progress event at once, as the return of a job comes only at its end. It does not fail without a master.
 
-    step
-        The step of ``k8s_component.running`` or ``k8s_rehearsal.passed`` that ended: prepare, rehearse, turn, promote,
-        go_back, done ...
-    said
-        A line for the operator, without secrets.
-    facts
-        Other facts for listeners: ``result``, ``process``, ``seconds`` ...
-
-    Sends the event ``kubernetes_controller/progress``, with the ``job`` that this is. It does not fail if no master listens.
+    ``step`` is the step of ``k8s_component.running`` or ``k8s_rehearsal.passed`` that has finished, and ``said`` a line for the
+    operator, without secrets. ``facts`` are for listeners: ``result``, ``process``, ``seconds`` and others.
     """
     return bool(job.functions["event.send"](PROGRESS, {"component": name, "step": step, "said": said, "job": _job(job), **facts}))
 
@@ -37,6 +30,6 @@ def _job(job: Job) -> str:
     place, jobs = os.path.join(job.opts["cachedir"], "proc"), []
     for name in os.listdir(place) if os.path.isdir(place) else ():
         with suppress(Exception), open(os.path.join(place, name), "rb") as handle:  # jobs end and begin meanwhile
-            noted = handle.read()
-            jobs += [name] if noted and salt.payload.loads(noted)["pid"] in (os.getpid(), os.getppid()) else []
+            content = handle.read()
+            jobs += [name] if content and salt.payload.loads(content)["pid"] in (os.getpid(), os.getppid()) else []
     return jobs[0] if len(jobs) == 1 else ""

@@ -9,7 +9,7 @@ from k8s_core.model.pki import pem
 from k8s_core.node.generation import disk, live
 from k8s_core.system import https, observations, processes
 
-STRANGER = (401, 403)  # the answers without a certificate if anonymous requests are off, or have no rights
+STRANGER = (401, 403)  # the statuses without a certificate if anonymous requests are off, or have no rights
 
 
 def probe(component: Component, flags: Settings, verify: bool = True) -> https.Answer:
@@ -37,10 +37,9 @@ def request(
 
 def serves(component: Component, timeout_s: float = 0) -> bool:
     """
-    Tell whether a component answers its probe now, whatever generation it runs. With an expired certificate it serves nobody.
+    Tell whether a component passes its probe, whatever generation it runs. With an expired certificate it serves nobody.
 
-    timeout_s
-        For how many seconds it is asked again while its process runs (default 0: once).
+    The probe is repeated for ``timeout_s`` while its process runs.
     """
     flags = live.flags(component)
     if not flags:
@@ -48,8 +47,8 @@ def serves(component: Component, timeout_s: float = 0) -> bool:
     deadline = time.monotonic() + timeout_s
     while True:
         with suppress(https.NoAnswer):
-            answer = probe(component, flags, verify=False)
-            if answer["status"] == 200 and not pem.has_ended(answer["certificate"]):
+            response = probe(component, flags, verify=False)
+            if response["status"] == 200 and not pem.has_ended(response["certificate"]):
                 return True
         if time.monotonic() >= deadline or not processes.of_unit(live.unit_name(component)).pid:
             return False
@@ -58,13 +57,10 @@ def serves(component: Component, timeout_s: float = 0) -> bool:
 
 def foreign_serves(component: Component, directory: str) -> bool:
     """
-    Tell whether a process that this formula did not start serves in a component's place.
+    Tell whether a process that this formula did not start serves at the declared port, on the node's address or the loopback.
 
-    directory
-        Its generation that is prepared, with the identity by which etcd is asked.
-
-    It is asked at the declared port, on the node's address and on the loopback. Any answer but an error of its own (5xx) counts,
-    as it may want other clients.
+    Any status below 500 counts, as it may expect other clients. ``directory`` is the prepared generation, with the identity for
+    etcd.
     """
     flags = disk.staged_flags(component, directory)
     pair = (flags["peer-cert-file"], flags["peer-key-file"]) if component["name"] == "etcd" else None

@@ -26,19 +26,19 @@ def updated_kubeconfig(api: Instance) -> str | None:
     if not (config_map := apiserver.Client(api).find(PATH)):
         return None
     kubeconfig = config_map.get("data", {}).get("kubeconfig", "")
-    former = "".join(map(files.text, glob.glob(f"{glob.escape(api['home'])}/generations/*/ca.crt")))
-    return with_authorities(kubeconfig, files.text(f"{api['home']}/live/ca.crt"), former)
+    previous = "".join(map(files.text, glob.glob(f"{glob.escape(api['home'])}/generations/*/ca.crt")))
+    return with_authorities(kubeconfig, files.text(f"{api['home']}/live/ca.crt"), previous)
 
 
-def with_authorities(kubeconfig: str, bundle: str, former: str = "") -> str | None:
+def with_authorities(kubeconfig: str, bundle: str, previous: str = "") -> str | None:
     """
     Return a kubeconfig with the CAs of ``bundle`` in the place of its own; None if there is nothing to replace.
 
-    A CA that is named like none of ``bundle`` and ``former`` is another's, such as that of a load balancer, and stays.
+    A CA that is named like none of ``bundle`` and ``previous`` is another's, such as that of a load balancer, and stays.
     """
     try:
         document, outdated = yaml.safe_load(kubeconfig), []
-        names = _subjects(bundle) | _subjects(former or bundle)
+        names = _subjects(bundle) | _subjects(previous or bundle)
         for cluster in (entry["cluster"] for entry in document["clusters"] if FIELD in entry["cluster"]):
             present = base64.b64decode(cluster[FIELD]).decode()
             if _subjects(present) <= names and {*pem.authorities(present)} != {*pem.authorities(bundle)}:

@@ -1,4 +1,4 @@
-"""What etcd really holds: objects that a former key encrypted, and how to rewrite them."""
+"""What etcd really holds: objects that an old key encrypted, and how to rewrite them."""
 
 import time
 import urllib.parse
@@ -66,12 +66,7 @@ def joins(api: Component) -> bool:
 
 
 def unread(api: Component, access: etcdctl.Access, pairs: configuration.Pairs | None) -> list[str]:
-    """
-    Return the keys with which objects in an etcd are encrypted, and which an API server would lack. ``api`` is the API server's.
-
-    pairs
-        What it reads with (default: the live configuration).
-    """
+    """Return the keys that encrypt objects in an etcd and that ``pairs`` lack; by default those of the live configuration."""
     pairs, missing = configuration.flat(configured(api)) if pairs is None else pairs, set()
     for resource in [name for name in {"secrets", *pairs} if "*" not in name]:
         written = {_writer(value) for prefix in _prefixes(api, resource) for _, value in _stored(api, prefix, access)}
@@ -98,9 +93,8 @@ def has_key(pairs: configuration.Pairs, resource: str, value: bytes) -> bool:
     """Tell whether a configuration has the provider that a stored value names. For ``*.*``, that of any resource counts."""
     readers = [configuration.PLAIN, *(pair for own in pairs.values() for pair in own)]
     with suppress(ValueError):  # a malformed prefix names none
-        return not configuration.unread(
-            {_writer(value)}, readers if resource == "*.*" else configuration.read_with(pairs, resource)
-        )
+        providers = readers if resource == "*.*" else configuration.read_with(pairs, resource)
+        return not configuration.unread({_writer(value)}, providers)
     return False
 
 
@@ -146,7 +140,7 @@ def rewrite(api: Component) -> dict[str, int]:
     """
     Rewrite what ``left`` counts, so that it is stored under the first key. Returns {resource: number written}.
 
-    Each object is read and put back as it is, and the API server encrypts it with the first key
+    Each object is written back unchanged, and the API server encrypts it with the first key
     (https://kubernetes.io/docs/tasks/administer-cluster/encrypt-data/#rotating-a-decryption-key). Raises
     CommandExecutionError when an object cannot be written.
     """
@@ -178,10 +172,8 @@ def configured(api: Component) -> list[configuration.Entry]:
         with open(path, encoding="utf-8", errors="replace") as handle:
             text = handle.read()
     except OSError as exc:
-        raise FormulaError(
-            f"{path}: {exc.strerror}. The API server was started with it; apply kubernetes_controller here, which puts the live "
-            "generation right."
-        ) from exc
+        error = f"{path}: {exc.strerror}. The API server was started with it. Apply kubernetes_controller here to restore it."
+        raise FormulaError(error) from exc
     return without_secrets(configuration.parse(text, path))
 
 
@@ -228,23 +220,22 @@ def _strangers(api: Component, resource: str, pairs: list[configuration.Pair], s
     key that it has ``since`` then.
     """
     if "*" in resource:
-        raise FormulaError(
-            f"kubernetes_controller:encryption: {resource}: what etcd holds of it is not known; name each resource."
-        )
+        error = f"kubernetes_controller:encryption: {resource}: what etcd holds of it is not known; name each resource."
+        raise FormulaError(error)
     if configuration.is_among(_elsewhere(api), resource):
         raise FormulaError(configuration.not_asked([resource]))
     begin, outdated, present = _written_as(pairs[0]), [], ""
     kind, name, version = configuration.provider_identity(pairs[0])
-    prefixes, exchanges = _prefixes(api, resource), (kind, version) == ("kms", "v2")
-    if begin and exchanges and any(value.startswith(begin) for prefix in prefixes for _, value in _stored(api, prefix)):
-        present = kms.in_use(api, name, since)  # before any of them counts: until then it may write under a former key
+    prefixes, rotates = _prefixes(api, resource), (kind, version) == ("kms", "v2")
+    if begin and rotates and any(value.startswith(begin) for prefix in prefixes for _, value in _stored(api, prefix)):
+        present = kms.in_use(api, name, since)  # before any of them counts: until then it may write under an old key
     for prefix in prefixes:
         for key, value in _stored(api, prefix):
-            right = value.startswith(begin) if begin else not value.startswith(MARK)
-            if right and begin and exchanges:
+            is_current = value.startswith(begin) if begin else not value.startswith(MARK)
+            if is_current and begin and rotates:
                 present = present or kms.in_use(api, name, since)
-                right = kms.of_value(value[len(begin) :]) == present
-            if not right:
+                is_current = kms.of_value(value[len(begin) :]) == present
+            if not is_current:
                 outdated.append(key[len(prefix) :].decode())
     return outdated
 
@@ -289,9 +280,8 @@ def put_back(client: Client, collection: str, place: str) -> None:
                 continue
             if exc.status == apiserver.NO_ANSWER:
                 raise FormulaError(f"{exc}. Run this again.") from exc
-            raise FormulaError(
-                f"{collection.rpartition('/')[2]} {place} cannot be rewritten: {exc.status} {exc.reason[:300]}"
-            ) from exc
+            kind = collection.rpartition("/")[2]
+            raise FormulaError(f"{kind} {place} cannot be rewritten: {exc.status} {exc.reason[:300]}") from exc
 
 
 def _stored(

@@ -2,8 +2,8 @@
 The identity of the data that a component serves: the UID of the namespace ``kube-system``, and etcd's cluster id.
 
 Each good generation is remembered with it. The preflight asks what is declared, the gate asks what runs; a generation that
-serves other data, or none, is refused. The ids of etcd prove less than the UID: an empty cluster has the ids of the former one if
-names, URLs and token are the same, and a restored cluster may have others.
+serves other data, or none, is refused. The ids of etcd prove less than the UID: an empty cluster has the ids of the previous one
+if names, URLs and token are the same, and a restored cluster may have others.
 """
 
 import json
@@ -37,10 +37,7 @@ def remembered(component: Component) -> Identity:
 
 
 def remember(component: Component) -> Identity:
-    """
-    Remember whose data the live generation of a component serves. Returns it; {} if that is not known. Components without data of
-    their own have nothing to remember.
-    """
+    """Record and return whose data the live generation serves; {} if that is not known, or if it has no data of its own."""
     identity = served(component)
     if component["name"] == "kube-apiserver":
         identity = {**_known(ask_etcd(component), "etcd_cluster", "kube_system"), **identity}
@@ -76,10 +73,7 @@ def renumber(component: Component) -> None:
 
 
 def served(component: Component) -> Identity:
-    """
-    Return whose data a component serves now (dict, see ``remembered``); unknown keys are missing. One without data of its own
-    returns {}.
-    """
+    """Return whose data a component serves now, as in ``remembered``; {} if it has no data of its own."""
     if component["name"] == "kube-apiserver":
         return _known({"kube_system": _uid_by_api(component), "prefix": _prefix(component)}, "kube_system", "prefix")
     if component["name"] != "etcd":
@@ -90,10 +84,7 @@ def served(component: Component) -> Identity:
 
 
 def differs(component: Component) -> str | None:
-    """
-    Return how the data behind a component's new process differ from those that the good generation served (a sentence), or
-    None.
-    """
+    """Return an error if a component's new process serves other data than the good generation did."""
     if "identity" in component["ignore"] or component["name"] not in ("etcd", "kube-apiserver"):
         return None
     known = remembered(component)
@@ -114,7 +105,7 @@ def describe(identity: Identity) -> str:
 
 
 def _prefix(component: Component, directory: str | None = None) -> str:
-    """Return the prefix of the API server's data; for etcd's own row that of the API server beside it."""
+    """Return the prefix of the API server's data; for etcd, that of the API server beside it."""
     if component["name"] == "kube-apiserver":
         flags = component["settings"] if directory else disk.flags(component["home"])
     else:
@@ -127,7 +118,7 @@ def _is_empty(component: Component) -> bool:
     Tell whether this node's etcd lacks the namespace kube-system under the prefix of the live API server.
 
     All that was written before counts, so one that has not caught up yet is waited for; a learner cannot be asked so, and gives
-    no answer.
+    no response.
     """
     if component["name"] != "etcd" or not component["api"] or not disk.flags(component["api"]["home"]):
         return False
@@ -171,11 +162,8 @@ def ask(component: Component, access: etcdctl.Access, prefix: str, consistency: 
         return {}
     stored = min(responses, key=lambda response: response["empty"])
     clusters = list(dict.fromkeys(response["etcd_cluster"] for response in responses))
-    return {
-        "clusters": clusters,
-        **_known(responses[0], "etcd_cluster", "member"),
-        **{key: stored[key] for key in ("kube_system", "empty")},
-    }
+    ids = _known(responses[0], "etcd_cluster", "member")
+    return {"clusters": clusters, **ids, "kube_system": stored["kube_system"], "empty": stored["empty"]}
 
 
 def _known(identity: Identity, *names: str) -> Identity:

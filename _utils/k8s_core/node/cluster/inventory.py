@@ -1,6 +1,4 @@
-"""
-Which resources an API server stores, and at which paths. They are named as in an EncryptionConfiguration: ``deployments.apps``.
-"""
+"""Which resources an API server stores, and at which paths. Names are as in an EncryptionConfiguration: ``deployments.apps``."""
 
 from collections.abc import Callable, Iterator
 from typing import NamedTuple
@@ -34,9 +32,8 @@ def of(client: Client) -> Inventory:
 
 def aggregated(client: Client) -> list[str]:
     """Return the groups and versions of other servers, which have their own storage."""
-    return [
-        f"{item['spec']['group']}/{item['spec']['version']}" for item in client.items(SERVICES) if item["spec"].get("service")
-    ]
+    specs = (item["spec"] for item in client.items(SERVICES))
+    return [f"{spec['group']}/{spec['version']}" for spec in specs if spec.get("service")]
 
 
 def names(discover: Discover) -> list[str]:
@@ -61,9 +58,7 @@ def collections(resource: str, discover: Discover) -> Iterator[str]:
 
 
 def _stored(discover: Discover) -> Iterator[tuple[str, Object]]:
-    """
-    Yield group version and discovery entry of each resource that can be watched. The others, such as reviews, are not stored.
-    """
+    """Yield group version and discovery entry of each resource that can be watched. Others, such as reviews, are not stored."""
     groups = (discover("/apis") or {"groups": []})["groups"]
     for version in ("v1", *(version["groupVersion"] for group in groups for version in group["versions"])):
         for entry in (discover(f"/apis/{version}" if "/" in version else f"/api/{version}") or {}).get("resources") or ():

@@ -1,4 +1,4 @@
-"""The keys of a KMS of version 2: it exchanges them by itself, under one name, so the name does not say what is under which."""
+"""The keys of a KMS v2 provider. It rotates them by itself under one name, so the name does not tell an object's key."""
 
 import hashlib
 import re
@@ -12,31 +12,26 @@ from k8s_core.system import observations, protobuf
 # What the API server tells of the key id that the plugin named last, each minute: k8s.io/apiserver 0.37.2,
 # pkg/storage/value/encrypt/envelope/metrics. Its label has the hash of ``fingerprint``.
 KEY_METRIC = re.compile(r"^apiserver_envelope_encryption_key_id_hash_status_last_timestamp_seconds\{(.*)\} (\S+)$", re.M)
-TIMEOUT_S, PAUSE_S = 120, 2  # it asks the plugin each minute, and for /readyz if its last answer is 20 s old
+TIMEOUT_S, PAUSE_S = 120, 2  # it asks the plugin each minute, and for /readyz if its last response is 20 s old
 KEY_ID = 2  # field of EncryptedObject in pkg/storage/value/encrypt/envelope/kmsv2/v2/api.proto
 
 
 def in_use(api: Component, name: str, since: float) -> str:
     """
-    Return the fingerprint of the key under which this node's API server has a KMS write now.
+    Return the fingerprint of the key with which the KMS provider ``name`` encrypts now. Raises FormulaError.
 
-    name
-        Of the provider in the encryption configuration.
-    since
-        A moment (seconds since 1970). What the API server learned of the plugin before it does not count, as the plugin may have
-        exchanged its key since, so this waits until the API server has asked again.
-
-    Raises FormulaError if the API server does not tell.
+    The plugin may have rotated its key, so this waits until the API server has queried it after ``since`` (seconds since the
+    epoch).
     """
     deadline = time.monotonic() + TIMEOUT_S
     while True:
-        when, key = _last_reported(api, name)
-        if when > since:
+        reported, key = _last_reported(api, name)
+        if reported > since:
             return key
         if time.monotonic() > deadline:
             raise FormulaError(
-                f"the API server got no answer from KMS {name} for {time.time() - when:.0f} s, so nobody knows which key is in "
-                "use. Repair the plugin on this node, and run this again."
+                f"KMS {name} has not responded to the API server for {time.time() - reported:.0f} s, so the key in use is not "
+                "known. Fix the plugin on this node, and run this again."
             )
         apiserver.is_ready(api)
         observations.pause(PAUSE_S)
@@ -51,19 +46,14 @@ def _last_reported(api: Component, name: str) -> tuple[float, str]:
             samples.append((float(when), known["key_id_hash"]))
     if not samples:
         raise FormulaError(
-            f"the API server's /metrics has no key of KMS {name}, so it is not known which objects have a former one. The metric "
+            f"the API server's /metrics has no key of KMS {name}, so it is not known which objects have an old one. The metric "
             "appears a minute after the API server starts, if the plugin responds."
         )
     return max(samples)
 
 
 def of_value(stored: bytes) -> str:
-    """
-    Return the fingerprint of the key that a stored value is under; "" if that is not known.
-
-    stored
-        What stands in etcd behind the name of the provider.
-    """
+    """Return the fingerprint of the key of a stored value, given without its provider's prefix; "" if that is not known."""
     with suppress(ValueError):
         for number, value in protobuf.fields(stored):
             if number == KEY_ID and isinstance(value, bytes):

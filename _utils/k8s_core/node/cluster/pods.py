@@ -1,4 +1,4 @@
-"""List the pods that may still depend on a former key or CA."""
+"""List the pods that may still depend on an old key or CA."""
 
 import time
 from collections.abc import Mapping
@@ -11,12 +11,9 @@ from k8s_core.node.clients import apiserver
 
 def survey(api: Instance, signed: Mapping[str, str | None]) -> dict[str, Any]:
     """
-    Return ``dependents``, and the ``now`` of this controller, whose clock is the one in the timestamps of pods.
+    Return ``dependents``, and the ``now`` of this controller, whose clock is in the timestamps of pods. Raises FormulaError.
 
-    signed
-        For each rotation, since when all controllers sign with the new CA or key; None for "since now".
-
-    Raises FormulaError if the API server does not list them.
+    ``signed`` has for each rotation since when all controllers sign with the new CA or key; None for "since now".
     """
     now = clock.timestamp(time.time())
     with apiserver.Client(api) as client:

@@ -20,27 +20,20 @@ SELECTORS = {"/api/v1/secrets": "type=kubernetes.io/service-account-token"}
 
 def listed(api: Instance, since: str = "") -> dict[str, list[str]]:
     """
-    Return what gives somebody power over the cluster: {what: list of lines, the latest first}.
+    Return lines on what gives somebody power over the cluster, by kind, the latest first. Raises FormulaError.
 
-    since
-        Only what was made or changed at this moment (UTC, such as ``2026-12-17`` or ``2026-12-17T20:00:00Z``) or later (default:
-        all).
-
-    Raises FormulaError if the API server does not answer.
+    With ``since`` (UTC: ``2026-12-17`` or ``2026-12-17T20:00:00Z``), only what was created or changed from then on.
     """
     items = apiserver.Client(api).items
     roles = [*items(f"{RBAC}/clusterroles"), *items(f"{RBAC}/roles")]
     bindings = [*items(f"{RBAC}/clusterrolebindings"), *items(f"{RBAC}/rolebindings")]
     by_kind = {RULES: review.powerful(roles, bindings)}
-    for what, paths in PLACES.items():
-        by_kind[what] = [
-            entry for path in paths for item in items(path, SELECTORS.get(path, "")) for entry in review.entries(item)
-        ]
-    return {
-        what: [
-            f"{entry.made}  {entry.name}  {entry.message}".rstrip()
-            for entry in sorted(entries, reverse=True)
-            if entry.made >= since
-        ]
-        for what, entries in by_kind.items()
-    }
+    for kind, paths in PLACES.items():
+        objects = (item for path in paths for item in items(path, SELECTORS.get(path, "")))
+        by_kind[kind] = [entry for item in objects for entry in review.entries(item)]
+    return {kind: _lines(entries, since) for kind, entries in by_kind.items()}
+
+
+def _lines(entries: list[review.Entry], since: str) -> list[str]:
+    recent = sorted((entry for entry in entries if entry.made >= since), reverse=True)
+    return [f"{entry.made}  {entry.name}  {entry.message}".rstrip() for entry in recent]

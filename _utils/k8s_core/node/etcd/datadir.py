@@ -1,6 +1,4 @@
-"""
-The data directories of etcd on this node: whose data they hold, and which of them this formula did not make.
-"""
+"""The data directories of etcd on this node: whose data they hold, and which of them this formula did not create."""
 
 import glob
 import os
@@ -27,10 +25,9 @@ VARIABLES = re.compile(r"^EnvironmentFile=-?(\S+)", re.MULTILINE)
 
 def unclaimed(etcd: Component) -> str | None:
     """
-    Return a sentence if data that this formula did not create keep this node from founding a cluster or starting a member, or
-    None.
+    Return an error if data that this formula did not create keep this node from starting a member.
 
-    If a generation of etcd is live here, or the cluster is known to exist, other checks take its place.
+    If a generation of etcd is live here, or the cluster is known to exist, other checks apply.
     """
     if disk.is_installed(etcd) or cluster_mark.mark(etcd).get("state") == bootstrap.FOUNDED:
         return None
@@ -40,23 +37,13 @@ def unclaimed(etcd: Component) -> str | None:
 
 
 def other_place(etcd: Component, pid: int, unit: str = "") -> str | None:
-    """
-    Return the data directory of an etcd that this formula did not start, or None if it is the declared one.
-
-    pid
-        Its process; 0 for none.
-    unit
-        Path of its unit file; "" for none.
-    """
+    """Return the data directory of a foreign etcd, by its process (or 0) or unit file. None if it is the declared one."""
     actual, declared = _place(pid, unit), etcd["settings"].get("data-dir", "")
     return actual if actual and os.path.realpath(actual) != os.path.realpath(declared) else None
 
 
 def beside(etcd: Component) -> list[str]:
-    """
-    Return the directories with the data of a member that are below the declared data directory, or beside it, and that etcd would
-    not start with.
-    """
+    """Return the directories below or beside the declared one that have a member's data, which etcd would not start with."""
     declared = etcd["settings"].get("data-dir", "")
     own, parent = os.path.realpath(declared), os.path.dirname(os.path.realpath(declared))
     logs = [directory for directory, _, files in os.walk(own) if any(name.endswith(".wal") for name in files)]
@@ -67,10 +54,7 @@ def beside(etcd: Component) -> list[str]:
 
 
 def member(etcd: Component) -> str | None:
-    """
-    Return the id (str, hex) of the member whose data the declared directory has, as its write-ahead log says it; None if
-    that is not known.
-    """
+    """Return the member ID (hex) in the write-ahead log of the declared directory, if it can be read."""
     directory = wal_directory(etcd["settings"])
     logs = sorted(glob.glob(os.path.join(glob.escape(directory), "*.wal")))
     try:
@@ -93,7 +77,6 @@ def has_data(etcd: Component) -> bool:
 
 
 def wal_directory(settings: Settings) -> str:
-    """Return the directory of the write-ahead log that etcd's flags name."""
     return settings.get("wal-dir") or f"{settings.get('data-dir', '')}/member/wal"
 
 
@@ -113,8 +96,8 @@ def _foreign(etcd: Component) -> tuple[str | None, bool]:
 def _place(pid: int, unit: str) -> str | None:
     """Return the data directory that a process of etcd has, or that a unit would give it; None if it is not known."""
     if pid:
-        words = " ".join(files.text(f"/proc/{pid}/cmdline").split("\0"))
-        text = f"{words}\n" + "\n".join(files.text(f"/proc/{pid}/environ").split("\0"))
+        command = " ".join(files.text(f"/proc/{pid}/cmdline").split("\0"))
+        text = f"{command}\n" + "\n".join(files.text(f"/proc/{pid}/environ").split("\0"))
     else:
         text = "\n".join(map(files.text, [unit, *sorted(glob.glob(f"{unit}.d/*.conf"))])) if unit else ""
         text = COMMENT.sub("", "\n".join([text, *map(files.text, VARIABLES.findall(COMMENT.sub("", text)))]))

@@ -1,8 +1,8 @@
 """
-The data of this node's member of etcd, moved aside for others, and never deleted.
+Replace the data of this node's etcd member. The old data are moved aside, and never deleted.
 
-What is moved lies beside the data directory, so that a move is a rename; if that directory is a mount, it lies within. A
-note says how far this is, so it goes on where it was cut off.
+They go beside the data directory, so that a move is a rename, or inside it if it is a mount. A note records the progress, so an
+interrupted run resumes.
 """
 
 import os
@@ -37,12 +37,10 @@ def kept(etcd: Component, name: str) -> str:
 
 def prepare(etcd: Component, path: str, name: str, bump: int, token: str) -> None:
     """
-    Make the member's new data from a snapshot, beside the present ones.
+    Restore the member's new data from a snapshot, beside the present ones.
 
-    bump
-        How many revisions are added, so that watches notice.
-    token
-        The same for all members. A new one makes another cluster of them: no member with former data can join it.
+    ``bump`` revisions are added, so that watches notice. ``token`` is the same for all members; a new one makes another cluster,
+    which no member with old data can join.
     """
     places = _places(etcd)
     for place in places.values():
@@ -61,7 +59,7 @@ def prepare(etcd: Component, path: str, name: str, bump: int, token: str) -> Non
         for place in places.values() if account == run.NOBODY else ():
             _take_over(files.aside(place, f"{READY}-{name}"))
         files.flush(places.values())
-    except (CommandExecutionError, OSError):  # no room, for instance
+    except (CommandExecutionError, OSError):  # no free space, for instance
         discard(etcd, name)
         raise
     hold.note(etcd, name, step="ready", held=False, members=len(etcd["neighbours"]) + 1)
@@ -133,7 +131,7 @@ def _move(source: str, target: str, place: str) -> None:
     """
     Move what lies in one directory to another in the same file system; what lies aside stays.
 
-    If the node was powered off in the middle of an exchange, systemd has started etcd where no data were. It ended, but it left a
+    If the node was powered off in the middle of an exchange, systemd has started etcd where no data were. It exited, but left a
     directory in the data's place, which goes out of the way.
     """
     owners.make(target, "0700")

@@ -28,9 +28,7 @@ def refuse_if_held(components: Components) -> None:
 
 
 def noted(etcd: Component, name: str) -> dict[str, Any]:
-    """
-    Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and what else was recorded.
-    """
+    """Return the progress of a restore on this node: ``step`` (ready, aside, in; missing before), and other recorded facts."""
     progress = files.load(os.path.join(etcd["home"], NOTE))
     return progress if progress.get("name") == name else {"name": name}
 

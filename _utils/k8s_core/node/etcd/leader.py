@@ -24,7 +24,7 @@ def hand_over(etcd: Component) -> str | None:
     Let another member lead if this node's does. Returns that member (str, hex), or None if this one did not lead.
 
     A leader that stops hands over by itself, but is gone a tenth of a second later. What a member that has not heard of
-    it by then passes on to the former leader is lost, and the API answers that write with 500 after 7 s. A leader that
+    it by then passes on to the old leader is lost, and the API returns 500 for that write after 7 s. A leader that
     stays passes it on. None, too, if no other member takes over: the restart does what it can.
     """
     url = next((url for url, status in own_statuses(etcd).items() if _leads(status)), None)

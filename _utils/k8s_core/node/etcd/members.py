@@ -1,6 +1,4 @@
-"""
-The members of a managed etcd, as etcd itself lists them, and how a member without data starts.
-"""
+"""The members of a managed etcd, as etcd itself lists them, and how a member without data starts."""
 
 import os
 import time
@@ -24,19 +22,19 @@ from k8s_core.system import files, observations
 
 # Read by systemd at the first start of a member only, and gone after a reboot.
 FIRST_START = components.FIRST_START_FILE
-TIMEOUT_S = 60  # etcd takes no change of its members before all of them have been connected for 5 s
-# What etcd says of a change that an earlier try made, whose answer was lost.
+TIMEOUT_S = 60  # etcd accepts no change of membership before all of them have been connected for 5 s
+# etcd's errors for a change that an earlier try made, whose response was lost.
 MADE = ("member not found", "can only promote a learner member", "Peer URLs already exists")
 
 
 def ids(etcd: Component) -> dict[str, str]:
-    """Return the ids of the members of declared controllers: {minion: id (hex)}; {} if that cannot be asked."""
+    """Return the member IDs (hex) of the declared controllers, by minion; {} if etcd cannot be queried."""
     addresses, listed = transition.addresses, []
     with suppress(CommandExecutionError):
         listed = survey.survey(etcd)["members"] or []
     by_minion = {
-        minion: [member["id"] for member in listed if where in addresses(member)]
-        for minion, where in cluster_mark.controllers(etcd).items()
+        minion: [member["id"] for member in listed if address in addresses(member)]
+        for minion, address in cluster_mark.controllers(etcd).items()
     }
     return {minion: members[0] for minion, members in by_minion.items() if members}
 
@@ -52,17 +50,11 @@ def own_peers(etcd: Component) -> list[str]:
 
 def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any] = str) -> Literal["found", "join", "data"]:
     """
-    Prepare the first start of a member without data: it joins the existing members, or founds the cluster with all others.
+    Prepare the first start of a member without data: it joins the existing members, or bootstraps the cluster with the others.
 
-    What has to change before it can join is changed: a member that it had is removed, and it is added as a learner.
-
-    directory
-        Its generation that is about to start.
-    tell
-        Is called with a line for the operator before each change of membership (default: nobody is told).
-
-    Writes what etcd reads at a first start only to a file on /run, and removes that file for a member that has data.
-    Returns ``found``, ``join`` or ``data``. Raises FormulaError if the member must not start.
+    To join, its previous member is removed and it is added as a learner; ``tell`` gets a line before each change. ``directory``
+    is the generation that is about to start. What etcd reads only at a first start goes to a file on /run, which is removed for a
+    member that has data. Raises FormulaError if the member must not start.
     """
     unclaimed = datadir.unclaimed(etcd)
     if unclaimed or datadir.has_data(etcd):
@@ -72,7 +64,7 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
     plan, deadline = None, time.monotonic() + etcd["turn"]["neighbours_timeout_s"]
     while plan is None or plan.before or plan.transient:
         cluster = None
-        with suppress(CommandExecutionError):  # without an identity nobody can be asked, and then nothing is founded
+        with suppress(CommandExecutionError):  # without an identity there is no survey, and so no bootstrap
             cluster = survey.survey(etcd, directory)
         if datadir.has_data(etcd):
             for error in of_another(etcd, cluster):
@@ -95,15 +87,11 @@ def allow_first_start(etcd: Component, directory: str, tell: Callable[[str], Any
 
 
 def pending_change(etcd: Component, directory: str) -> How | None:
-    """
-    Return what is to come for this node's member in a cluster that answers: ``add`` (it joins), ``vote``, ``move``, or None.
-
-    Raises FormulaError if it must not join.
-    """
+    """Return the change that awaits this node's member in a running cluster. Raises FormulaError if it must not join."""
     if etcd["name"] != "etcd":
         return None
     if not datadir.has_data(etcd) and not first_start.forbidden(_me(etcd), cluster_mark.mark(etcd), time.time()):
-        return None  # a founder that started first has no answer before this one starts, and each question to it takes 6 s
+        return None  # in a bootstrap, the first member responds only after this one starts; each request to it takes 6 s
     try:
         cluster = survey.survey(etcd, directory)
     except CommandExecutionError as exc:
@@ -123,10 +111,9 @@ def pending_change(etcd: Component, directory: str) -> How | None:
 
 def complete(etcd: Component, tell: Callable[[str], Any]) -> list[Change]:
     """
-    Make the changes of membership that this node's member waits for since it serves, and return them: the others learn its new
-    address, and a learner gets its vote as soon as it has caught up.
+    Make and return the changes that this node's member awaits once it serves: its new address, and a learner's promotion.
 
-    Raises FormulaError if etcd does not take one of them in time.
+    Raises FormulaError if etcd does not accept one of them in time.
     """
     done: list[Change] = []
     while (changes := _own(etcd, cluster := survey.survey(etcd))) and changes[0] not in done:
@@ -137,9 +124,7 @@ def complete(etcd: Component, tell: Callable[[str], Any]) -> list[Change]:
 
 
 def make(etcd: Component, change: Change, cluster: Survey, directory: str | None = None) -> None:
-    """
-    Make one change of membership; raise FormulaError if etcd does not take it. Without a ``directory`` the live identity is used.
-    """
+    """Make one change of membership, with the live identity or that in ``directory``. Raises FormulaError if etcd rejects it."""
     access = etcdctl.whole(etcd, directory)
     if change.how == "release":
         _hand_over(etcd, change, cluster, access)
@@ -152,7 +137,7 @@ def make(etcd: Component, change: Change, cluster: Survey, directory: str | None
         "release": ["remove", change.member],
     }
     timeout_s = etcd["gate"]["timeout_s"] if change.how == "vote" else TIMEOUT_S
-    deadline, stood = time.monotonic() + timeout_s, None
+    deadline, previous = time.monotonic() + timeout_s, None
     while True:
         try:
             etcdctl.ask(etcd, ["member", *commands[change.how]], access)
@@ -161,11 +146,11 @@ def make(etcd: Component, change: Change, cluster: Survey, directory: str | None
             error = exc.reason
         if error.endswith(MADE):
             return
-        stands = _position(etcd) if change.how == "vote" else None
-        if stands != stood:  # a learner with much to copy
-            deadline, stood = time.monotonic() + timeout_s, stands
+        position = _position(etcd) if change.how == "vote" else None
+        if position != previous:  # a learner with much to copy
+            deadline, previous = time.monotonic() + timeout_s, position
         if time.monotonic() > deadline:
-            raise FormulaError(f"etcd: {change}, and etcd does not take that: {error}. The next run tries it again")
+            raise FormulaError(f"etcd: {change}, but etcd rejects that: {error}. The next run tries it again")
         observations.pause(1)
 
 
@@ -188,8 +173,12 @@ def _own(etcd: Component, cluster: Survey) -> list[Change]:
 def _hand_over(etcd: Component, change: Change, cluster: Survey, access: etcdctl.Access) -> None:
     """If the member that is to leave is the leader, let another one lead. It may be on another node."""
     stay = [voter["id"] for voter in cluster["members"] or [] if not voter["learner"] and voter["id"] != change.member]
-    for url, answer in cluster["asked"].items():
-        if answer.get("member") == change.member and answer.get("leads") and leader.transfer(etcd, etcdctl.at(access, url), stay):
+    for url, response in cluster["asked"].items():
+        if (
+            response.get("member") == change.member
+            and response.get("leads")
+            and leader.transfer(etcd, etcdctl.at(access, url), stay)
+        ):
             return
 
 
@@ -200,7 +189,6 @@ def _position(etcd: Component) -> tuple[int, int]:
 
 
 def _me(etcd: Component) -> Me:
-    """Return what ``membership`` has to know of this node."""
     first = etcd["first_start"]
     return {
         "id": etcd["minion"],
@@ -226,9 +214,8 @@ def of_another(etcd: Component, cluster: Survey | None) -> list[str]:
 
 
 def plan_first_start(etcd: Component, cluster: Survey | None) -> FirstStart:
-    mark = cluster_mark.mark(etcd)
-    remote = etcd["job"].has_master
-    return first_start.decide(_me(etcd), mark, cluster, time.time(), has_master=remote, told=etcd["found"])
+    mark, has_master = cluster_mark.mark(etcd), etcd["job"].has_master
+    return first_start.decide(_me(etcd), mark, cluster, time.time(), has_master=has_master, confirmed=etcd["found"])
 
 
 def managed(components: Components) -> Component:

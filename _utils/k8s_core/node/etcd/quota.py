@@ -1,4 +1,6 @@
-"""How much room the data of etcd have within their quota, and how a full etcd accepts writes again."""
+"""
+etcd's space quota, and how a full etcd accepts writes again. A ``component`` is etcd or, if that is external, the API server.
+"""
 
 import os
 import time
@@ -16,7 +18,7 @@ MOST_S = 300  # for a compaction, and for one member's data
 
 
 def too_small(component: Component) -> list[str]:
-    """Return a sentence, as a list, if the quota that etcd's ``component`` declares has no room for the data that there are."""
+    """Return an error if the declared quota is too small for the present data."""
     declared = space.limit(component["settings"].get(space.QUOTA))
     short = [usage for usage in ask(component) if usage.fits() and not usage.fits(declared)]
     if not short:
@@ -24,19 +26,13 @@ def too_small(component: Component) -> list[str]:
     fullest = max(short, key=lambda usage: usage.size)
     return [
         f"{space.KEY}: {space.mib(declared)} MiB are declared, and etcd's data take {space.mib(fullest.size)} MiB "
-        f"({space.mib(fullest.used)} MiB in use). etcd would take no writes any more as soon as the first member has this quota. "
+        f"({space.mib(fullest.used)} MiB in use). etcd would stop accepting writes as soon as the first member has this quota. "
         "Declare a larger one."
     ]
 
 
 def ask(component: Component, everybody: bool = True) -> list[space.Usage]:
-    """
-    Return the room of each member that answers; [] also if this node has no identity to ask with. ``component`` is etcd's or, if
-    etcd is not managed, the API server's.
-
-    everybody
-        False: only this node's member.
-    """
+    """Return the usage of each member that responds, or only of this node's; [] also if this node has no identity for etcd."""
     try:
         access = etcdctl.whole(component) if everybody else etcdctl.environment(component)
     except CommandExecutionError as exc:
@@ -46,13 +42,13 @@ def ask(component: Component, everybody: bool = True) -> list[space.Usage]:
 
 
 def is_small(component: Component) -> bool:
-    """Tell whether etcd is known to hold so little that reading all of it does no harm. See ``ask`` for ``component``."""
+    """Tell whether etcd is known to hold so little that reading all of it does no harm."""
     usages = ask(component)
     return bool(usages) and all(usage.used <= SMALL for usage in usages)
 
 
 def outlook(component: Component) -> tuple[space.Remedy, str]:
-    """Return what leads out of an alarm, and a sentence for the operator; see ``ask`` for ``component``."""
+    """Return what leads out of an alarm, and a message for the operator."""
     usages, managed = ask(component), component["name"] == "etcd"
     remedy = space.remedy(usages, space.limit(component["settings"].get(space.QUOTA)) if managed else None)
     if remedy == "none":
@@ -67,23 +63,19 @@ def outlook(component: Component) -> tuple[space.Remedy, str]:
 
 
 def state(component: Component) -> tuple[bool, str] | None:
-    """Return whether this node's member takes writes, and what the operator reads of its data; None without an answer."""
-    for usage in ask(component, everybody=False):
-        return space.assess(usage)
-    return None
+    """Return whether this node's member accepts writes, and a message on its size; None without a response."""
+    return next(map(space.assess, ask(component, everybody=False)), None)
 
 
 def disarm(etcd: Component) -> None:
-    """Disarm the alarm, and check that etcd takes a write. Raises FormulaError if etcd takes none."""
+    """Disarm the alarm. Raises FormulaError unless etcd then accepts a write."""
     etcdctl.ask(etcd, ["alarm", "disarm"], etcdctl.whole(etcd))
     etcdctl.put(etcd, f"{os.path.dirname(etcd['turn']['key'])}/written", clock.timestamp(time.time()))
 
 
 def with_its_alarms(component: Component) -> Component:
     """
-    Return etcd's row (see ``disarm``) with a gate that it also passes if its data came with an alarm of corruption.
-
-    The alarm is part of a snapshot. A member that has it takes no writes, and is not healthy, until it is disarmed.
+    Return etcd with a gate that ignores the alarm CORRUPT. It is part of a snapshot, and fails the probe until it is disarmed.
     """
     return {**component, "probe": {**component["probe"], "path": f"{component['probe']['path']}&exclude=CORRUPT"}}
 
@@ -101,6 +93,6 @@ def compact(component: Component) -> None:
 
 
 def defragment(component: Component) -> None:
-    """Defragment this node's member, which answers nobody meanwhile. See ``disarm`` for ``component``."""
+    """Defragment this node's member, which does not respond meanwhile."""
     access = etcdctl.environment(component)
     etcdctl.ask(component, ["defrag"], etcdctl.at(access, etcdctl.servers(access)[0]), timeout_s=MOST_S)

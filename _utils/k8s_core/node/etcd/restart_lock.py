@@ -71,14 +71,10 @@ def held(component: Component, directory: str | None = None) -> Iterator[Holder 
 
 def acquire(component: Component, directory: str | None = None) -> Holder:
     """
-    Take the restart lock for a component of this node, waiting for it up to the pillar's deadline.
+    Acquire the restart lock within the pillar's timeout, and tell the master meanwhile who holds it. Raises FormulaError.
 
-    directory
-        Where its generation is prepared, if nothing of it is live yet and something else is to be adopted.
-
-    Returns the program that holds the lock until it ends, which it does if this node is cut off from etcd for so
-    long that the lock's lease runs out. While it waits, the master is told who holds the restart lock. Raises FormulaError if it
-    does not get it: with the holder and the override, or with what etcd says and how to make it answer.
+    The returned program holds the lock until it exits, which it does if this node is cut off from etcd until the lease expires.
+    ``directory`` is the prepared generation during an adoption, when nothing is live yet.
     """
     holder = Holder(component, directory)
     try:
@@ -89,19 +85,19 @@ def acquire(component: Component, directory: str | None = None) -> Holder:
         if not isinstance(exc, CommandExecutionError):
             raise
         if isinstance(exc, LockHeld | etcdctl.PermissionDenied):
-            way = messages.override("turn")
+            advice = messages.override("lock")
         elif any(usage.full for usage in quota.ask(component)):
-            way = f"A full etcd has no room for a lock. {space.ADVICE} {messages.override('turn')}"
+            advice = f"A full etcd cannot store a lock. {space.ADVICE} {messages.override('lock')}"
         else:
-            way = etcdctl.must_answer()
-        raise FormulaError(f"{exc}; nothing was touched. {way}") from exc
+            advice = etcdctl.must_answer()
+        raise FormulaError(f"{exc}; nothing was touched. {advice}") from exc
     return holder
 
 
 def _wait_for_lock(component: Component, waiting: Holder, directory: str | None) -> str:
     """Wait until ``waiting`` holds the lock, and return its key. After the deadline, raise FormulaError with the reason."""
     timeout_s, key = component["turn"]["timeout_s"], f"{component['turn']['key']}-holder"
-    deadline, answered, shown, who = time.monotonic() + timeout_s, time.monotonic(), "", "somebody"
+    deadline, responded, shown, owner = time.monotonic() + timeout_s, time.monotonic(), "", "somebody"
     while True:
         line = waiting.line(min(POLL_S, max(0, deadline - time.monotonic())))
         if line:
@@ -111,16 +107,16 @@ def _wait_for_lock(component: Component, waiting: Holder, directory: str | None)
             etcdctl.raise_if_denied(component, etcdctl.whole(component, directory), reason)
             raise FormulaError(f"cannot acquire the restart lock: {reason}")
         try:
-            who, answered = etcdctl.get(component, key, directory).get(key) or "somebody", time.monotonic()
+            owner, responded = etcdctl.get(component, key, directory).get(key) or "somebody", time.monotonic()
         except CommandExecutionError as exc:
             log_ignored(exc)
-            if time.monotonic() - answered > SILENCE_S:
+            if time.monotonic() - responded > SILENCE_S:
                 raise FormulaError(f"cannot acquire the restart lock: {exc}") from exc
         if time.monotonic() >= deadline:
             raise LockHeld(
-                f"{who} still holds the restart lock after {timeout_s} s. Wait until that run has ended; a run that was "
+                f"{owner} still holds the restart lock after {timeout_s} s. Wait until that run has finished; a run that was "
                 f"killed releases the lock within {component['turn']['ttl_s']} s"
             )
-        if who != shown:
-            shown = who
-            progress.tell(component["job"], component["name"], "turn", f"waits for the restart lock, which {who} holds")
+        if owner != shown:
+            shown = owner
+            progress.tell(component["job"], component["name"], "turn", f"waits for the restart lock, which {owner} holds")

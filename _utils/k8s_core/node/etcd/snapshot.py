@@ -24,7 +24,7 @@ MIB = 1 << 20
 DRAFT, PLACE = "snapshot.db", ".snapshot-"  # while it is written: its name, and how that of its directory begins
 ALL_S = 300  # for a program that reads or writes all of the data
 ROOM = 2.2  # the snapshot, and what is restored from it
-ROOM_MOVED, LOG_MIB = 1.1, 192  # for a rehearsal, which gives back the one as it makes the other; and a new etcd's log
+ROOM_MOVED, LOG_MIB = 1.1, 192  # for a rehearsal, which frees the one as it writes the other; and a new etcd's log
 ELSEWHERE = (
     "The data of a rehearsal may take half of the memory that is available, or lie in a directory on a disk "
     "(kubernetes_controller:rollout:rehearsal:directory)."
@@ -32,7 +32,7 @@ ELSEWHERE = (
 
 
 class Unanswered(FormulaError):
-    """etcd could not be asked, or not for all of it; the sentence says what to do."""
+    """etcd gave no complete snapshot. The message says what to do."""
 
 
 def save(
@@ -44,33 +44,22 @@ def save(
     server: str = "",
 ) -> str:
     """
-    Save a snapshot of the cluster's data. Returns its path; the file is root's.
+    Save a snapshot as root's file ``target``, in an existing directory, and return that path.
 
-    target
-        Absolute path of the file to write; its directory must exist.
-    max_mib
-        For a rehearsal: size in MiB above which the data is not copied (default: none).
-    directory
-        Where the row's declared generation is prepared, if the data are those that it will read (default: the live one's).
-    verified
-        Whether it has to be whole, and to have something in it (default False: whoever restores it will see).
-    server
-        URL of the only member to ask (default: any, this node's first).
+    It comes from ``server``, or else from any member, this node's first. With ``directory``, it has the data that this prepared
+    generation will read. ``max_mib`` limits the copy for a rehearsal. Unless it is ``verified``, damage shows only in a restore.
 
-    Raises FormulaError with the pillar key when the data is too large, Unanswered when etcd cannot be asked, with how
-    to make it answer, and etcdctl.PermissionDenied.
+    Raises FormulaError if the data are too large, Unanswered if etcd gives no snapshot, and etcdctl.PermissionDenied.
     """
-    environment = etcdctl.environment(component, directory)
-    servers = [server] if server else etcdctl.own_first(component, environment)
-    complaint = "no etcd server is declared"
-    for url in servers:
-        asked = etcdctl.at(environment, url)
+    access, reason = etcdctl.environment(component, directory), "no etcd server is declared"
+    for url in [server] if server else etcdctl.own_first(component, access):
+        member = etcdctl.at(access, url)
+        account = etcdctl.reader(member)
         try:
-            _refuse_too_large(_size_mib(component, asked), os.path.dirname(target), max_mib)
-            with _place(target, etcdctl.reader(asked)) as (place, account):
-                etcdctl.ask(
-                    component, ["snapshot", "save", DRAFT], asked, timeout_s=ALL_S, within="system.slice", directory=place
-                )
+            _refuse_too_large(int(etcdctl.status(component, member)["dbSize"]) / MIB, os.path.dirname(target), max_mib)
+            with _place(target, account) as place:
+                command = ["snapshot", "save", DRAFT]
+                etcdctl.ask(component, command, member, timeout_s=ALL_S, within="system.slice", directory=place)
                 if verified:
                     _verify(component, target, place, account)
                 _take_over(place, target)
@@ -78,8 +67,8 @@ def save(
         except etcdctl.PermissionDenied:
             raise
         except etcdctl.EtcdError as exc:
-            complaint = exc.reason
-    raise Unanswered(f"etcd gives no copy of its data: {complaint.rstrip('.')}. {etcdctl.must_answer()}")
+            reason = exc.reason
+    raise Unanswered(f"Cannot take a snapshot of etcd: {reason.rstrip('.')}. {etcdctl.must_answer()}")
 
 
 def size_mib(component: Component) -> int | None:
@@ -90,31 +79,28 @@ def size_mib(component: Component) -> int | None:
 
 def keep(component: Component, label: str) -> str | None:
     """
-    Save and verify a snapshot to keep, and remove the oldest ones. Returns its path, or None if the pillar keeps none.
+    Save and verify a snapshot with ``label`` in its name, and prune the oldest. Returns its path; None if the pillar keeps none.
 
-    label
-        What it was taken before, a part of the file's name.
-
-    Raises FormulaError if none can be made: without one nothing is upgraded.
+    Raises FormulaError if it fails: nothing is upgraded without one.
     """
     directory, number = component["snapshots"]["directory"], component["snapshots"]["keep"]
-    once = messages.override({"snapshots": {"keep": 0}})
+    override = messages.override({"snapshots": {"keep": 0}})
     if not number:
         return None
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
     except OSError as exc:
-        error = f"{directory}: {exc.strerror} (kubernetes_controller:rollout:snapshots:directory). {once}"
+        error = f"{directory}: {exc.strerror} (kubernetes_controller:rollout:snapshots:directory). {override}"
         raise FormulaError(error) from exc
-    for left in glob.glob(f"{directory}/{PLACE}etcd-*"):  # of a run that was killed: the restart lock has one holder
-        shutil.rmtree(left, ignore_errors=True)
+    for leftover in glob.glob(f"{directory}/{PLACE}etcd-*"):  # of a run that was killed: the restart lock has one holder
+        shutil.rmtree(leftover, ignore_errors=True)
     target = f"{directory}/etcd-{clock.compact(time.time())}-before-{label}.db"
     try:
         save(component, target, verified=True)
     except Unanswered:
         raise
     except CommandExecutionError as exc:
-        raise FormulaError(f"{str(exc).rstrip('.')}. {once}") from exc
+        raise FormulaError(f"{str(exc).rstrip('.')}. {override}") from exc
     files.sync(target)
     files.sync(directory)
     for stale in sorted(glob.glob(f"{directory}/etcd-*-before-*.db"))[:-number]:
@@ -124,14 +110,7 @@ def keep(component: Component, label: str) -> str | None:
 
 def of_files(directory: str, target: str) -> str:
     """
-    Make a snapshot of the data of a member that does not run. Returns its path.
-
-    directory
-        The directory ``member`` of its data.
-    target
-        Absolute path of the file to write; its directory must exist.
-
-    As in a snapshot that etcd saves, the SHA-256 of the data stands at the end.
+    Make a snapshot of a stopped member from its directory ``member``. As in etcd's own, the SHA-256 of the data is at the end.
     """
     total, source = hashlib.sha256(), os.path.join(directory, "snap/db")
     _refuse_too_large(os.path.getsize(source) / MIB, os.path.dirname(target), None)
@@ -157,17 +136,10 @@ def facts(component: Component, path: str) -> dict[str, Any]:
 
 
 def restore(component: Component, path: str, flags: dict[str, str], account: run.Account) -> None:
-    """
-    Make the data of a member from a snapshot, which is verified. Raises system.run.Failed.
-
-    flags
-        Of ``etcdutl snapshot restore`` (dict of str; "" for a switch).
-    account
-        Whose the data are to be; it can write where they are made.
-    """
-    words = [f"--{flag}={value}" if value else f"--{flag}" for flag, value in flags.items()]
+    """Verify a snapshot and restore it as ``account``, with ``flags`` of etcdutl ("" for a switch). Raises system.run.Failed."""
+    arguments = [f"--{flag}={value}" if value else f"--{flag}" for flag, value in flags.items()]
     with _lent(path, account) as place:
-        _of_all_data([etcdutl(component), "snapshot", "restore", DRAFT, *words], place, account)
+        _of_all_data([etcdutl(component), "snapshot", "restore", DRAFT, *arguments], place, account)
 
 
 def etcdutl(component: Component) -> str:
@@ -186,24 +158,19 @@ def _refuse_too_large(size: float, directory: str, max_mib: int | None) -> None:
         raise FormulaError(error if max_mib is None else f"{error} {ELSEWHERE}")
 
 
-def _size_mib(component: Component, access: etcdctl.Access) -> float:
-    """Return the size of the data of the only member that ``access`` names."""
-    return int(etcdctl.status(component, access)["dbSize"]) / MIB
-
-
 @contextlib.contextmanager
-def _place(target: str, account: run.Account) -> Iterator[tuple[str, run.Account]]:
+def _place(target: str, account: run.Account) -> Iterator[str]:
     """Make a directory beside ``target`` in which etcd's tools can write with the rights of an account; it goes at the end."""
     directory, name = os.path.split(target)
     with tempfile.TemporaryDirectory(prefix=f"{PLACE}{name}-", dir=directory, ignore_cleanup_errors=True) as place:
         os.chown(place, *account)
-        yield place, account
+        yield place
 
 
 @contextlib.contextmanager
 def _lent(path: str, account: run.Account) -> Iterator[str]:
     """Let an account read a file of root's, by the name DRAFT in a directory of its own; afterwards it is root's alone again."""
-    with _place(path, account) as (place, _):
+    with _place(path, account) as place:
         os.link(path, f"{place}/{DRAFT}", follow_symlinks=False)
         os.chown(path, -1, account.group)
         os.chmod(path, 0o640)
@@ -233,7 +200,7 @@ def _take_over(place: str, target: str) -> None:
 
 def _verify(component: Component, path: str, place: str, account: run.Account) -> None:
     """Raise Unanswered unless the snapshot for ``path`` is whole and has something in it."""
-    reason = "there is nothing in it"
+    reason = "it is empty"
     try:
         if _status(component, DRAFT, place, account).get("totalKey"):
             return

@@ -1,4 +1,4 @@
-"""Ask every declared controller and every listed member: who answers, and whose data it has."""
+"""Query every declared controller and every listed member: which respond, and whose data they have."""
 
 from typing import Any
 
@@ -20,60 +20,49 @@ COMPACTION = "compact_rev_key"  # API servers write the revision there before th
 
 def survey(etcd: Component, directory: str | None = None, hashes: bool = False, scan: bool = True) -> Survey:
     """
-    Ask the members of etcd, as this node, who they are and how they are.
+    Query the members for their status, with the live identity or that in ``directory``. Raises FormulaError if there is none.
 
-    directory
-        Where the generation is drafted or prepared, if that is the identity to ask with (default: the live one).
-    hashes
-        Let the members compare their data at one revision, too. If that decides nothing, it looks again, a second later, at
-        most twice.
-    scan
-        Whether they may read all their data for that, which pauses their writes. Otherwise only the hashes are compared that they
-        have kept from a compaction.
-
-    Raises FormulaError if this node has no identity to ask with.
+    With ``hashes``, they also compare their data at one revision; an inconclusive result is retried twice, a second apart. That
+    reads all their data and pauses their writes. Without ``scan``, only the hashes that they kept from a compaction are compared.
     """
     access = etcdctl.environment(etcd, directory)
-    asked = _ask(etcd, access, [*etcdctl.servers(access), *etcdctl.others(etcd)])
-    members = _members(etcd, access, asked)
+    responses = _ask(etcd, access, [*etcdctl.servers(access), *etcdctl.others(etcd)])
+    members = _members(etcd, access, responses)
     if members is not None:
-        known = {net.place(url) for url in asked}
-        others = [
-            urls[0] for urls in (member["client_urls"] for member in members) if urls and not known & set(map(net.place, urls))
-        ]
-        asked |= _ask(etcd, access, others)
-    looks = _compare(etcd, access, asked, scan) if hashes else []
-    return {"members": members, "asked": asked, "looks": looks}
+        known = {net.place(url) for url in responses}
+        urls = [member["client_urls"] for member in members]
+        responses |= _ask(etcd, access, [own[0] for own in urls if own and not known & set(map(net.place, own))])
+    looks = _compare(etcd, access, responses, scan) if hashes else []
+    return {"members": members, "asked": responses, "looks": looks}
 
 
-def member_lists(etcd: Component, asked: Answers) -> dict[str, list[Member]]:
-    """Return the members that each one lists who answers, by its URL."""
+def member_lists(etcd: Component, responses: Answers) -> dict[str, list[Member]]:
+    """Return the member list of each member that responds, by its URL."""
     access = etcdctl.environment(etcd)
-    lists = {url: _members(etcd, access, {url: answer}) for url, answer in asked.items()}
+    lists = {url: _members(etcd, access, {url: response}) for url, response in responses.items()}
     return {url: sorted(members, key=lambda member: member["id"]) for url, members in lists.items() if members}
 
 
 def _ask(etcd: Component, access: Access, urls: list[str]) -> Answers:
-    """Return {URL: answer} (see ``survey``)."""
-    asked = observations.parallel(etcdctl.reach, urls)
-    reachable = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS]
-    _update_status(etcd, access, asked, reachable)
-    return asked
+    responses = observations.parallel(etcdctl.reach, urls)
+    reachable = [url for url, response in responses.items() if response["state"] == State.ANSWERS]
+    _update_status(etcd, access, responses, reachable)
+    return responses
 
 
-def _update_status(etcd: Component, access: Access, asked: Answers, urls: list[str]) -> None:
-    """Write into the answers what the members at ``urls`` say of themselves now."""
-    responses = etcdctl.statuses(etcd, access, urls)
+def _update_status(etcd: Component, access: Access, responses: Answers, urls: list[str]) -> None:
+    """Update ``responses`` with the present status of the members at ``urls``."""
+    statuses = etcdctl.statuses(etcd, access, urls)
     for url in urls:
-        if url not in responses:
-            asked[url] |= _diagnose(url, access)
-        if asked[url]["state"] == State.MUTE:  # it may have become ready just now
-            responses |= etcdctl.endpoints(etcd, access, [url], "status")
-        if url not in responses:
+        if url not in statuses:
+            responses[url] |= _diagnose(url, access)
+        if responses[url]["state"] == State.MUTE:  # it may have become ready just now
+            statuses |= etcdctl.endpoints(etcd, access, [url], "status")
+        if url not in statuses:
             continue
-        status = responses[url]
+        status = statuses[url]
         errors = [error for error in status.get("errors") or [] if not space.NO_SPACE.search(error)]
-        asked[url] |= {
+        responses[url] |= {
             "state": State.ANSWERS,
             "cluster": format(status["header"]["cluster_id"], "x"),
             "member": format(status["header"]["member_id"], "x"),
@@ -83,25 +72,24 @@ def _update_status(etcd: Component, access: Access, asked: Answers, urls: list[s
             "revision": status["header"].get("revision", 0),
             "applied": status.get("raftAppliedIndex", 0),
             "errors": errors,
-            "said": "; ".join(errors) or ("" if status.get("leader") else "it knows no leader"),
+            "reason": "; ".join(errors) or ("" if status.get("leader") else "it knows no leader"),
         }
 
 
 def _diagnose(url: str, access: Access) -> Answer:
-    """Return the state of one that listens and gave no answer, and why."""
-    how, reason = etcdctl.greeting(url, access, etcdctl.TIMEOUT_S)
-    if how == "refused":
-        return {"state": State.STRANGER, "said": reason}
-    if how == "none":
-        return {"state": State.WAITS, "said": "it is there, but has no answer yet"}
-    return {"state": State.MUTE, "said": "it accepts this node's certificate, but answers no request"}
+    """Return the state of a member that listens and gave no status."""
+    outcome, reason = etcdctl.greeting(url, access, etcdctl.TIMEOUT_S)
+    if outcome == "refused":
+        return {"state": State.STRANGER, "reason": reason}
+    if outcome == "none":
+        return {"state": State.WAITS, "reason": "it listens, but does not respond yet"}
+    return {"state": State.MUTE, "reason": "it accepts this node's certificate, but responds to no request"}
 
 
-def _members(etcd: Component, access: Access, asked: Answers) -> list[Member] | None:
+def _members(etcd: Component, access: Access, responses: Answers) -> list[Member] | None:
     """Return what etcd lists, as the first member that can say so has it; one without a quorum tells what it knows."""
-    urls = sorted(
-        (url for url, answer in asked.items() if answer["state"] == State.ANSWERS), key=lambda url: asked[url]["learner"]
-    )
+    urls = [url for url, response in responses.items() if response["state"] == State.ANSWERS]
+    urls.sort(key=lambda url: responses[url]["learner"])
     for consistency in ("l", "s"):
         for url in urls:
             with suppress(etcdctl.EtcdError):
@@ -122,47 +110,47 @@ def _member(listed: dict[str, Any]) -> Member:
     }
 
 
-def _compare(etcd: Component, access: Access, asked: Answers, scan: bool) -> list[Look]:
+def _compare(etcd: Component, access: Access, responses: Answers, scan: bool) -> list[Look]:
     """Compare the data of the voting members, and look again while that decides nothing. Returns the looks (``survey``)."""
     looks: list[Look] = []
     while True:
-        voters = [url for url, answer in asked.items() if answer["state"] == State.ANSWERS and not answer["learner"]]
-        looks.append({url: _position(asked[url]) for url in voters})
-        (_hash if scan else _kept_hash)(etcd, access, asked, voters)
-        if len(looks) == LOOKS or not faults.is_open(asked, looks):
+        voters = [url for url, response in responses.items() if response["state"] == State.ANSWERS and not response["learner"]]
+        looks.append({url: _position(responses[url]) for url in voters})
+        (_hash if scan else _kept_hash)(etcd, access, responses, voters)
+        if len(looks) == LOOKS or not faults.is_open(responses, looks):
             return looks
         observations.pause(1)
-        _update_status(etcd, access, asked, voters)
+        _update_status(etcd, access, responses, voters)
 
 
-def _position(answer: Answer) -> Position:
-    return {"member": answer["member"], "revision": answer["revision"], "applied": answer["applied"]}
+def _position(response: Answer) -> Position:
+    return {"member": response["member"], "revision": response["revision"], "applied": response["applied"]}
 
 
-def _hash(etcd: Component, access: Access, asked: Answers, voters: list[str]) -> None:
-    """Add ``hash`` to the answers: of all data up to one revision that all have; None, and ``compacted``, if not all do."""
-    for answer in asked.values():  # those of the look before were of another revision
-        answer.pop("hash", None)
-        answer.pop("compacted", None)
-    revision = min((asked[url]["revision"] for url in voters), default=0)
+def _hash(etcd: Component, access: Access, responses: Answers, voters: list[str]) -> None:
+    """Add ``hash`` to the responses: of all data up to one revision that all have; None, and ``compacted``, if not all do."""
+    for response in responses.values():  # those of the look before were of another revision
+        response.pop("hash", None)
+        response.pop("compacted", None)
+    revision = min((responses[url]["revision"] for url in voters), default=0)
     if len(voters) < 2 or not revision:
         return
     hashes = _hashes(etcd, access, voters, revision)
     compacted = {entry.get("compact_revision", 0) for entry in hashes.values()}
     for url in voters:  # a member that has compacted further than another hashes less, or nothing
-        asked[url]["hash"] = str(hashes[url]["hash"]) if url in hashes and len(compacted) == 1 else None
+        responses[url]["hash"] = str(hashes[url]["hash"]) if url in hashes and len(compacted) == 1 else None
         further = url in hashes and hashes[url].get("compact_revision", 0) > min(compacted)
-        asked[url]["compacted"] = further or url not in hashes and _has_compacted(etcd, access, url, revision)
+        responses[url]["compacted"] = further or url not in hashes and _has_compacted(etcd, access, url, revision)
 
 
-def _kept_hash(etcd: Component, access: Access, asked: Answers, voters: list[str]) -> None:
+def _kept_hash(etcd: Component, access: Access, responses: Answers, voters: list[str]) -> None:
     """
-    Add ``hash`` to the answers if the members computed different ones in the compaction before the last.
+    Add ``hash`` to the responses if the members computed different ones in the compaction before the last.
 
     A member keeps these in memory. Asked for one that it lacks, it scans its data, unless it has compacted beyond that revision:
     so only such members are asked. One that has restarted since has no hash, which is no difference.
     """
-    revision = _former_compaction(etcd, etcdctl.at(access, *voters)) if len(voters) > 1 else 0
+    revision = _previous_compaction(etcd, etcdctl.at(access, *voters)) if len(voters) > 1 else 0
     if not revision:
         return
     hashes = _hashes(etcd, access, [url for url in voters if _has_compacted(etcd, access, url, revision)], revision)
@@ -174,10 +162,10 @@ def _kept_hash(etcd: Component, access: Access, asked: Answers, voters: list[str
     }
     if len({*comparable.values()}) > 1:
         for url, digest in comparable.items():
-            asked[url]["hash"] = digest
+            responses[url]["hash"] = digest
 
 
-def _former_compaction(etcd: Component, access: Access) -> int:
+def _previous_compaction(etcd: Component, access: Access) -> int:
     """Return the revision of the API servers' compaction before the last; 0 if it is not known."""
 
     def compaction(as_of: int) -> int:

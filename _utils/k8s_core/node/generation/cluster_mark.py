@@ -38,7 +38,7 @@ def newcomers(component: Component) -> list[str]:
 def former(component: Component) -> dict[str, str]:
     """Return the addresses of controllers that are no longer declared and may still have a member, by minion."""
     present, declared = mark(component), controllers(component)
-    if present.get("members") == {}:  # what answers there has the data from before a restore, or is the cluster that was copied
+    if present.get("members") == {}:  # what responds there has the data from before a restore, or is the cluster that was copied
         return {}
     places = {**(present.get("nodes") or {}), **(present.get("coming") or {})}
     gone = {minion: address for minion, address in places.items() if minion not in declared}

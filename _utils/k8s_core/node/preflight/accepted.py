@@ -34,7 +34,7 @@ def options(binary: str) -> Known:
     process = confined.run([binary, "--help"])
     flags: dict[str, Flag] = {}
     current = None
-    for line in process["said"].splitlines():
+    for line in process["output"].splitlines():
         if match := FLAG.match(line):
             current = flags[match[1]] = {"type": match[2] or "bool", "help": match[3] or "", "deprecated": False}
         elif current is not None and line.startswith("    "):
@@ -97,7 +97,7 @@ def _starts_from(component: Component, link: str) -> bool:
 
 def _release_mismatch(component: Component) -> str | None:
     """Return an error if the binary reports another release than its path and the pillar."""
-    output = confined.run([component["binary"], "--version"])["said"]
+    output = confined.run([component["binary"], "--version"])["output"]
     match = re.search(r"(?:Kubernetes v|etcd Version: )(\d+\.\d+\.\d+\S*)", output)
     if match is None or match[1] == component["release"]:
         return None
@@ -106,7 +106,7 @@ def _release_mismatch(component: Component) -> str | None:
 
 def is_hidden(binary: str, flag: str) -> bool:
     """Tell whether a flag that --help does not list is accepted all the same (deprecated ones are hidden)."""
-    output = confined.run([binary, f"--{flag}=1", "--help"])["said"]
+    output = confined.run([binary, f"--{flag}=1", "--help"])["output"]
     return not re.search(r"unknown flag|not defined", output)
 
 

@@ -128,7 +128,7 @@ def _start(component: Component, directory: str, settings: Settings) -> str | No
         os.chown(place, *account)  # the directory above it is root's, so it cannot be replaced
     arguments = script.arguments(_without_effect(component, directory, settings, places))
     try:
-        output = confined.run([component["binary"], *arguments], writable=directory, account=account)["said"]
+        output = confined.run([component["binary"], *arguments], writable=directory, account=account)["output"]
     except subprocess.SubprocessError as exc:
         log_ignored(exc)
         return None

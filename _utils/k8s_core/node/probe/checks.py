@@ -24,7 +24,7 @@ def attempt(name: str, check: Check, needs: Iterable[str] = ()) -> list[Finding]
     try:
         result = check()
         findings.extend([result] if isinstance(result, Finding) else result or ())
-    except Exception as exc:  # noqa: BLE001 (the other checks still have their answers)
+    except Exception as exc:  # noqa: BLE001 (the other checks still have their results)
         log_ignored(exc)
         findings.append(causes.unknown(name, _reason(exc), needs))
     return findings

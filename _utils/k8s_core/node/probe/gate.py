@@ -109,7 +109,7 @@ def wait(
     downtime, seen, looked, reported = 0.0, 0.0, 0.0, started
     finding, diagnosed = None, started + FULL_LOOK_S - DIAGNOSIS_S
     while True:
-        # A component that starts needs the processors itself: it is asked in full only now and then, or if it answers at all.
+        # A component that starts needs the processors itself: it is asked in full only now and then, or if it responds at all.
         due = time.monotonic() - looked > FULL_LOOK_S
         responds = not due and not passes and readiness.serves(component)
         if due or passes or responds:
@@ -147,7 +147,7 @@ def _diagnose(component: Component) -> Finding | None:
 
 
 def _failed(component: Component, check: Check, since: float | None, finding: Finding | None) -> Check:
-    """Return the answer of a failed gate: the last answer of the component, the line of its journal, and the cause."""
+    """Return the result of a failed gate: the last response of the component, the line of its journal, and the cause."""
     name = live.unit_name(component)
     complaint = processes.complaint(name, since=since)
     quote = complaint or ("" if finding or "stands_for" in component else processes.last_error(name))

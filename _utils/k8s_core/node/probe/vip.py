@@ -78,7 +78,7 @@ def wait(shared: Address, api: Component, timeout_s: float, others: bool = True)
 
 def check(shared: Address, api: Component, timeout_s: float = 0) -> Check:
     """
-    Wait until the address answers and has exactly one holder; see ``probe``. A handover may always finish first.
+    Wait until the address responds and has exactly one holder; see ``probe``. A handover may always finish first.
 
     The gate of a new generation uses ``wait`` instead: a firewall is no reason for a rollback.
     """
