@@ -415,7 +415,7 @@ def test_without_etcd_it_refuses_while_something_serves_and_never_otherwise(clus
     cluster.live()
     cluster.down = "context deadline exceeded"
     (line,) = cluster.refusals(keys("encryption-key2"), names=[A])
-    assert "the other controllers accept: context deadline exceeded. This step needs an answer from etcd" in line
+    assert "the other controllers accept: context deadline exceeded. This step needs a response from etcd" in line
     assert "To override this" not in line
     silent = {minion: Neighbour(message="refused") for minion in OTHERS}
     assert len(cluster.refusals(keys("encryption-key2"), names=[A], others=silent)) == 1
