@@ -8,27 +8,27 @@
 include:
   - kubernetes_controller.flush
 
-{% for key, rows in cfg.downloads | groupby("mirror_key") %}
+{% for key, downloads in cfg.downloads | groupby("mirror_key") %}
 The mirror of {{ key }} answers:
   k8s_binary.reachable:
     - name: {{ key }}
-    - rows: {{ quoted(rows) }}
+    - rows: {{ quoted(downloads) }}
 {% endfor %}
 
-{% for row in cfg.downloads %}
-{{ quoted(row.name ~ " is installed as published at " ~ row.source) }}:
+{% for download in cfg.downloads %}
+{{ quoted(download.name ~ " is installed as published at " ~ download.source) }}:
   k8s_binary.installed:
-    - name: {{ quoted(row.directory ~ "/" ~ row.name) }}
-    - row: {{ quoted(row) }}
+    - name: {{ quoted(download.directory ~ "/" ~ download.name) }}
+    - row: {{ quoted(download) }}
     - require:
-      - k8s_binary: The mirror of {{ row.mirror_key }} answers
+      - k8s_binary: The mirror of {{ download.mirror_key }} answers
 {% endfor %}
 
-{% for row in cfg.releases if not pillar.get("kubernetes_controller_keep_releases") %}
-{{ quoted("Old releases are removed from " ~ row.directory) }}:
+{% for releases in cfg.releases if not pillar.get("kubernetes_controller_keep_releases") %}
+{{ quoted("Old releases are removed from " ~ releases.directory) }}:
   k8s_binary.pruned:
-    - name: {{ quoted(row.directory) }}
-    - row: {{ quoted(row) }}
+    - name: {{ quoted(releases.directory) }}
+    - row: {{ quoted(releases) }}
     - require:
 {# A pattern, as the brackets of an IPv6 address would be one, too. #}
 {% for download in cfg.downloads %}

@@ -12,11 +12,11 @@ include:
   - kubernetes_controller.apiserver
 {% endif %}
 
-{% for row in cfg.downloads %}
-{{ row.links | join(", ") }} point to the declared release:
+{% for download in cfg.downloads %}
+{{ download.links | join(", ") }} point to the declared release:
   k8s_binary.linked:
-    - name: {{ quoted(row.directory ~ "/" ~ row.name) }}
-    - row: {{ quoted(row) }}
+    - name: {{ quoted(download.directory ~ "/" ~ download.name) }}
+    - row: {{ quoted(download) }}
     - require:
 {% if "kube-apiserver" in cfg.components %}
       - k8s_component: kube-apiserver runs as declared

@@ -63,23 +63,23 @@ needrestart leaves the control plane alone:
 {% endif %}
 {% endfor %}
 
-{% for name, row in cfg.components.items() %}
+{% for name, component in cfg.components.items() %}
 
 {{ name }} has a group:
   group.present:
-    - name: {{ quoted(row.group) }}
+    - name: {{ quoted(component.group) }}
     - system: True
     - require:
       - k8s_preflight: This node passes the preflight
 
 {# A state that is there and skipped would make Salt load every state module that it has, two seconds on each node. #}
-{% set missing = not salt["user.info"](row.user) %}
+{% set missing = not salt["user.info"](component.user) %}
 {% if missing %}
 
 {{ name }} has an account:
   user.present:
-    - name: {{ quoted(row.user) }}
-    - gid: {{ quoted(row.group) }}
+    - name: {{ quoted(component.user) }}
+    - gid: {{ quoted(component.group) }}
     - system: True
     - shell: /usr/sbin/nologin
     - home: /nonexistent

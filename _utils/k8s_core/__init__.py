@@ -50,8 +50,8 @@ def renew(caller: str) -> None:
     root = os.path.dirname(os.path.dirname(os.path.realpath(caller)))
     home = next(filter(os.path.isdir, [f"{root}/utils/{__name__}", f"{root}/_utils/{__name__}"]), __path__[0])
     with LOCK:
-        while (found := _files(home)) != IMPORTED:
-            age = time.time() - max((changed for _, changed in found.values()), default=0) / 1e9
+        while (stamps := _files(home)) != IMPORTED:
+            age = time.time() - max((changed for _, changed in stamps.values()), default=0) / 1e9
             if 0 <= age < QUIET_S:
                 time.sleep(QUIET_S - age)
                 continue
@@ -60,24 +60,19 @@ def renew(caller: str) -> None:
             IMPORTED.clear()
             __path__[:] = [home]
             importlib.invalidate_caches()
-            try:
-                for path in found:
+            for path in stamps:
+                # With clean_dynamic_modules: False, Salt leaves the files of earlier releases. A needed one raises again.
+                with contextlib.suppress(Exception):
                     importlib.import_module(__name__ + path[len(home) : -len(".py")].replace("/", ".").replace(".__init__", ""))
-            except Exception:
-                if _files(home) == found:
-                    raise
-            else:
-                IMPORTED.update(found)
+            IMPORTED.update(stamps)
 
 
 def _files(home: str) -> dict[str, tuple[int, int]]:
     """Return {path: (size, time of the last change)} of the modules below a directory."""
-    found = {}
-    for directory, packages, names in os.walk(home):
-        if directory == home:  # with clean_dynamic_modules: False, Salt leaves the packages of earlier releases there
-            packages[:] = [name for name in packages if name in ("model", "system", "node", "master")]
+    stamps = {}
+    for directory, _, names in os.walk(home):
         for path in [f"{directory}/{name}" for name in names if name.endswith(".py")]:
             with contextlib.suppress(FileNotFoundError):  # a sync is just removing it
                 status = os.stat(path)
-                found[path] = (status.st_size, status.st_ctime_ns)
-    return found
+                stamps[path] = (status.st_size, status.st_ctime_ns)
+    return stamps

@@ -47,8 +47,9 @@ class Line(NamedTuple):
 
 
 TABLE = (
-    Line("noop", "deploy, nothing to do", "deploy", "nop", "3x"),
-    Line("noop", "plan, nothing to do", "plan", "nop", "3x"),
+    Line("noop", "deploy, nothing to do", "deploy", "nop", "2x"),
+    Line("noop", "plan, nothing to do", "plan", "nop", "2x"),
+    Line("noop", "status", "status", "nop", "1.5x"),
     Line("rollout", "first rollout", "rollout", "rollout", "1.5x"),
     Line("flag", "one API server flag", "flag", "flag", "1.8x"),
     Line("growth", f"nothing to do, {LARGE} against {SMALL}", "deploy-large", "nop-large", "flat", relative_to="deploy"),
@@ -139,6 +140,7 @@ class Bench:
             self.command(contender, "deploy")
             if "noop" in rows:
                 self.command(contender, "plan", function="plan")
+                self.status(contender)
         for number in range(self.runs("flag")):
             self.change_flag(contender, 100 + number)
         for _ in range(self.runs("silent")):
@@ -154,9 +156,16 @@ class Bench:
 
     def nop(self, work):
         with self.timed("floor", work):
-            words = ["--timeout=60", "--out=json", "--static", "controller-*", "state.single", "test.nop", "name=floor"]
-            responses = json.loads(self.lab.salt(*words, timeout=TIMEOUT_S).stdout)
-            expect("Minions that answered", sorted(responses), [node.name for node in self.lab.nodes])
+            words = ["salt.execute", "controller-*", "state.single", "arg=[test.nop, name=floor]", "timeout=60", "--out=json"]
+            responses = json.loads(self.lab.salt_run(*words, timeout=TIMEOUT_S).stdout)
+            passed = [node for node, states in responses.items() if all(state["result"] for state in states.values())]
+            expect("Minions that ran the state", sorted(passed), [node.name for node in self.lab.nodes])
+
+    def status(self, contender):
+        with self.timed(contender, "status") as sample:
+            output = self.lab.salt_run("k8s_rollout.status", "--out=json", timeout=TIMEOUT_S).stdout
+            expect("Nodes in the status", [node.name for node in self.lab.nodes if node.name not in output], [])
+            sample["steps"] = json.loads(output).get("steps", [])
 
     def change_flag(self, contender, value):
         """Each run needs a value of its own, because a generation that passed its rehearsal is not rehearsed again."""

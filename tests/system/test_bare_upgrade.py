@@ -4,10 +4,11 @@ import json
 
 import pytest
 from kclab import binaries
+from kclab.master import RELEASE
 from prepare import OLDEST_RELEASE, PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
-UPGRADES = [(PREVIOUS_RELEASE, "1.37.2"), (OLDEST_RELEASE, PREVIOUS_RELEASE)]
+UPGRADES = [(PREVIOUS_RELEASE, RELEASE), (OLDEST_RELEASE, PREVIOUS_RELEASE)]
 SNAPSHOTS = "/var/backups/kubernetes_controller"
 ETCDUTL = "/opt/etcd/3.7.3/bin/etcdutl"
 BACK = {"rollout": {"ignore": ["downgrade"]}}

@@ -6,10 +6,9 @@ import json
 import pytest
 import stored
 from kclab import binaries, worker
-from prepare import PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
-OLD, NEW = PREVIOUS_RELEASE, "1.37.2"
+OLD, NEW = "1.36.3", "1.37.2"
 BETA = "networking.k8s.io/v1beta1"  # 1.37 removes it
 WIDGET = "/registry/example.com/widgets/default/sample"
 

@@ -6,10 +6,11 @@ import pytest
 import stored
 import yaml
 from kclab import binaries
+from kclab.master import RELEASE
 from prepare import PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, variant
 
-OLD, NEW = PREVIOUS_RELEASE, "1.37.2"
+OLD, NEW = PREVIOUS_RELEASE, RELEASE
 OBJECTS = """
 apiVersion: apiextensions.k8s.io/v1
 kind: CustomResourceDefinition

@@ -71,10 +71,10 @@ def test_a_fault_in_the_core_is_told_each_time_until_it_is_mended(core):
     assert core.load() == [1] * 3
 
 
-def test_packages_of_earlier_releases_are_not_imported(core):
+def test_files_of_earlier_releases_do_no_harm(core):
     core.edit(1)
     (core.home / "rollout").mkdir()
-    core.edit("", names=["rollout/stale"])
+    core.edit(0, "from edited_core.model.first import removed", names=["rollout/stale", "node/stale"])
     assert core.load() == [1] * 3
 
 
