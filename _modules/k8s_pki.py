@@ -10,4 +10,4 @@ from k8s_core.system.pki import issue
 
 def has_ended(path: str) -> bool:
     """Deprecated. Tell whether the certificate at ``path`` has expired."""
-    return issue.has_ended(path)
+    return issue.has_expired(path)

@@ -159,7 +159,7 @@ def test_the_end_of_every_certificate_in_a_directory_is_told(core, made, tmp_pat
     found = core["system.pki.expiry.ends"](str(tmp_path))
     assert list(found) == ["bundle.crt", "kubeconfig", "tls.crt"]
     assert (found["tls.crt"]["days"], found["tls.crt"]["subject"]) == (364, "CN=good")
-    assert core["system.pki.expiry.said"](found["tls.crt"]).startswith("364 days, until 20")
+    assert core["system.pki.expiry.describe"](found["tls.crt"]).startswith("364 days, until 20")
     assert found["kubeconfig"] == found["tls.crt"]
     assert found["bundle.crt"]["days"] < 0
     assert list(core["system.pki.expiry.ends"](str(tmp_path), within_days=30)) == ["bundle.crt"]
@@ -171,7 +171,7 @@ def test_days_are_whole_ones_and_what_has_ended_is_told_by_its_date(core, author
     (facts,) = core["system.pki.expiry.ends"](str(tmp_path)).values()
     assert facts["days"] == days
     assert (
-        core["system.pki.expiry.said"](facts)
+        core["system.pki.expiry.describe"](facts)
         == (f"{days} days, until " if days >= 0 else "expired on ") + f"{facts['until']} (CN=a)"
     )
 
@@ -191,7 +191,7 @@ def test_a_certificate_that_cannot_be_read_is_told_beside_the_others(core, made,
     (tmp_path / "tls.crt").write_text(made["expired"])
     found = core["system.pki.expiry.ends"](str(tmp_path), within_days)
     assert list(found) == ["broken.crt", "tls.crt"]
-    assert core["system.pki.expiry.said"](found["broken.crt"]) == "no certificate that can be read"
+    assert core["system.pki.expiry.describe"](found["broken.crt"]) == "no certificate that can be read"
 
 
 def test_of_an_expired_and_a_renewed_ca_with_one_key_the_valid_one_counts(core, new_authority, monkeypatch):

@@ -10,20 +10,20 @@ Changes = dict[str, Any]  # as a state has them
 class Plan(NamedTuple):
     """What happens to a process, and why. ``str`` gives the operator's text, such as ``restart (flag v)``."""
 
-    how: Literal["start", "restart", "reload", "none"]
-    why: str = ""
-    cut_off: bool = False  # an earlier run promoted a generation and did not reach its gate
+    action: Literal["start", "restart", "reload", "none"]
+    reason: str = ""
+    interrupted: bool = False  # an earlier run promoted a generation and did not reach its gate
     adopted: bool = False  # the process was not started by this formula
 
     def __str__(self) -> str:
-        reasons = [self.why, "an earlier run was interrupted" if self.cut_off else "", "adopted" if self.adopted else ""]
+        reasons = [self.reason, "an earlier run was interrupted" if self.interrupted else "", "adopted" if self.adopted else ""]
         because = ", and ".join(filter(None, reasons))
-        return f"{self.how} ({because})" if because else self.how
+        return f"{self.action} ({because})" if because else self.action
 
     @property
     def starts(self) -> bool:
         """Whether another process runs afterwards."""
-        return self.how in ("start", "restart")
+        return self.action in ("start", "restart")
 
 
 def for_changes(component: Component, changes: dict[str, Any]) -> Plan:

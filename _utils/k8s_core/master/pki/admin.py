@@ -52,7 +52,7 @@ def for_user(cfg: Config, user: User, authority: str) -> tuple[str, x509.Certifi
                 f"{path} is missing. If this master has the CA, `salt-run state.orchestrate "
                 "kubernetes_controller.orchestrate.pki` makes it."
             )
-    issue.refuse_if_ended(pki, authority)
+    issue.refuse_if_expired(pki, authority)
     if not issue.is_pair(f"{base}.key", f"{base}.crt"):
         raise FormulaError(f"{base}.key does not belong to {base}.crt. If a rotation was interrupted, run its command again.")
     key, subject = issue.new_key(pki), issue.distinguished_name(user.name, *user.groups)

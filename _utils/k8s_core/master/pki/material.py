@@ -251,7 +251,7 @@ def _leaf(pki: Pki, row: Certificate, force: bool) -> Iterator[Step]:
     put = _put_in_place if redeclared else _replace
     why = _leaf_fault(pki, row) or ("renewal requested" if force else None)
     if why:
-        issue.refuse_if_ended(pki, row["authority"])
+        issue.refuse_if_expired(pki, row["authority"])
     if not os.path.exists(key_path):
         yield Step(key_path, "missing", lambda: put(pki, key_path, issue.new_key(pki)))
     elif why and (not os.path.exists(path) or issue.is_pair(key_path, path)):  # else an interrupted run has replaced the key

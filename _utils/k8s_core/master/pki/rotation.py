@@ -299,7 +299,7 @@ def chain(pki: Pki, name: str) -> str | None:
     paths = paths_of(pki["directory"], name)
     if os.path.exists(paths["cross"]):
         return paths["cross"]
-    if issue.has_ended(paths["former" if os.path.exists(paths["former"]) else "public"]):
+    if issue.has_expired(paths["former" if os.path.exists(paths["former"]) else "public"]):
         return None  # nobody trusts the former one
     raise _lost(paths["cross"])
 
@@ -354,7 +354,7 @@ def _make_next(pki: Pki, name: str, paths: Paths, overlap: bool) -> Moves:
         return
     crossed = _keys(paths["cross"])
     stale = crossed is None or crossed != _keys(paths["next_public"])
-    if stale and not issue.has_ended(paths["public"]):
+    if stale and not issue.has_expired(paths["public"]):
         yield paths["cross"], "a rotation begins", lambda: _write_cross(pki, name, paths)
 
 
@@ -458,7 +458,7 @@ def _refuse(pki: Pki, name: str, old: str | None, step: Step) -> None:
     if step == "trust":
         pending(pki, name)
         issue.public_half(pki, name, paths["key"])  # raises before the mark is written if it cannot be made
-        if name != SERVICE_ACCOUNT and not issue.has_ended(paths["public"]):
+        if name != SERVICE_ACCOUNT and not issue.has_expired(paths["public"]):
             present = os.path.splitext(paths["key"])[0]
             issue.cross_half(pki, name, present, present)
 

@@ -49,9 +49,9 @@ def fingerprint(text: str) -> str:
 
 
 def certificate_ends(directory: str, within_days: float | None) -> dict[str, str]:
-    # Scripts read the leading number of days, which expiry.said leaves out once a certificate has expired.
+    # Scripts read the leading number of days, which expiry.describe leaves out once a certificate has expired.
     return {
-        file: expiry.said(end) if end["days"] is None else f"{end['days']} days, until {end['until']} ({end['subject']})"
+        file: expiry.describe(end) if end["days"] is None else f"{end['days']} days, until {end['until']} ({end['subject']})"
         for file, end in expiry.ends(directory, within_days).items()
     }
 

@@ -103,7 +103,7 @@ def prepare(components: Components, order: Order) -> dict[str, Any]:
 def stop(components: Components, order: Order) -> dict[str, Any]:
     """Stop everything that writes, etcd last."""
     etcd = members.managed(components)
-    if hold.noted(etcd, order["name"]).get("step") in ("ready", "aside"):
+    if hold.noted(etcd, order["name"]).get("step") in (restore.READY, restore.ASIDE):
         progress.tell(etcd["job"], "etcd", "stop", "all components stop")
         hold.note(etcd, order["name"], held=True)
         api = components.get(API)
@@ -116,8 +116,8 @@ def stop(components: Components, order: Order) -> dict[str, Any]:
 def replace(components: Components, order: Order) -> dict[str, Any]:
     """Move the present data aside, and the restored ones into their place."""
     etcd = members.managed(components)
-    if hold.noted(etcd, order["name"]).get("step") != "in":
-        if hold.noted(etcd, order["name"]).get("step") not in (restore.READY, restore.ASIDE):
+    if (step := hold.noted(etcd, order["name"]).get("step")) != restore.IN:
+        if step not in (restore.READY, restore.ASIDE):
             raise FormulaError(f"there are no data of the restore {order['name']} on this node")
         hold.note(etcd, order["name"], held=True)
         _stop(components, kill=True)  # somebody may have started them again
@@ -134,15 +134,13 @@ def start(components: Components, order: Order) -> dict[str, Any]:
     """Replace the data, if that is not done, and start the live components in order. ``ready`` is when the API server served."""
     if order.get("back"):
         return _start_as_before(components, order)
-    if hold.noted(members.managed(components), order["name"]).get("step") in ("ready", "aside"):
+    if hold.noted(members.managed(components), order["name"]).get("step") in (restore.READY, restore.ASIDE):
         replace(components, order)
     etcd, ready = members.managed(components), None
     for name in _live(components):
         processes.start(name)
         if name in ORDER[:2]:
-            check = gate.wait(quota.with_its_alarms(etcd) if name == "etcd" else components[name], consecutive=1)
-            if not check.ok:
-                raise FormulaError(f"{name} does not serve on the restored data: {check.message}")
+            _await(components[name], "does not serve on the restored data")
             if name == "etcd":
                 hold.disarm(etcd)
                 hold.note_served(etcd)
@@ -168,9 +166,7 @@ def _start_as_before(components: Components, order: Order) -> dict[str, Any]:
         processes.start(*live)
     note = hold.note(etcd, order["name"], held=False)
     for name in [name for name in live if name in ORDER[:2]]:
-        check = gate.wait(quota.with_its_alarms(etcd) if name == "etcd" else components[name], consecutive=1)
-        if not check.ok:
-            raise FormulaError(f"{name} was started, and does not serve: {check.message}")
+        _await(components[name], "was started, and does not serve")
     progress.tell(etcd["job"], "etcd", "done", "the API server serves again, with the previous data", result="as before")
     return note
 
@@ -199,6 +195,12 @@ def finish(components: Components, order: Order) -> dict[str, Any]:
     exchange.discard(etcd, order["name"])
     transfer.clear(transfer.snapshot_path(components, order))
     return {}
+
+
+def _await(component: Component, failure: str) -> None:
+    check = gate.wait(quota.with_its_alarms(component) if component["name"] == "etcd" else component, consecutive=1)
+    if not check.ok:
+        raise FormulaError(f"{component['name']} {failure}: {check.message}")
 
 
 def _live(components: Components) -> list[str]:

@@ -150,7 +150,7 @@ def _machine(cfg: NodeConfig) -> Results:
     if shortages := space.wanting(cfg["components"]):
         yield "disk", _merged(shortages)
     for name, expiring in _expiring_certificates(cfg).items():
-        message = "; ".join(f"{file}: {expiry.said(facts)}" for file, facts in expiring.items())
+        message = "; ".join(f"{file}: {expiry.describe(facts)}" for file, facts in expiring.items())
         yield f"certificates of {name}", Check(message, Finding(Cause.CERTIFICATE, f"{name}: {message}"))
     yield from _numbered("host", _host(cfg))
 

@@ -30,7 +30,7 @@ def compare(component: Component) -> tuple[change.Plan | None, change.Changes]:
     if changes:
         return _to_another(component, links, changes, process), changes
     if links["live"] != links["good"]:
-        return change.Plan("restart", cut_off=True), {"generation": {"old": links["good"], "new": links["live"]}}
+        return change.Plan("restart", interrupted=True), {"generation": {"old": links["good"], "new": links["live"]}}
     return _to_the_same(component, process)
 
 
@@ -57,7 +57,7 @@ def needs_manual_promotion(component: Component, plan: change.Plan, changes: cha
     if component["mode"] == "renewals" and (difference.only_renews(component) or _replaces_expiring(component, changes)):
         return False
     released = {name.partition(".")[0] for name in links.values() if name}
-    return not plan.cut_off or changes["generation"]["new"].partition(".")[0] not in released
+    return not plan.interrupted or changes["generation"]["new"].partition(".")[0] not in released
 
 
 def _replaces_expiring(component: Component, changes: change.Changes) -> bool:
@@ -70,7 +70,7 @@ def reasons(components: Components) -> str:
     """Return what changes of components, as a gate that fails says it: ``kube-apiserver (flag v), kube-scheduler (unit)``."""
     differences = {name: difference.differences(component) for name, component in components.items()}
     return ", ".join(
-        f"{name} ({change.for_changes(components[name], changes).why})" for name, changes in differences.items() if changes
+        f"{name} ({change.for_changes(components[name], changes).reason})" for name, changes in differences.items() if changes
     )
 
 
@@ -82,7 +82,7 @@ def drift(component: Component) -> str:
         return "settings that need a new key or file" if os.path.lexists(component["binary"]) else "release"
     except (CommandExecutionError, OSError) as exc:
         return f"not known: {describe(exc)}"
-    return (change.for_changes(component, changes).why or "generation") if changes else ""
+    return (change.for_changes(component, changes).reason or "generation") if changes else ""
 
 
 def _is_converged(component: Component) -> bool:
@@ -101,11 +101,11 @@ def _to_another(
         return change.Plan("restart", adopted=True) if process.pid else change.Plan("start")
     plan = change.for_changes(component, changes)
     if not process.pid:
-        return plan._replace(how="start")
+        return plan._replace(action="start")
     if links["live"] != links["good"]:  # nobody knows which generation the process runs from
-        return plan._replace(how="restart", cut_off=True)
-    if plan.how == "reload" and service.replaced(component, process.pid):
-        return change.Plan("restart", f"{plan.why}, and {REPLACED}")
+        return plan._replace(action="restart", interrupted=True)
+    if plan.action == "reload" and service.replaced(component, process.pid):
+        return change.Plan("restart", f"{plan.reason}, and {REPLACED}")
     return plan
 
 

@@ -319,7 +319,7 @@ def _lock(component: Component, plan: Plan, generation: str) -> Iterator[Lock | 
     change = members.pending_change(component, directory)
     staged = directory if plan.adopted or change else None
     alone = not component["neighbours"] and component["name"] != "etcd"  # etcd may have members that the pillar does not name
-    if not change and (plan.how == "none" or alone or not _serves(component, staged)):
+    if not change and (plan.action == "none" or alone or not _serves(component, staged)):
         yield None
         return
     if not change and not component["neighbours"]:
@@ -360,15 +360,15 @@ def _promote(component: Component, generation: str) -> float:
 def _activate(component: Component, plan: Plan, since: float, lock: Lock | None = None) -> None:
     """Make the process use the live generation: touch the files that it watches, or restart it."""
     _begin(component, Step.ACTIVATE, str(plan))
-    if plan.how == "reload":
+    if plan.action == "reload":
         store.touch(component["home"])
     elif plan.starts:
         present = processes.of_unit(component["name"])
-        if plan == Plan("restart", cut_off=True) and (present.started or 0) > since:
+        if plan == Plan("restart", interrupted=True) and (present.started or 0) > since:
             return
-        if plan.how == "restart" and component["name"] == "etcd":
+        if plan.action == "restart" and component["name"] == "etcd":
             leader.hand_over(component)
-        if plan.how == "restart" and lock and lock.holder:
+        if plan.action == "restart" and lock and lock.holder:
             lock.holder.confirm()
         processes.restart(component["name"])
 
@@ -404,7 +404,7 @@ def _rollback(
     if good in (None, generation):
         _publish(component["job"])  # it may serve later, and the next run of the others has to know what it accepts
         return f"{failure}. There is no previous generation to roll back to."
-    since = None if plan.how == "reload" else time.monotonic()
+    since = None if plan.action == "reload" else time.monotonic()
     try:
         _restore_good(component, good, since)
     except (CommandExecutionError, OSError) as exc:

@@ -76,7 +76,7 @@ def days_left(facts: Any) -> int | None:
     return facts["days"] if isinstance(facts, dict) else None
 
 
-def said(facts: End) -> str:
+def describe(facts: End) -> str:
     """Describe how long a certificate lasts."""
     if facts["days"] is None:
         return "no certificate that can be read"

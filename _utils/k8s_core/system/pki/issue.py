@@ -56,15 +56,15 @@ def cross_half(pki: Pki, name: str, present: str, following: str) -> str:
     return _sign(builder, read_key(f"{present}.key"))
 
 
-def has_ended(path: str) -> bool:
+def has_expired(path: str) -> bool:
     """Tell whether the certificate at ``path`` has expired."""
     return read_certificate(path).not_valid_after_utc <= datetime.datetime.now(datetime.timezone.utc)
 
 
-def refuse_if_ended(pki: Pki, authority: str) -> None:
+def refuse_if_expired(pki: Pki, authority: str) -> None:
     """Raise FormulaError if the CA of this name has expired. One that is yet to be created has not."""
     path = f"{pki['directory']}/authorities/{authority}-ca.crt"
-    if os.path.exists(path) and has_ended(path):
+    if os.path.exists(path) and has_expired(path):
         raise FormulaError(
             f"{path}: this CA expired on {read_certificate(path).not_valid_after_utc:%Y-%m-%d}, so nobody would trust its "
             f"certificates. Replace it: `salt-run k8s_rollout.rotate_ca {authority} overlap=False`"
@@ -83,7 +83,7 @@ def authority_certificate(name: x509.Name, days_valid: float, key: Private) -> s
 
 
 def leaf_certificate(pki: Pki, certificate: Certificate) -> str:
-    refuse_if_ended(pki, certificate["authority"])
+    refuse_if_expired(pki, certificate["authority"])
     subject = distinguished_name(certificate["common_name"], certificate.get("organization"))
     names = x509.SubjectAlternativeName(general_names(certificate)) if certificate["sans"] else None
     return leaf(
