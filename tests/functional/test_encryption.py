@@ -154,7 +154,7 @@ def test_a_live_configuration_that_is_gone_is_a_sentence_in_both_modes(node, app
     path.unlink()
     ret = apply(testmode, node, STATE, "under the present key", api=row)
     assert (ret.result, ret.changes) == (False, {})
-    assert ret.comment.startswith(f"{path}: No such file or directory. The API server was started with it; apply ")
+    assert ret.comment.startswith(f"{path}: No such file or directory. The API server was started with it. Apply ")
 
 
 def test_no_key_is_in_what_is_said(node, apply, testmode, row, store, material):
