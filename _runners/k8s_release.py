@@ -113,5 +113,5 @@ def _architectures(cfg: Config) -> set[str]:
         responses = transport.call(nodes, "grains.get", "cpuarch")
     architectures = {schema.ARCHITECTURES[machine] for machine in responses.values() if machine in schema.ARCHITECTURES}
     if not architectures:
-        raise FormulaError(f"No controller reported its architecture. Check `salt -L {','.join(nodes)} test.ping`.")
+        raise FormulaError(f"No controller reported its architecture. Next: `salt -L {','.join(nodes)} test.ping`")
     return architectures

@@ -55,16 +55,13 @@ Count = Annotated[int, arguments.integer(1, 1000)]
 Days = Annotated[int, arguments.integer(1, 30, "days")]  # nobody can revoke the certificate
 
 
-def _task(value: object) -> str:
-    if value not in ("renewal", "drill"):
-        raise ValueError("renewal or drill")
-    return str(value)
+def _one_of(*choices: str) -> arguments.Parser:
+    def parse(value: object) -> str:
+        if value not in choices:
+            raise ValueError(f"{', '.join(choices[:-1])} or {choices[-1]}")
+        return str(value)
 
-
-def _operation(value: object) -> str:
-    if value not in list(Kind):
-        raise ValueError(f"one of {', '.join(Kind)}")
-    return str(value)
+    return parse
 
 
 def _no_test_run(value: object) -> bool:
@@ -659,7 +656,7 @@ def reboot(
 
 
 @RUNNER.command()
-def abandon(operation: Annotated[str | None, _operation] = None, confirm: Switch = False, **common: Any) -> Record:
+def abandon(operation: Annotated[str | None, _one_of(*Kind)] = None, confirm: Switch = False, **common: Any) -> Record:
     """
     Give up an unfinished operation safely (docs/operations.md).
 
@@ -836,7 +833,10 @@ def report(record: Name = "last", path: OutputFile = None, cluster: KnownName = 
 
 @RUNNER.command()
 def scheduled(
-    task: Annotated[str | None, _task] = None, cluster: OptionalName = None, test: Test = None, **environments: Any
+    task: Annotated[str | None, _one_of("renewal", "drill")] = None,
+    cluster: OptionalName = None,
+    test: Test = None,
+    **environments: Any,
 ) -> Record:
     """
     Run a scheduled task now, as the timers of ``tools/configure-master`` do (docs/schedule.md).

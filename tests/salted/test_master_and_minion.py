@@ -116,7 +116,7 @@ def test_a_test_run_of_the_rollout_changes_nothing_and_names_the_minion_that_was
     salted.orchestrate(PKI, "test=True")
     states, _ = salted.orchestrate(DEPLOY, "test=True")
     assert states[SURVEY]["result"] is None
-    assert f"`salt -L {MINION} saltutil.sync_all`" in states[SURVEY]["comment"]
+    assert f"\n  Next: salt -L {MINION} saltutil.sync_all\n" in states[SURVEY]["comment"]
     assert helpers.tree(salted.pki) == {}
     assert salted.functions() == []
 

@@ -123,7 +123,7 @@ def test_other_command_starts_over(cluster):
     cluster.machines["c2"].responds = True
     trace = run(cluster, options=Reboot(nodes=("c1",)))
     assert (trace.errors, boots(cluster), progress(cluster)) == ([], [2, 1, 0], None)
-    assert len([warning for result in trace.results for warning in result.warnings if "c2, c3 left" in warning]) == 1
+    assert len([warning for result in trace.results for warning in result.warnings if "left c2, c3" in warning]) == 1
 
 
 @pytest.mark.parametrize(("arguments", "summary"), [({"confirm": False}, ""), ({"test": True}, "Would reboot c1, c2, c3.")])

@@ -110,7 +110,7 @@ def test_long_wait_names_the_step_of_a_node(reporter, lines, clock, tmp_path):
         reporter.progress("controller-1", {"component": "etcd", "step": "turn"})
         clock.now += 16
         reporter.waiting(["controller-1"], "", stopping=False)
-    assert lines[-1].endswith("Update: waiting for controller-1 (etcd: lock) (16 s)")
+    assert lines[-1].endswith("Update: after 16 s, waiting for controller-1 (etcd: lock)")
 
 
 @pytest.mark.parametrize(

@@ -56,8 +56,9 @@ def run_as_state(name: str, request: Request, declaration: Declaration, jid: str
         title = step.title if repeats[step.title] == 1 else f"{step.title} ({repeats[step.title]})"
         state = result.as_state(title)
         low = {"state": "k8s_workflow", "fun": "step", "__id__": title, "name": title}
+        separator = "\n" if "\n" in result.message else " "  # its last line may be a command
         # Salt adds up all durations, and the state that is returned has that of the whole run.
-        steps.append({**state, "low": low, "comment": f"{result.message} ({seconds:.1f} s)", "duration": 0})
+        steps.append({**state, "low": low, "comment": f"{result.message}{separator}({seconds:.1f} s)", "duration": 0})
         if result.changes or result.affected_nodes and result.passed:
             changes[title] = result.affected_nodes or result.message
     passed = None if request.test and any(step["result"] is None for step in steps) else True

@@ -52,7 +52,7 @@ class Declaration:
     def resolve(self, declared: Any) -> Config:
         """Return the configuration of the cluster. Raises ConfigError with every mistake."""
         if self.formula.defaults.get("version") != pillar.VERSION:
-            raise ConfigError([f"This master has version {pillar.VERSION} of the modules. Run `salt-run saltutil.sync_all`."])
+            raise ConfigError([f"This master has version {pillar.VERSION} of the modules. Next: `salt-run saltutil.sync_all`"])
         with pillar.understood():
             config = resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
         roots = [root for roots in (self.opts.get("file_roots") or {}).values() for root in roots]

@@ -116,7 +116,7 @@ def other_controllers(mark: Mark, controllers: Mapping[str, str], leaving: Colle
         return ""
     return (
         f"kubernetes_controller:controllers is not as in the last rollout ({', '.join(differing)}). Keys cannot be "
-        "replaced in the same run. Revert that change until they are, or roll it out first: `salt-run k8s_rollout.deploy`."
+        "replaced in the same run. Revert that change until they are, or roll it out first. Next: `salt-run k8s_rollout.deploy`"
     )
 
 

@@ -17,7 +17,7 @@ ADVICE = {
         "If the machine is gone, docs/runbook.md, 'A controller is gone', says how to replace it and "
         "how to change the others meanwhile."
     ),
-    "minions_pre": "Its key waits to be accepted: `salt-key -a {node}`.",
+    "minions_pre": "Its key is not accepted yet: `salt-key -a {node}`.",
     "minions_rejected": "Its key was rejected (`salt-key -L`).",
     "minions_denied": "Its key was denied, as the master has another key for this id (`salt-key -L`).",
 }
@@ -46,7 +46,7 @@ def reject(opts: Mapping[str, Any], node: str) -> None:
     except Exception as exc:  # whatever the master's store of keys raises
         raise FormulaError(f"Cannot reject the Salt key of {node}: {exc}") from exc
     if node in admitted(opts):  # Salt only logs a key that it cannot move
-        raise FormulaError(f"The Salt key of {node} is still accepted. Run `salt-key -r {node} --include-accepted`.")
+        raise FormulaError(f"The Salt key of {node} is still accepted. Next: `salt-key -r {node} --include-accepted`")
 
 
 def no_response(node: str, keys: Keys) -> str:

@@ -31,7 +31,7 @@ def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
         requests = transport.call([node], "k8s_csr.waiting").get(node)
         if isinstance(requests, list):
             return [_answer(transport, cfg, node, request, test) for request in csr.shaped(requests)]
-    raise FormulaError(f"No API server answered. Check `salt -L {','.join(cfg['controllers'])} k8s_health.status`.")
+    raise FormulaError(f"No API server answered. Next: `salt -L {','.join(cfg['controllers'])} k8s_health.status`")
 
 
 def _answer(transport: Transport, cfg: Config, node: str, request: Request, test: bool) -> Answered:

@@ -96,6 +96,7 @@ class Step:
     on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
     part: ClassVar[str] = ""  # what a failure is about, for its heading
     activity: ClassVar[str] = "respond"  # completes "waiting for NODE to"
+    expected_errors: ClassVar[tuple[type[Exception], ...]] = ()  # beside FormulaError and OSError
     changes_nodes: ClassVar[bool] = False  # then its start is printed, too
     listed: ClassVar[bool] = True  # False for bookkeeping that tells the operator nothing
 
@@ -110,7 +111,7 @@ class Step:
                 run.flush()
         except Stopped:
             result = Result(STOPPED, Outcome.STOPPED)
-        except (CommandExecutionError, SaltInvocationError, OSError) as exc:
+        except (CommandExecutionError, SaltInvocationError, OSError, *self.expected_errors) as exc:
             result = Result(self.explain(exc, run), Outcome.FAILED)
         warnings, run.warnings = run.warnings, []
         return replace(result, warnings=[*result.warnings, *warnings]) if warnings else result

@@ -104,7 +104,7 @@ def find(run: Run, name: str) -> Copy:
             foreign.append(copy)
     if foreign:
         return foreign[0]
-    raise FormulaError("\n".join([f"There is no backup {name}. `salt-run k8s_rollout.backups` lists those that exist.", *errors]))
+    raise FormulaError("\n".join([f"There is no backup {name}. Next: `salt-run k8s_rollout.backups`", *errors]))
 
 
 def named(run: Run, listed: Sequence[Copy], name: str) -> Copy | None:

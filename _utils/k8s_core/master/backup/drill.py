@@ -29,7 +29,7 @@ def choose(run: Run, source: str) -> tuple[str | Copy, list[Copy]]:
     candidates = [copy for copy in listed if not offsite or copy["location"] == catalog.DESTINATION]
     if not (chosen := catalog.named(run, candidates, source) if source else catalog.newest(run, candidates)):
         missing = (f"backup {source}" if source else "complete backup") + f" at {offsite}" * bool(offsite)
-        raise FormulaError(f"There is no {missing}. `salt-run k8s_rollout.backups` lists what exists.")
+        raise FormulaError(f"There is no {missing}. Next: `salt-run k8s_rollout.backups`")
     return chosen, [copy for copy in listed if (copy["name"], copy["size"]) == (chosen["name"], chosen["size"])]
 
 

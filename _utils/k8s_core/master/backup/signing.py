@@ -53,9 +53,8 @@ def signer(data: bytes, document: bytes, label: str) -> str:
     try:
         fields: dict[str, Any] = json.loads(document)
         public = bytes.fromhex(fields["public"])
-        Ed25519PublicKey.from_public_bytes(public).verify(
-            bytes.fromhex(fields["signature"]), LABEL + hashlib.sha256(data).digest()
-        )
+        signature = bytes.fromhex(fields["signature"])
+        Ed25519PublicKey.from_public_bytes(public).verify(signature, LABEL + hashlib.sha256(data).digest())
     except (InvalidSignature, KeyError, TypeError, ValueError, RecursionError) as exc:
         raise FormulaError(f"{label}: the signature of its keys is wrong, so they were damaged or replaced.") from exc
     return _fingerprint(public)

@@ -202,10 +202,8 @@ def rewind(pki: Pki, name: str, step: Step, former: str) -> None:
     """
     directory, paths = pki["directory"], paths_of(pki["directory"], name)
     with archive.locked(directory):
-        public, keys = (
-            issue.read_text(former),
-            [paths["key"], *archive.listed(directory, os.path.relpath(paths["key"], directory))],
-        )
+        public = issue.read_text(former)
+        keys = [paths["key"], *archive.listed(directory, os.path.relpath(paths["key"], directory))]
         key = next((issue.read_text(path) for path in keys if _keys(path) == _keys(former)), None)
         if key is None:
             raise _lost(f"The private key of {former}")

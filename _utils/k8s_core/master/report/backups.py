@@ -13,7 +13,7 @@ HEADINGS = ("NAME", "AGE", "SIZE", "REVISION", "RELEASE", "KEYS", "PROVEN", "WHE
 def table(copies: Sequence[Copy], now: float, cluster: str | None = None) -> str:
     """Return a line for each backup, the newest last, and what the places stand for. ``cluster`` is the ID of this one."""
     if not copies:
-        return "There is no backup. `salt-run k8s_rollout.backup` makes one."
+        return "There is no backup. Next: `salt-run k8s_rollout.backup`"
     by_name: dict[tuple[str, bool], list[Copy]] = {}
     for copy in sorted(copies, key=lambda copy: copy["made"]):
         by_name.setdefault((copy["name"], backup.is_foreign(copy, cluster)), []).append(copy)

@@ -228,12 +228,11 @@ def _certificates(by_node: Any) -> Iterable[Html]:
                 else:
                     key = (UNKNOWN_DAYS, str(facts if isinstance(facts, str) else "cannot be read"), str(part), str(file))
                 ends.setdefault(key, []).append(str(who))
-    if ends:
-        yield element("h2", "Certificates by days left")
     together: dict[tuple[float, str, str], dict[str, list[str]]] = {}
     for (days, until, part, file), nodes in sorted(ends.items()):
         together.setdefault((days, until, ", ".join(sorted(nodes))), {}).setdefault(part, []).append(file)
     if together:
+        yield element("h2", "Certificates by days left")
         yield element("table", *[_certificate(*key, parts) for key, parts in together.items()])
 
 

@@ -97,7 +97,7 @@ class Reporter:
     def ended(self, step: Step, result: Result) -> None:
         if not step.listed and result.passed:
             return
-        now, part = time.time(), ", ".join(map(part_of, step.sls or ["control plane"])) if isinstance(step, Apply) else step.part
+        now, part = time.time(), part_of(step.sls[0]) if isinstance(step, Apply) and len(step.sls) == 1 else step.part
         self._recorder.step(step.title, part, result, self._began, now)
         self.results.append((step, result, now - self._began))
         is_note = isinstance(step, Report) and step.prominent
@@ -137,7 +137,7 @@ class Reporter:
             awaited = ", ".join(map("".join, zip(nodes, doing, strict=True)))
             awaited += "" if any(doing) else f" to {activity or self._step.activity}"
             self.record["awaits"] = f"{title} (since {terminal.time_of_day(self._began)}); waiting for {awaited}"
-            self._line(f"{title}: waiting for {awaited} ({time.time() - self._began:.0f} s)")
+            self._line(f"{title}: after {time.time() - self._began:.0f} s, waiting for {awaited}")
 
     def finish(self, outcome: Outcome, run: Run) -> None:
         record = self.record

@@ -36,9 +36,8 @@ class WriteBackup(Step):
         try:
             upload = making.upload(run, made.path) if run.config["backups"]["destination"] else None
         except FormulaError as exc:
-            return Result(
-                " ".join([message, *made.pruned, f"It was NOT uploaded: {exc}"]), Outcome.FAILED, warnings=made.warnings
-            )
+            lines = [message, *made.pruned, f"It was NOT uploaded: {exc}"]
+            return Result("\n".join(lines), Outcome.FAILED, warnings=made.warnings)
         message += f"\nA verified copy is at {upload.path}." if upload else ""
         message = "\n".join([message, *made.pruned, *(upload.pruned if upload else ())])
         return Result(message, changes={made.path: "made"}, warnings=made.warnings, summary=message, fields={"backup": made.path})
@@ -103,7 +102,7 @@ class RefreshBackupKeys(Step):
     def execute(self, run: Run) -> Result:
         config, statuses = run.config, run.cluster.nodes
         if not age.is_installed():
-            raise FormulaError(f"{age.MISSING} Then run `salt-run k8s_rollout.deploy`.")
+            raise FormulaError(f"{age.MISSING} Next: `salt-run k8s_rollout.deploy`")
         if run.test and not material.begun(config["pki"]):
             return Result("The controllers would get the keys and the pillar for backups, encrypted.", Outcome.PLANNED)
         run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"])
@@ -114,8 +113,9 @@ class RefreshBackupKeys(Step):
         if not nodes:
             return Result("Up to date.", warnings=own.warnings)
         changes = dict.fromkeys(nodes, "the master's part of backups")
+        message = f"{', '.join(nodes)} {'would get' if run.test else 'got'} the keys and the pillar for backups, encrypted."
         if run.test:
-            return Result(f"{', '.join(nodes)} would get the keys and the pillar for backups, encrypted.", run.changed, changes)
+            return Result(message, run.changed, changes)
         making.require_keys(config, run.cluster)  # or an older master would replace the right keys with wrong ones
         with tempfile.NamedTemporaryFile() as file:
             file.write(part.as_archive(part.seal(config, own, part.facts(config, _live_encryption(run)))))
@@ -123,9 +123,7 @@ class RefreshBackupKeys(Step):
             transfer.deliver(run, nodes, {"what": "keys"}, file.name)
         for node in nodes:
             statuses[node]["backup_keys"] = digest
-        return Result(
-            f"{', '.join(nodes)} got the keys and the pillar for backups, encrypted.", changes=changes, warnings=own.warnings
-        )
+        return Result(message, changes=changes, warnings=own.warnings)
 
 
 def _caution(path: str) -> str:

@@ -25,15 +25,12 @@ MAX_NAMES = 5  # of files in a message
 @dataclass(frozen=True)
 class PkiStep(Step):
     part = "certificates"
+    expected_errors = (ValueError,)  # what cryptography raises for names, dates and addresses
 
-    def attempt(self, run: Run) -> Result:
-        try:
-            return super().attempt(run)
-        except ValueError as exc:  # what cryptography raises for names, dates and addresses
-            directory = run.config["pki"]["directory"]
-            return Result(
-                f"{directory}: cannot issue what kubernetes_controller:pki declares: {exc}. Fix that key.", Outcome.FAILED
-            )
+    def explain(self, error: Exception, run: Run) -> str:
+        if not isinstance(error, ValueError):
+            return super().explain(error, run)
+        return f"{run.config['pki']['directory']}: cannot issue what kubernetes_controller:pki declares: {error}. Fix that key."
 
 
 @dataclass(frozen=True)

@@ -95,7 +95,7 @@ class Apply(Step):
     sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
     options: Options = field(default_factory=Options)
     prefix: ClassVar[str] = f"{FORMULA}."
-    changes_nodes, activity = True, "finish the state run"
+    part, activity, changes_nodes = "control plane", "finish the state run", True
 
     def execute(self, run: Run) -> Result:
         values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})

@@ -12,7 +12,7 @@ from k8s_core.master.pki import material, rotation, workers
 from k8s_core.master.step import Run, Step
 from k8s_core.model import messages
 from k8s_core.model.request import Worker
-from k8s_core.model.result import Outcome, Result
+from k8s_core.model.result import Result
 from k8s_core.model.status import certificate_identity
 from k8s_core.system import files, pillar
 from k8s_core.system.pki import issue, kubeconfig
@@ -34,12 +34,7 @@ def affected(run: Run, authorities: Collection[str]) -> tuple[list[str], list[st
 @dataclass(frozen=True)
 class WorkerStep(Step):
     part = "workers"
-
-    def attempt(self, run: Run) -> Result:
-        try:
-            return super().attempt(run)
-        except ValueError as exc:  # a name, an address or a certificate that cannot be read
-            return Result(str(exc), Outcome.FAILED)
+    expected_errors = (ValueError,)  # a name, an address or a certificate that cannot be read
 
 
 @dataclass(frozen=True)

@@ -25,7 +25,7 @@ from k8s_core.model.request import RESTART_LOCK, Request, command, with_override
 from k8s_core.model.status import ClusterStatus
 
 # Other controllers do not know the new keys, and clients of the former ones are cut off: that is what was confirmed.
-CONFIRMED = ("overlap", "client-ca", "service-account-key", "etcd", "turn", "neighbours")
+CONFIRMED = ("overlap", "client-ca", "service-account-key", "etcd", RESTART_LOCK, "neighbours")
 
 
 @dataclass(frozen=True)

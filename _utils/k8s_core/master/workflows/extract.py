@@ -36,7 +36,7 @@ class ExtractObjects(Step):
         if run.test:
             file = catalog.find(run, self.source)["path"] if catalog.is_name(self.source) else self.source
             if file == self.source and not os.path.isfile(file):
-                raise FormulaError(f"There is no file {file}. `salt-run k8s_rollout.backups` lists the backups.")
+                raise FormulaError(f"There is no file {file}. Next: `salt-run k8s_rollout.backups`")
             message = f"{node} would read {file}, and the objects with {self.selection} would be written to {path}."
             return Result(message, Outcome.PLANNED, summary=message)
         contents = catalog.open_backup(run, self.source)
@@ -44,7 +44,9 @@ class ExtractObjects(Step):
         origin, remarks = f"{contents.label} ({contents.taken})", _remarks(report)
         unreadable = [f"These cannot be read in the backup: {report['unreadable']}."] * bool(report["unreadable"])
         if not report["count"]:
-            advice = [] if remarks or unreadable else ["Check the names, or try an older backup: `salt-run k8s_rollout.backups`"]
+            advice = (
+                [] if remarks or unreadable else ["Check the names, or try an older backup. Next: `salt-run k8s_rollout.backups`"]
+            )
             heading = f"{origin} has no objects to extract with {self.selection}. Nothing was written."
             raise FormulaError("\n".join([heading, *unreadable, *remarks, *advice]))
         written = extraction.write(run, fetched, path)

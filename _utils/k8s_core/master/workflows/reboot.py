@@ -65,7 +65,7 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
         if earlier.nodes:
             reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
             done, left = ", ".join(map(earlier.when, earlier.done)) or "no controller", ", ".join(earlier.remaining) or "none"
-            text = f"An unfinished reboot was done with {done}, with {left} left. {reason}, so it starts over."
+            text = f"An unfinished reboot completed {done}, and left {left}. {reason}, so it starts over."
             yield warning("Discard the unfinished reboot", text)
     if not request.confirm:
         yield question("Confirm the reboot", _question(run, progress, again))
@@ -95,9 +95,8 @@ def _reboot(node: str, progress: Progress, run: Run) -> Iterator[Step]:
 def _question(run: Run, progress: Progress, again: list[str]) -> str:
     wanted, count = run.request.reboot, len(run.config["controllers"])
     nodes = [node for node in progress.remaining if node in again or node not in progress.boot_ids]
-    lines = [f"This continues an unfinished reboot, which is done with {', '.join(map(progress.when, progress.done))}."] * bool(
-        progress.done
-    )
+    done = ", ".join(map(progress.when, progress.done))
+    lines = [f"This continues an unfinished reboot, which has completed {done}."] * bool(done)
     lines += [
         f"It first waits for {node}, and reboots it only if it has not rebooted yet."
         for node in progress.remaining
