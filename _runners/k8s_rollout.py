@@ -532,9 +532,9 @@ def restore(
         A name from ``backups``, or the path on the master of a backup, an etcdctl snapshot or a copy of ``member/snap/db``. The
         file may be encrypted (age) and compressed (gzip, xz, bzip2, zip, tar).
     confirm
-        The token that a run without ``confirm`` prints. That run restores nothing: it tests the snapshot on one controller,
-        alongside the running cluster, shows what would be lost, and exits with 0 if the test passes. The token expires after an
-        hour.
+        The token that a run without ``confirm`` prints. That run restores nothing. If a controller is installed, it tests the
+        snapshot there, beside the running cluster. It shows what would be lost, and exits with 0 unless a check fails. The token
+        expires after an hour.
     former
         Instead of ``file``: the name of an earlier restore. Brings back the data that it moved aside.
     identity

@@ -116,7 +116,7 @@ def test_what_differs_is_rehearsed_once_with_the_others_as_they_are_live(node, a
         assert ret.comment == "kube-scheduler would be rehearsed."
         assert stage.started == []
     else:
-        said = "kube-scheduler passed on empty data, with etcd, kube-apiserver, kube-controller-manager as live, in "
+        said = "kube-scheduler passed on empty data, beside the live etcd, kube-apiserver, kube-controller-manager, in "
         assert ret.comment.startswith(said)
         assert [name for name, _ in stage.started] == ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
         assert dict(stage.started)["kube-scheduler"] == digest

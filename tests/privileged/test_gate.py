@@ -158,6 +158,14 @@ def test_complaints_of_earlier_processes_expire(node, age_s, limited):
     assert any(word.startswith("--since=") for word in program.call_args.args[0]) is limited
 
 
+@pytest.mark.parametrize(("restarts", "since"), [(0, 995), (1, 990)])
+def test_the_journal_of_the_replaced_process_is_not_quoted(node, world, restarts, since):
+    world.answers, world.units = lambda second: False, lambda second: Process("active", pid=7, started=995, restarts=restarts)
+    complaint = node.fake("system.processes.complaint", return_value="")
+    assert not world.wait(since=990).ok
+    assert complaint.call_args.kwargs == {"since": since}
+
+
 def test_while_a_gate_fails_its_reason_is_told_now_and_then(world):
     world.answers, told = lambda second: second >= 40, []
     assert world.wait(tell=told.append).ok

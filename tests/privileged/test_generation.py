@@ -161,7 +161,7 @@ def test_a_damaged_generation_is_left_alone_and_a_new_one_gets_a_number(schedule
     assert not scheduler.intact(name)
     changes = scheduler.differences(scheduler.row)
     assert changes
-    assert scheduler.for_changes(scheduler.row, changes).how == "restart"
+    assert scheduler.for_changes(scheduler.row, changes).action == "restart"
     assert scheduler.prepare(scheduler.row) == f"{name}.2"
     assert scheduler.prepare(scheduler.row) == f"{name}.2"
     assert helpers.tree(directory) == before
@@ -198,7 +198,7 @@ def test_another_group_is_a_new_generation_that_no_look_at_owners_hides(schedule
     found = scheduler.differences(changed)
     assert "+User=bin" in found["unit"]
     assert set(found["files"].values()) == {"root:daemon 0640 to root:bin 0640"}
-    assert scheduler.for_changes(changed, found).how == "restart"
+    assert scheduler.for_changes(changed, found).action == "restart"
 
 
 def test_what_a_killed_run_left_half_written_is_removed(scheduler):
@@ -339,7 +339,7 @@ def test_a_binary_exchanged_under_the_same_release_is_a_release_change(scheduler
         binary.write("# patched\n")
     found = scheduler.differences(scheduler.row)
     assert set(found) == {"generation", "release"}
-    assert scheduler.for_changes(scheduler.row, found).how == "restart"
+    assert scheduler.for_changes(scheduler.row, found).action == "restart"
 
 
 def test_differences_never_show_a_secret(node, rows, material):

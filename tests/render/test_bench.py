@@ -55,6 +55,7 @@ def test_speed_table_ratios(speed):
     assert [[tuple(line[contender].values()) for contender in speed.CONTENDERS] for line in table] == [
         [(2, None), (12, 6), (5, 2.5)],
         [(2, None), (None, None), (None, None)],
+        [(2, None), (None, None), (None, None)],
         [(10, None), (27, 2.7), (None, None)],
         [(3, 1.5), (30, 2.5), (None, None)],
         [(None, None), (55, None), (None, None)],

@@ -63,8 +63,8 @@ def notes(cfg: NodeConfig, exists: Callable[[str], bool]) -> list[str]:
     if not unpinned:
         return []
     return [
-        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so this node trusts those of the mirror. To pin them, run "
-        f"`salt-run k8s_release.pin {cfg['release']}` on the master. If cosign is there, this also verifies signatures."
+        f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so this node trusts those of the mirror. Pin them on the "
+        f"master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {cfg['release']}`"
     ]
 
 

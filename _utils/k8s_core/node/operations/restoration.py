@@ -94,7 +94,7 @@ def prepare(components: Components, order: Order) -> dict[str, Any]:
     """Make the member's new data from the snapshot, beside the present ones. Stops nothing yet."""
     etcd = members.managed(components)
     if not hold.noted(etcd, order["name"]).get("step"):
-        progress.tell(etcd["job"], "etcd", "prepare", "writes the data of the snapshot beside the present data")
+        progress.tell(etcd["job"], "etcd", "prepare", "restoring the snapshot beside the current data")
         exchange.prepare(etcd, transfer.received(components, order), order["name"], order["bump"], order["token"])
         hold.note(etcd, order["name"], backup=_last_backup(etcd))
     return hold.noted(etcd, order["name"])
@@ -104,7 +104,7 @@ def stop(components: Components, order: Order) -> dict[str, Any]:
     """Stop everything that writes, etcd last."""
     etcd = members.managed(components)
     if hold.noted(etcd, order["name"]).get("step") in (restore.READY, restore.ASIDE):
-        progress.tell(etcd["job"], "etcd", "stop", "all components stop")
+        progress.tell(etcd["job"], "etcd", "stop", "stopping all components")
         hold.note(etcd, order["name"], held=True)
         api = components.get(API)
         if serving := bool(api and readiness.serves(api)):

@@ -149,6 +149,8 @@ def _diagnose(component: Component) -> Finding | None:
 def _failed(component: Component, check: Check, since: float | None, finding: Finding | None) -> Check:
     """Return the result of a failed gate: the last response of the component, the line of its journal, and the cause."""
     name = live.unit_name(component)
+    if since and not (unit := processes.of_unit(name)).restarts:  # the replaced process logged errors while it stopped
+        since = max(since, unit.started or 0)
     complaint = processes.complaint(name, since=since)
     quote = complaint or ("" if finding or "stands_for" in component else processes.last_error(name))
     message = check.message + (f" (journal: {quote})" if quote and quote not in check.message else "")

@@ -151,7 +151,7 @@ def _rehearse(
     job = components[names[0]]["job"]
     tell: Callable[..., bool] = (lambda *_, **__: False) if quiet else functools.partial(progress.tell, job)
     started = time.monotonic()
-    tell(", ".join(names), "rehearsal", f"of {', '.join(generations[name] for name in names)} begins")
+    tell(", ".join(names), "rehearsal", "started")
     try:
         with _sandbox(components, names[0], copy) as (data, deadline):
             outcome, warnings = _run(components, generations, names, data, deadline, inspect)
@@ -285,7 +285,7 @@ def _run(
             read_all = "; the new release read the stored objects" + " that could be checked" * bool(warnings)
     _watch(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
     others = [name for name in generations if name not in names]
-    companions = f", with {', '.join(others)} as live" if others else ""
+    companions = f", beside the live {', '.join(others)}" if others else ""
     return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{companions}{read_all}", warnings
 
 

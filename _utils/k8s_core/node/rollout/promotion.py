@@ -427,6 +427,7 @@ def _rollback(
     else:
         try:
             store.record_failure(home, generation, check.message)
+            message += ". Correct the pillar, and run this again"
         except OSError as exc:
             message += f". The next run tries the failed one again, as its failure could not be recorded: {describe(exc)}"
     _settle(component, plan, lock)
