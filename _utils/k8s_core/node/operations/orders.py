@@ -70,7 +70,7 @@ def save(components: Components, order: Order) -> dict[str, Any]:
             raise FormulaError(f"there are no data from before the restore {order['former']}")
         facts = snapshot.facts(members.managed(components), path)
         if not facts.get("totalKey"):
-            raise FormulaError("the snapshot has nothing in it")
+            raise FormulaError("the snapshot is empty")
     else:
         clients = stamps.sources(components)
         if not clients:
