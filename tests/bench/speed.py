@@ -96,7 +96,7 @@ class Bench:
     def run(self):
         rows, contenders = set(self.options.rows), self.options.contenders
         formulas = [contender for contender in contenders if contender != "floor"]
-        self.lab.boot_with_mirror(SMALL)
+        self.boot(SMALL)
         if "floor" in contenders and rows & {"rollout", "flag"}:
             with self.keep_going("floor"):
                 self.measure_floor()
@@ -105,11 +105,22 @@ class Bench:
                 self.measure_formula(contender)
         if "growth" in rows and formulas:
             self.lab.down()
-            self.lab.boot_with_mirror(LARGE)
-            self.bare = True
+            self.boot(LARGE)
             for contender in formulas:
                 with self.keep_going(f"{contender}, {LARGE} controllers"):
                     self.measure_large(contender)
+
+    def boot(self, count):
+        """The lab's master does not cache its list of files. Salt then lets simultaneous state runs sleep a second for a lock."""
+        self.lab.boot_with_mirror(count)
+        path = self.lab.master.root / "etc/salt/master.d/bench.conf"
+        path.parent.mkdir(exist_ok=True)
+        path.write_text("fileserver_list_cache_time: 20\n")  # Salt's default
+        self.lab.master.exec(["systemctl", "restart", "salt-master"])
+        for node in self.lab.nodes:  # or they take a minute to notice
+            node.exec(["systemctl", "restart", "salt-minion"])
+        master.wait_for_minions(self.lab.master, self.lab.nodes, 60)
+        self.bare = True
 
     def measure_floor(self):
         import floor  # imports the working tree's core, which the release does not need
@@ -251,7 +262,8 @@ class Bench:
     def install(self, contender):
         """Give the master this contender's formula and no trace of another. It syncs its own modules before any clock starts."""
         root = self.lab.master.root
-        for directory in (RELEASE_DIR, "/var/log/kubernetes_controller", "/var/cache/salt/master/extmods"):
+        caches = [f"/var/cache/salt/master/{name}" for name in ("extmods", "file_lists")]
+        for directory in (RELEASE_DIR, "/var/log/kubernetes_controller", *caches):
             shutil.rmtree(root / directory[1:], ignore_errors=True)
         master.link_formula(self.lab.master)
         if contender == "release":
