@@ -42,7 +42,7 @@ def survey(
     lost
         Controllers (list) whose data are lost.
     compare
-        If all components are up to date: the pillar (dict) for a test run of all else (default: there is none).
+        If all components are up to date: compare all else, too, with this added to the pillar (dict; default: do not).
     test
         False: also do what a rollout does where nothing changes, such as removing what interrupted runs left.
     wait

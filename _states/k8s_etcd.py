@@ -183,7 +183,7 @@ def backup_unit_loaded(name: str) -> Outcome:
           k8s_etcd.backup_unit_loaded:
             - name: kubernetes-backup.service
     """
-    if processes.systemctl("show", "--property=NeedDaemonReload", "--value", name, check=False).strip() != "yes":
+    if not processes.needs_reload(name):
         return {"comment": f"systemd has read {name}."}
     if JOB.test:
         return {"changes": {name: "reloaded"}, "comment": "systemd would be reloaded."}

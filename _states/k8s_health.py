@@ -9,7 +9,8 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.sections import Endpoint
 from k8s_core.model.config.types import Components
-from k8s_core.node.probe import consensus, gate, vip
+from k8s_core.node.probe import consensus
+from k8s_core.node.report import health
 from k8s_core.system.loader import JOB, Outcome, state
 from k8s_core.system.pki import expiry
 
@@ -53,11 +54,7 @@ def ready(
     """
     wait_s, unwell = 0 if JOB.test else timeout_s, None if JOB.test and mended_before else False
     try:
-        waited = {key: gate.wait(component, timeout_s=wait_s, consecutive=1) for key, component in components.items()}
-        checks = {key: consensus.with_room(components[key], check) for key, check in waited.items()}
-        if endpoint and endpoint["managed"]:
-            checks["endpoint"] = vip.check(endpoint, components["kube-apiserver"], wait_s)
-        findings = consensus.known(consensus.findings(components, wait_s))
+        checks, findings = health.wait(components, endpoint, wait_s)
     except CommandExecutionError as exc:
         return {"result": unwell, "comment": str(exc)}
     lines = [f"{'ok    ' if check.ok else 'NOT OK'} {key}  {check.message}" for key, check in checks.items()]

@@ -2,8 +2,6 @@
 The remotes to which a controller uploads its scheduled backups.
 """
 
-import os
-
 import k8s_core
 
 k8s_core.renew(__file__)
@@ -27,7 +25,7 @@ def configured(name: str) -> Outcome:
             - name: /var/lib/kubernetes/backup-rclone.conf
     """
     text = rclone.config(pillar.remotes(JOB))
-    if os.path.isfile(name) and files.text(name) == text and not os.stat(name).st_mode & 0o177:
+    if files.has(name, text, 0o600):
         return {"comment": f"{name} is as declared."}
     if not JOB.test:
         files.write(name, text)

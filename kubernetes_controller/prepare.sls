@@ -20,16 +20,13 @@ include:
 
 {% set before_packages = "k8s_preflight: This node passes the preflight" %}
 {% if salt["file.directory_exists"]("/etc/needrestart") %}
-{% set units = cfg.components | list + ["kubernetes-(haproxy|keepalived|backup|reboot|rehearsal-.+)"] %}
 
 needrestart leaves the control plane alone:
   file.managed:
     - name: /etc/needrestart/conf.d/kubernetes_controller.conf
     - mode: "0644"
     - makedirs: True
-    - contents: |
-        # Written by the formula kubernetes_controller. These units must not restart on several controllers at once.
-        {{ "$" }}nrconf{override_rc}{qr/^({{ units | join("|") }})\.service$/} = 0;
+    - contents: {{ quoted(cfg.needrestart) }}
     - require:
       - {{ before_packages }}
 {% set before_packages = "file: needrestart leaves the control plane alone" %}

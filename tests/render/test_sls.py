@@ -12,6 +12,7 @@ from hypothesis import HealthCheck, example, given, settings
 from hypothesis import strategies as st
 
 from k8s_core.model.request import RUNNER_ONLY, Options, Workflow
+from k8s_core.node.report import drift
 
 CLUSTERS = yaml.safe_load(Path(__file__).with_name("clusters.yaml").read_text())
 SLS = {
@@ -141,6 +142,24 @@ def test_an_account_that_is_there_is_left_as_it_is_and_only_a_missing_one_is_mad
             assert bool(ret.changes) is not testmode, (name, ret)
     assert accounts["operator"] == {"name": "operator", **facts}
     assert len(accounts) == (1 if testmode else 4)
+
+
+def test_the_survey_knows_every_state_beside_the_components():
+    """A new state needs its counterpart in node/report/drift.py, and a case in tests/system/test_drift.py."""
+    root = Path(__file__).parents[2] / "kubernetes_controller"
+    included = re.findall(r"^  - kubernetes_controller\.(\w+)", (root / "init.sls").read_text(), re.M)
+    assert {*included} - {*drift.SLS} == {"flush", "rehearsal", "etcd", "apiserver", "controller_manager", "scheduler"}
+    functions = {sls: re.findall(r"^  (?!test\.)\w+\.(\w+):", (root / f"{sls}.sls").read_text(), re.M) for sls in drift.SLS}
+    assert {sls: " ".join(names) for sls, names in functions.items()} == {
+        "binaries": "reachable installed pruned",
+        "preflight": "passed",
+        "prepare": "directory managed masked installed installed present present",
+        "objects": "applied cluster_info",
+        "links": "linked",
+        "endpoint": "running ready",
+        "backups": "managed backup_program configured absent backup_unit_loaded running",
+        "health": "ready",
+    }
 
 
 @pytest.mark.parametrize("is_managed", [True, False])

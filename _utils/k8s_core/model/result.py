@@ -76,9 +76,3 @@ def failed(response: object) -> bool:
 
 def changed(response: object) -> bool:
     return any(state.get("changes") for state in states(response).values())
-
-
-def converged(response: object) -> bool:
-    """Tell whether a test run found nothing to do, and nothing that it cannot judge."""
-    results = [state.get("result") is True for state in states(response).values()]
-    return bool(results) and all(results) and not failed(response) and not changed(response)

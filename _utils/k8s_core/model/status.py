@@ -60,7 +60,7 @@ class NodeStatus(TypedDict, total=False):
     backup_keys: str  # the digest of the master's part of backups that it has
     member: MemberStatus
     due: list[str]  # the components for which a run would find something to do
-    converged: bool  # a test run of all else found nothing to do; missing if there was none
+    converged: bool  # no other SLS has anything to do either; missing if that was not asked
     health: Health
     restore: Note  # of the last restore
     pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS

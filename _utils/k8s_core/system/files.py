@@ -127,6 +127,13 @@ def text(path: str) -> str:
         return ""
 
 
+def has(path: str, content: str, mode: int) -> bool:
+    """Tell whether a file has this content and these permissions."""
+    with suppress(OSError), open(path, "rb") as file:
+        return file.read() == content.encode() and os.fstat(file.fileno()).st_mode & 0o7777 == mode
+    return False
+
+
 def private(path: str, flags: int) -> int:
     """Open a file; for the argument ``opener`` of ``open``. A new file has the mode 0600 from the beginning."""
     return os.open(path, flags, 0o600)

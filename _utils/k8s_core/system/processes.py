@@ -161,6 +161,15 @@ def _quote(line: str) -> str:
     return CHANGING.sub("", line).partition(',"stacktrace":')[0][:500]  # etcd's own
 
 
+def needs_reload(unit: str) -> bool:
+    return systemctl("show", "--property=NeedDaemonReload", "--value", unit, check=False).strip() == "yes"
+
+
+def is_scheduled(timer: str) -> bool:
+    """Tell whether a timer runs, and starts at boot."""
+    return {*systemctl("show", "--property=ActiveState,UnitFileState", "--value", timer).split()} == {"active", "enabled"}
+
+
 def systemctl(*arguments: str, check: bool = True) -> str:
     result = run.program(["systemctl", *arguments])
     if check and result.returncode:  # its last line often says only where to look

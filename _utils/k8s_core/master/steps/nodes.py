@@ -27,7 +27,7 @@ class Survey(Step):
     """Changes nothing but the formula's code on the controllers."""
 
     title: str = "Survey the controllers"
-    compare: Options | None = None  # a controller whose components are up to date tests all else with these
+    compare: Options | None = None  # a controller whose components are up to date compares all else with these
     required: bool = True  # False: controllers may be missing
     pending: bool = False  # controllers name what a rollout would change
     members: bool = True  # False: etcd is not asked for them, which takes a chain of timeouts where it has no quorum
@@ -38,7 +38,7 @@ class Survey(Step):
             raise FormulaError("\n".join(errors))
         config, directory = run.config, run.config["pki"]["directory"]
         state = cluster.read(directory)
-        compare = {**self.compare.pillar(), synced.COMPARED: True} if self.compare else None
+        compare = self.compare.pillar() if self.compare else None
         question: dict[str, Any] = {"pending": True} if self.pending else {}
         if not self.members:
             question["known"] = None

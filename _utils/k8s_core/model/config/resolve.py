@@ -12,6 +12,7 @@ from k8s_core.model.config import certificates, components, consistency, downloa
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.sections import Declared, PkiSettings, Shared
 from k8s_core.model.config.types import Admin, Components, Config, Node, NodeConfig, NodeNotes, Pki, PkiRun
+from k8s_core.model.formats import systemd
 
 # The order of a roll over nodes that serve: API servers first (Kubernetes' version-skew policy).
 PHASES = [["apiserver", "objects", "links", "endpoint", "backups"], ["controller_manager", "scheduler"]]
@@ -101,6 +102,7 @@ def _of_node(cfg: Declared, node: dict[str, Any], local: Components) -> NodeConf
         "after": {name: AFTER[name] for name in local if AFTER.get(name) in local},
         "downloads": downloads.rows(cfg, node["arch"], local),
         "releases": downloads.releases(cfg),
+        "needrestart": systemd.needrestart([*local, "kubernetes-(haproxy|keepalived|backup|reboot|rehearsal-.+)"]),
         "scheduled": schedule.files(cfg, node["id"], local),
     }
 

@@ -203,6 +203,7 @@ class NodeConfig(sections.Declared, NodeNotes):
     after: dict[str, str]  # by component: the one that must serve before it starts
     downloads: list[Download]
     releases: list[Releases]
+    needrestart: str  # the text that exempts the units
     scheduled: dict[str, str]  # the files of scheduled backups, by path
 
 

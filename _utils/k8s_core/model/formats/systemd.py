@@ -47,3 +47,11 @@ def environment_file(variables: Mapping[str, str]) -> str:
 
 def _quoted(text: str) -> str:
     return f'"{text.translate(ESCAPES)}"'
+
+
+def needrestart(patterns: list[str]) -> str:
+    """Return a configuration with which needrestart restarts no service that matches."""
+    return (
+        "# Written by the formula kubernetes_controller. These units must not restart on several controllers at once.\n"
+        f"$nrconf{{override_rc}}{{qr/^({'|'.join(patterns)})\\.service$/}} = 0;\n"
+    )

@@ -13,7 +13,8 @@ from k8s_core.model import causes
 from k8s_core.model.causes import ETCD, OF_EXTENSIONS, READS, Cause, Check, Finding
 from k8s_core.model.config import certificates, schema
 from k8s_core.model.config.schema import API
-from k8s_core.model.config.types import Component, NodeConfig
+from k8s_core.model.config.sections import Endpoint
+from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.job import Job
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import neighbours, readiness
@@ -103,6 +104,15 @@ def run(cfg: NodeConfig, timeout_s: float | None = None, scan_s: float | None = 
             record_unknown(name, table, causes.unknown(name, needs=(*needs, *awaited)))
         results |= table
     return _without_explained(results)
+
+
+def wait(components: Components, endpoint: Endpoint | None, timeout_s: float) -> tuple[dict[str, Check], list[Finding]]:
+    """Wait for each component and for the shared address. Returns their checks, and what is wrong among etcd's members."""
+    gates = {name: gate.wait(component, timeout_s=timeout_s, consecutive=1) for name, component in components.items()}
+    results = {name: consensus.with_room(components[name], check) for name, check in gates.items()}
+    if endpoint and endpoint["managed"]:
+        results["endpoint"] = vip.check(endpoint, components[API], timeout_s)
+    return results, consensus.known(consensus.findings(components, timeout_s))
 
 
 def risks(cfg: NodeConfig) -> list[Finding]:

@@ -10,12 +10,12 @@ from cryptography import x509
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model import result
 from k8s_core.model.causes import OF_THE_CLUSTER, UNKNOWN
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Components, NodeConfig
 from k8s_core.model.etcd import transition
 from k8s_core.model.job import Job
+from k8s_core.model.request import OVERRIDES
 from k8s_core.model.status import Health, MemberStatus, NodeStatus, certificate_identity, file_fingerprint
 from k8s_core.node.backup import part
 from k8s_core.node.clients import readiness
@@ -24,13 +24,12 @@ from k8s_core.node.etcd import datadir, hold, leader, members, quota
 from k8s_core.node.etcd import survey as etcd_survey
 from k8s_core.node.generation import cluster_mark, disk, keys
 from k8s_core.node.operations import housekeeping
+from k8s_core.node.report import drift
 from k8s_core.node.report.health import risks
 from k8s_core.node.rollout import decision
 from k8s_core.system import https, observations, pillar, processes, rendering, synced
 from k8s_core.system.pki import expiry
 
-# What init.sls has beside the components, for which ``decision.due`` speaks. They include binaries, preflight and prepare.
-BESIDE_COMPONENTS = [f"kubernetes_controller.{name}" for name in ("prepare", "objects", "links", "endpoint", "backups", "health")]
 STATE_RUN_S = 600
 KUBELET_S, KUBELETS_AT_ONCE = 2, 64
 
@@ -84,16 +83,13 @@ def _observe(
         status["notes"] = [*status["notes"], *_risks(config, bool(status["health"]["serving"]))]
     status["member"] = standing(job, known, lost) if known is not None else {}
     if compare is not None and not status["due"] and not base["errors"]:
-        status["converged"] = result.converged(_dry_run(job, BESIDE_COMPONENTS, compare))
+        is_overridden = compare.get(OVERRIDES, {}) not in ({}, {"rollout": config["rollout"]})
+        status["converged"] = drift.is_converged(
+            job, pillar.valid(job, pillar={**job.pillar, **compare}) if is_overridden else config
+        )
     if pending and status["live"] and not base["errors"]:
         status["pending"] = _pending(job, config, status["due"], bool(status["health"]["serving"]))
     return status
-
-
-def _dry_run(job: Job, sls: Collection[str], overrides: Mapping[str, Any]) -> Any:
-    # A test run cannot disturb another state run, so it need not wait for one.
-    options = {"test": True, "concurrent": True, "queue": False, "pillar": dict(overrides), **pillar.named_environment(job)}
-    return job.functions["state.sls"](list(sls), **options)
 
 
 def _pending(job: Job, config: NodeConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:
@@ -102,9 +98,7 @@ def _pending(job: Job, config: NodeConfig, due: Collection[str], is_serving: boo
     sections = {"endpoint": "the shared address", "backups": "scheduled backups"}
     if is_serving:  # without a quorum, the API server lets the request for each object wait for a minute
         sections |= {"links": "links", "objects": "objects"}
-    for state in result.states(_dry_run(job, [f"kubernetes_controller.{name}" for name in sections], {})).values():
-        if state.get("changes") and (section := sections.get(str(state.get("__sls__")).rpartition(".")[2])):
-            changes[section] = "settings"
+    changes |= {title: "settings" for sls, title in sections.items() if drift.differs(job, config, sls)}
     return {name: reason for name, reason in changes.items() if reason}
 
 
