@@ -57,9 +57,9 @@ def is_converged(cluster):
 
 
 def deploy(cluster):
-    """Return the titles of the steps that ran states."""
+    """Return the titles of the steps that updated a controller."""
     process = cluster.lab.salt_run("k8s_rollout.deploy", "--out=json", timeout=600)
-    return [step["name"] for step in json.loads(process.stdout)["steps"] if step["name"].startswith(("Run preflight", "Update"))]
+    return [step["name"] for step in json.loads(process.stdout)["steps"] if " on controller-" in step["name"]]
 
 
 def test_nothing_to_do(site):
