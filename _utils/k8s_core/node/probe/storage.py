@@ -23,7 +23,7 @@ from k8s_core.node.clients.apiserver import ApiError, Client
 from k8s_core.node.cluster import encrypted, inventory
 from k8s_core.node.generation import live
 from k8s_core.node.probe import checks
-from k8s_core.system import https, processes
+from k8s_core.system import https, observations, processes
 
 STUCK_CACHE = re.compile(r"cacher \(([\w.-]+)\): unexpected ListAndWatch error")
 CONVERSION = re.compile(r"conversion webhook for .*")
@@ -201,6 +201,7 @@ def _conversion(resources: list[str], error: str) -> Finding:
     return Finding(Cause.CONVERSION_WEBHOOK, f"CRD {messages.some(resources, 3)}: {reason[:300]}", resources[0])
 
 
+@observations.observed
 def _stuck_caches() -> dict[str, str]:
     """Return the API server's last recent error for each resource whose cache it could not fill."""
     lines = processes.journal(schema.API, time.monotonic() - RECENT_S, "unexpected ListAndWatch error")
