@@ -10,6 +10,9 @@ import time
 import pytest
 from salt.exceptions import CommandExecutionError
 
+from k8s_core.model.etcd.types import State
+from k8s_core.system import observations
+
 SERVERS = {"ETCDCTL_ENDPOINTS": "https://nowhere.invalid:2379"}  # nobody refuses there
 
 
@@ -54,6 +57,20 @@ def test_until_the_declared_release_is_fetched_another_one_asks(core, tmp_path):
     present.write_text("#!/bin/sh\necho 3.6.9\n")
     present.chmod(0o755)
     assert core["node.clients.etcdctl.ask"]({"etcdctl": str(declared)}, [], SERVERS).strip() == "3.6.9"
+
+
+def test_a_member_that_has_just_become_ready_is_asked_again(node, tmp_path):
+    url = SERVERS["ETCDCTL_ENDPOINTS"]
+    status = {"header": {"member_id": 1, "cluster_id": 2, "revision": 3}, "leader": 1, "version": "3.7.3", "raftIndex": 4}
+    output = json.dumps([{"Endpoint": url, "Status": status}])
+    script = f"test -e {tmp_path}/asked || {{ : > {tmp_path}/asked; exit 1; }}\necho '{output}'"
+    (tmp_path / "etcdctl").write_text(f"#!/bin/sh\n{script}\n")
+    (tmp_path / "etcdctl").chmod(0o755)
+    node.fake("node.clients.etcdctl.greeting", return_value=("taken", ""))
+    responses = {url: {"state": State.ANSWERS}}
+    with observations.once():
+        node.core["node.etcd.survey._update_status"]({"etcdctl": str(tmp_path / "etcdctl")}, SERVERS, responses, [url])
+    assert responses[url]["state"] == State.ANSWERS
 
 
 def test_members_that_do_not_run_are_waited_for_once(core, tmp_path, monkeypatch):

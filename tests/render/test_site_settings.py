@@ -202,3 +202,11 @@ def test_endpoint_files_ignore_jinja_env(controller):
     expected = contents(state["api"], state["words"])
     with configured(minion, {"jinja_env": {"trim_blocks": True, "line_comment_prefix": "#"}}):
         assert contents(state["api"], state["words"]) == expected
+
+
+def test_endpoint_files_ignore_the_order_of_the_controllers(controller):
+    """The SLS passes them sorted, and the survey as the pillar has them."""
+    minion = controller(EVERYTHING, kubernetes_controller_known=True)
+    (state,) = [chunk for chunk in compiled(minion, "endpoint") if chunk["state"] == "k8s_endpoint"]
+    contents, controllers = minion.core["node.rollout.balancer.contents"], dict(reversed(state["words"]["controllers"].items()))
+    assert contents(state["api"], {**state["words"], "controllers": controllers}) == contents(state["api"], state["words"])

@@ -37,6 +37,7 @@ DRIFTS = {
     "the backups' program is missing": f"rm {CONF}/backup.pyz",
     "rclone's configuration is missing": f"rm {CONF}/backup-rclone.conf",
     "systemd has not read a unit": f"touch {UNITS}/kubernetes-backup.service",
+    "systemd has not read the timer": f"touch {UNITS}/kubernetes-backup.timer",
     "the timer is stopped": "systemctl stop kubernetes-backup.timer",
     "the timer is disabled": "systemctl disable kubernetes-backup.timer",
 }

@@ -16,7 +16,7 @@ def survey(api: Instance, signed: Mapping[str, str | None]) -> dict[str, Any]:
     ``signed`` has for each rotation since when all controllers sign with the new CA or key; None for "since now".
     """
     now = clock.timestamp(time.time())
-    with apiserver.Client(api) as client:
+    with apiserver.Client(api, quote=False) as client:
         secrets = client.items("/api/v1/secrets", "type=kubernetes.io/service-account-token", accept=apiserver.HEADS)
         running = client.items("/api/v1/pods", "status.phase!=Succeeded,status.phase!=Failed,spec.nodeName!=")
         signed_since = {name: since or now for name, since in signed.items()}

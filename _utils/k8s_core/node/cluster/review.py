@@ -24,7 +24,7 @@ def listed(api: Instance, since: str = "") -> dict[str, list[str]]:
 
     With ``since`` (UTC: ``2026-12-17`` or ``2026-12-17T20:00:00Z``), only what was created or changed from then on.
     """
-    items = apiserver.Client(api).items
+    items = apiserver.Client(api, quote=False).items
     roles = [*items(f"{RBAC}/clusterroles"), *items(f"{RBAC}/roles")]
     bindings = [*items(f"{RBAC}/clusterrolebindings"), *items(f"{RBAC}/rolebindings")]
     by_kind = {RULES: review.powerful(roles, bindings)}

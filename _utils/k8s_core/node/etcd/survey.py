@@ -57,6 +57,7 @@ def _update_status(etcd: Component, access: Access, responses: Answers, urls: li
         if url not in statuses:
             responses[url] |= _diagnose(url, access)
         if responses[url]["state"] == State.MUTE:  # it may have become ready just now
+            observations.pause(0)
             statuses |= etcdctl.endpoints(etcd, access, [url], "status")
         if url not in statuses:
             continue

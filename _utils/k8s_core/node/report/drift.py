@@ -71,7 +71,8 @@ def _prepare(job: Job, config: NodeConfig) -> bool:
     if backups["schedule"]:
         programs += ["age"] * bool(backups["recipients"]) + ["rclone"] * bool(backups["destination"])
     return (
-        os.stat(config["log_dir"]).st_mode != stat.S_IFDIR | 0o755
+        not os.path.isdir(logs := config["log_dir"])
+        or (not os.path.islink(logs) and stat.S_IMODE(os.stat(logs).st_mode) != 0o755)  # Salt leaves a link's target alone
         or (os.path.isdir(NEEDRESTART) and not files.has(exemption, config["needrestart"], 0o644))
         or not all(job.functions["cmd.which"](name) for name in programs)
     )
@@ -82,9 +83,10 @@ def _objects(job: Job, config: NodeConfig) -> bool:
         return False
     documents = config["objects"].values()
     is_declared = any(document["metadata"]["name"] == "cluster-info" for document in documents)
-    return any(objects.differences(api, document) for document in documents) or (
-        not is_declared and cluster_info.updated_kubeconfig(api) is not None
-    )
+    with suppress(CommandExecutionError):  # as for a kind that the cluster does not have yet
+        is_changed = any(objects.differences(api, document) for document in documents)
+        return is_changed or (not is_declared and cluster_info.updated_kubeconfig(api) is not None)
+    return True
 
 
 def _links(job: Job, config: NodeConfig) -> bool:
@@ -115,7 +117,7 @@ def _backups(job: Job, config: NodeConfig) -> bool:
         not all(files.has(path, text, 0o600) for path, text in texts.items())
         or os.path.lexists(credentials) != bool(backups["destination"])
         or bool(program.outdated(config["conf_dir"], masterless=not job.has_master))
-        or processes.needs_reload(f"{unit}.service")
+        or any(processes.needs_reload(f"{unit}.{kind}") for kind in ("service", "timer"))
         or not processes.is_scheduled(f"{unit}.timer")
     )
 

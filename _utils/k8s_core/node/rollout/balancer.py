@@ -43,6 +43,7 @@ def contents(api: Component, context: dict[str, Any]) -> Files:
     """Return the files of the declared generation. Raises FormulaError if a template is missing or cannot be rendered."""
     saltenv = pillar.saltenv(api["job"])
     values = {**context, "directory": f"{vip.home(api)}/live", "keepalived_word": keepalived.word}
+    values["controllers"] = dict(sorted(context["controllers"].items()))  # the pillar's order must not change a priority
     if match := keepalived.UNREADABLE.search(context["interface"]):
         raise FormulaError(
             f"kubernetes_controller:interface: keepalived cannot read a name with {match[0]!r}. Rename the interface. "
