@@ -128,7 +128,7 @@ def test_unreadable_secret_is_moved_aside(cluster, healthy):
     assert "Correct the declaration" not in rollout.stdout
     assert "Nothing was touched" in str(cluster.salt("k8s_etcd.quarantine", "/registry/namespaces/default", target=node.name))
     assert entry["next"] == documented(entry)
-    (path, undo), *_ = re.findall(r"saved to (\S+),.* put it back: (.*)", follow(cluster, entry["next"]))
+    (path, undo), *_ = re.findall(r"saved to (\S+),.* To restore it: (.*)", follow(cluster, entry["next"]))
     etcdctl(node, f"put {key} newer")
     assert "etcd has a newer" in str(cluster.salt("k8s_etcd.unquarantine", path, target=node.name))
     assert "A stored object cannot be read" in follow(cluster, f"{undo} replace=True")

@@ -31,7 +31,7 @@ PROBES = {
     "kube-controller-manager": (10257, "/healthz"),
     "kube-scheduler": (10259, "/healthz"),
 }
-PRINTED_COMMAND = re.compile(r"Next: (salt.*)|`(salt-run k8s_rollout\.[^`]*)`")
+PRINTED_COMMAND = re.compile(r"(?:Next|To roll out): (salt.*)|`(salt-run k8s_rollout\.[^`]*)`")
 FORMULA_TRACEBACK = re.compile(r"Traceback .*\n(?:  .*\n)*  File .*k8s_")
 ATTEMPTS = 8
 
