@@ -78,6 +78,19 @@ def test_drift_on_the_node_is_found(site, drift):
     assert is_converged(site)
 
 
+def test_linked_log_directory_is_no_drift(site):
+    site.nodes[1].exec(["sh", "-ec", "mv /var/log/kubernetes /var/log/moved; chmod 711 /var/log/moved"])
+    site.nodes[1].exec(["ln", "-s", "moved", "/var/log/kubernetes"])
+    try:
+        states = site.apply("test=True", sls="kubernetes_controller.prepare", target=NODE)[NODE]
+        assert (states.ok, states.changes) == (True, {})
+        assert is_converged(site)
+    finally:
+        site.nodes[1].exec(
+            ["sh", "-ec", "rm /var/log/kubernetes; chmod 755 /var/log/moved; mv /var/log/moved /var/log/kubernetes"]
+        )
+
+
 def test_deploy_restores_an_object(site):
     site.kubectl("patch", "configmap", "drift", "--patch", json.dumps({"data": {"key": "edited"}}))
     assert deploy(site)
