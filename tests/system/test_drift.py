@@ -37,7 +37,6 @@ DRIFTS = {
     "the backups' program is missing": f"rm {CONF}/backup.pyz",
     "rclone's configuration is missing": f"rm {CONF}/backup-rclone.conf",
     "systemd has not read a unit": f"touch {UNITS}/kubernetes-backup.service",
-    "systemd has not read the timer": f"touch {UNITS}/kubernetes-backup.timer",
     "the timer is stopped": "systemctl stop kubernetes-backup.timer",
     "the timer is disabled": "systemctl disable kubernetes-backup.timer",
 }
@@ -75,6 +74,15 @@ def test_drift_on_the_node_is_found(site, drift):
     assert not is_converged(site)
     states = site.apply(target=NODE)[NODE]
     assert states.ok and states.changes, states.failures
+    assert is_converged(site)
+
+
+def test_timer_that_systemd_has_not_read_is_found(site):
+    """Salt's service.running reloads systemd, but reports no change."""
+    site.nodes[1].exec(["touch", f"{UNITS}/kubernetes-backup.timer"])
+    assert not is_converged(site)
+    states = site.apply(target=NODE)[NODE]
+    assert states.ok, states.failures
     assert is_converged(site)
 
 
