@@ -127,6 +127,16 @@ def test_who_else_holds_the_port_is_named_and_the_generation_not_blamed(world, n
     assert world.wait().blames_generation is False
 
 
+@pytest.mark.parametrize(("unit", "is_own"), [("kube-scheduler", True), ("old-kube-scheduler", False)])
+def test_unit_that_restarted_since_it_was_observed_holds_its_own_port(world, node, unit, is_own):
+    world.answers = lambda second: False
+    cgroups = {"/proc/4711/cgroup": f"1:cpu:/\n0::/system.slice/{unit}.service\n"}
+    node.fake("node.generation.live.flags", return_value={"secure-port": "10259", "bind-address": "10.8.0.101"})
+    node.fake("system.processes.listener", return_value=Listener(4711, "/opt/kube-scheduler"))
+    node.fake("system.files.text", lambda path: cgroups.get(path, ""))
+    assert ("is held by" not in world.wait().message) is is_own
+
+
 @pytest.mark.parametrize(("free_mib", "full"), [(0, True), (63, True), (64, False)])
 def test_a_full_disk_is_named_and_the_generation_not_blamed(world, monkeypatch, free_mib, full):
     """etcd said only `failed to repair WAL`, and the gate that there is no generation to go back to."""

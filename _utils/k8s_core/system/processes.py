@@ -64,6 +64,12 @@ def of_unit(name: str) -> Process:
     )
 
 
+def is_of_unit(pid: int, name: str) -> bool:
+    """Also ask the process's cgroup, because systemd may have restarted the unit since it was observed."""
+    cgroups = files.text(f"/proc/{pid}/cgroup").splitlines()
+    return pid == of_unit(name).pid or any(cgroup.endswith(f"/{name}.service") for cgroup in cgroups)
+
+
 def properties(shown: str) -> dict[str, str]:
     """Parse the output of ``systemctl show`` for one unit."""
     return dict(line.split("=", 1) for line in shown.splitlines() if "=" in line)

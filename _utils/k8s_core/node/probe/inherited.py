@@ -55,9 +55,10 @@ def variables(component: Component, sources: Mapping[str, str]) -> dict[str, str
 def _new_settings(component: Component, unit: Process, sources: Mapping[str, str]) -> list[Finding]:
     """Return the variables and drop-ins with which the component has not run yet."""
     name = component["name"]
-    if not unit.pid or not unit.started:
+    entries = files.text(f"/proc/{unit.pid}/environ") if unit.pid else ""  # empty if it has exited since it was observed
+    if not entries or not unit.started:
         return []
-    present = {entry.partition("=")[0] for entry in files.text(f"/proc/{unit.pid}/environ").split("\0")}
+    present = {entry.partition("=")[0] for entry in entries.split("\0")}
     findings = [
         inheritance("After a restart, components inherit", variable, origin)
         for variable, origin in variables(component, sources).items()

@@ -27,7 +27,7 @@ def conflicts(component: Component) -> Iterator[Finding]:
             yield Finding(Cause.REFUSED, detail)
             continue
         listener = processes.listener(port, address or None) or processes.Listener()
-        if not listener.pid or listener.pid != processes.of_unit(name).pid:
+        if not listener.pid or not processes.is_of_unit(listener.pid, name):
             detail = (
                 f"{key}:settings:{flag}: port {port} of {address or 'all addresses'} is held by process {listener.pid} "
                 f"({listener.binary}), so {name} could not start. Stop that process, or choose another port"
@@ -77,7 +77,7 @@ def holder(component: Component) -> Finding | None:
         return None
     address, port = live.address(component, flags)
     pid, binary = processes.listener(port, address) or processes.Listener()
-    if not pid or pid == processes.of_unit(component["name"]).pid:
+    if not pid or processes.is_of_unit(pid, component["name"]):
         return None
     if binary == component.get("binary") and not processes.executable(pid):  # its own, which has just exited
         return None
