@@ -53,7 +53,7 @@ def pin(
     **environments: Any,
 ) -> str | Record:
     """
-    Write the checksums of a release for the pillar, on the master. All controllers then install these files and no others.
+    Write the checksums of a release for the pillar, on the master. All nodes then install these files and no others.
 
     release
         Of Kubernetes, for instance ``1.37.2`` (default: the declared one).
@@ -107,8 +107,8 @@ def _cluster(declaration: Declaration, cluster: str | None, release: str | None,
 
 
 def _architectures(cfg: Config) -> set[str]:
-    """Return the architectures of the controllers."""
-    nodes = list(cfg["controllers"])
+    """Return the architectures of the controllers and workers."""
+    nodes = list({**cfg["controllers"], **cfg["workers"]})
     with contextlib.closing(Transport(__opts__)) as transport:
         responses = transport.call(nodes, "grains.get", "cpuarch")
     architectures = {schema.ARCHITECTURES[machine] for machine in responses.values() if machine in schema.ARCHITECTURES}

@@ -71,9 +71,16 @@ def _no_test_run(value: object) -> bool:
 
 
 @RUNNER.command(former_order=("pillar", "test"))
-def deploy(**common: Any) -> Record:
+def deploy(
+    cluster: KnownName = None,
+    pillar: Overrides = None,
+    test: Test = None,
+    saltenv: OptionalName = None,
+    pillarenv: OptionalName = None,
+    confirm: Switch = False,
+) -> Record:
     """
-    Roll out the control plane. Prints a line for each node and step as it runs, then a summary table.
+    Roll out the control plane, then the declared workers. Prints a line for each node and step as it runs, then a summary table.
 
     cluster
         Cluster name. Required only if the master manages several clusters (docs/multi-cluster.md). Every command that acts on one
@@ -84,6 +91,8 @@ def deploy(**common: Any) -> Record:
         True: dry run; show what would change. False: apply changes even on minions configured with ``test: True``.
     saltenv, pillarenv
         Salt environments of the formula and the pillar, for the master and the controllers (default: each machine's own).
+    confirm
+        True: drain and remove the nodes that are no longer declared. Otherwise they stay, with a warning.
 
     Equivalent to ``state.orchestrate kubernetes_controller.orchestrate.deploy``. Returns the run's record and saves it as JSON in
     ``rollout:record_dir`` on the master. The record lists every certificate of the controllers and the master, with its days
@@ -99,7 +108,8 @@ def deploy(**common: Any) -> Record:
         salt-run k8s_rollout.deploy test=True
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
-    return _run(Workflow.DEPLOY, **common)
+    options = {"confirm": True} if confirm else {}  # without it, ``pillar`` may have the argument
+    return _run(Workflow.DEPLOY, cluster=cluster, pillar=pillar, test=test, saltenv=saltenv, pillarenv=pillarenv, **options)
 
 
 @RUNNER.command()
@@ -627,10 +637,10 @@ def reboot(
     **common: Any,
 ) -> Record:
     """
-    Drain and reboot the controllers one at a time, and wait for each to become ready again.
+    Drain and reboot the controllers and then the declared workers, one at a time, and wait for each to become ready again.
 
     nodes
-        Minion IDs (list or comma-separated; default: all controllers).
+        Minion IDs (list or comma-separated; default: all controllers and declared workers).
     confirm
         True: reboot. Otherwise the command shows what it would do, changes nothing, and exits with 1.
     if_required

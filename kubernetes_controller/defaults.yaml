@@ -425,8 +425,16 @@ pki:
       days_valid: 30
       for: master
 
-# What `salt-run k8s_rollout.worker` makes for a machine that joins, beside its certificate and the CA.
+# What a node with a kubelet gets, beside its certificate and the CAs.
 worker:
+  containerd:
+    version: 2 # which containerd 1.6 to 2 reads
+    plugins:
+      io.containerd.grpc.v1.cri:
+        cni: {bin_dir: /opt/cni/bin} # where pod networks put their plugins; Debian has /usr/lib/cni
+        containerd:
+          runtimes:
+            runc: {runtime_type: io.containerd.runc.v2, options: {SystemdCgroup: true}}
   files:
     bootstrap.kubeconfig:
       apiVersion: v1

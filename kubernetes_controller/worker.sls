@@ -8,6 +8,10 @@
 
 Salt's settings are safe for this worker:
 {{ refused("disabled_requisites is " ~ opts.disabled_requisites ~ ", but this SLS needs require, watch and onchanges. Remove them from it.") }}
+{% elif "node.json" in share %}
+
+Rollouts manage this node:
+  test.nop: []
 {% elif not files %}
 
 The master has files for this worker:

@@ -91,14 +91,17 @@ def _options(verb, words, **known):
 def _up(lab, words):
     from .rollout import deploy, farewell
 
-    options = _options("up", words, nodes=int, workers=int, name=str, disk=str)
-    lab.boot_with_mirror(options.get("nodes"), options.get("workers"), options.get("disk"))
-    return deploy(lab) or worker.join(lab) or farewell(lab)
+    options = _options("up", words, nodes=int, workers=int, name=str, disk=str, kubelets=None)
+    lab.boot_with_mirror(options.get("nodes"), options.get("workers"), options.get("disk"), options.get("kubelets"))
+    if not (lab.workers or lab.record.get("kubelets")):
+        return deploy(lab) or farewell(lab)
+    worker.declare(lab)
+    return deploy(lab) or worker.connect(lab) or farewell(lab)
 
 
 def _boot(lab, words):
-    options = _options("boot", words, nodes=int, workers=int, disk=str)
-    lab.boot_with_mirror(options.get("nodes"), options.get("workers"), options.get("disk"))
+    options = _options("boot", words, nodes=int, workers=int, disk=str, kubelets=None)
+    lab.boot_with_mirror(options.get("nodes"), options.get("workers"), options.get("disk"), options.get("kubelets"))
 
 
 def _down(lab, words):

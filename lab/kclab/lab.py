@@ -60,7 +60,8 @@ class Lab:
         return self._controllers(self.record.get("nodes", 0))
 
     def _controllers(self, count):
-        return [self.controller(self, f"controller-{i}", f"10.8.0.{100 + i}") for i in range(1, count + 1)]
+        kind = Worker if self.record.get("kubelets") else self.controller
+        return [kind(self, f"controller-{i}", f"10.8.0.{100 + i}") for i in range(1, count + 1)]
 
     @property
     def workers(self):
@@ -114,12 +115,13 @@ class Lab:
 
     # Life
 
-    def boot(self, count=None, workers=None, timeout=300, disk=None):
+    def boot(self, count=None, workers=None, timeout=300, disk=None, kubelets=None):
         """
         Boot what does not run yet, and return when all minions answer.
 
         A lab that a kill left half-made is removed first. Twice is fine. Another number of ``workers`` than there are adds some,
-        or takes the last ones away. With ``disk``, a file system, each machine of a new lab gets a disk of its own.
+        or takes the last ones away. With ``disk``, a file system, each machine of a new lab gets a disk of its own. With
+        ``kubelets``, controllers may run pods, too; a change of that boots them again.
         """
         with self._alone():
             if (count or 1) not in range(1, MAX_NODES + 1) or (workers or 0) not in range(MAX_NODES + 1):
@@ -140,6 +142,10 @@ class Lab:
                 self._create(count or 3, disk)
             if workers is not None:
                 self._have_workers(workers)
+            if kubelets is not None and kubelets != bool(self.record.get("kubelets")):
+                for node in self.nodes:
+                    node.kill()
+                self.note(kubelets=kubelets)
             self._start([*self.minions, self.master])
             master.link_formula(self.master)
             self.master.flush()
@@ -181,6 +187,8 @@ class Lab:
             node.wipe()
             network.remove(node.netns)
         master.forget(self.master, gone)
+        if gone:
+            master.declare_workers(self.master, None)
         master.make_keys(self.record["image"], keys, [node.name for node in new])
         for node in new:
             self._furnish(node, self.record["image"], self.nodes)
@@ -204,14 +212,14 @@ class Lab:
 
     def _start(self, nodes):
         """Start ``nodes`` all at once and wait until each takes orders."""
-        for source, _ in (bind for node in nodes for bind in node.binds):
-            source.mkdir(parents=True, exist_ok=True)
         network.make_bridge(self.netns)
         for node in nodes:
             if node.pid and not network.attached(self.netns, node.netns, node.name):
                 node.kill()
             if not node.pid:
                 node.create(self._image(node))
+                for source, _ in node.binds:
+                    source.mkdir(parents=True, exist_ok=True)
                 node.start()
         for node in nodes:
             node.wait()
@@ -251,8 +259,8 @@ class Lab:
 
     def save(self):
         """Save the files of all machines, which keep running. ``load`` boots from this copy until the lab is removed."""
-        if self.workers:
-            raise LabError(f"Lab {self.name} has workers, which cannot be saved.")
+        if self.workers or self.record.get("kubelets"):
+            raise LabError(f"Lab {self.name} has nodes that run pods, which cannot be saved.")
         with self._alone():
             saved.save(self.directory, self.machines, self.saved)
 
@@ -325,19 +333,19 @@ class Lab:
         releases = [master.RELEASE]
         return binaries.ensure(kubernetes=releases, etcd=[master.ETCD_RELEASE], workers=releases if workers else ())
 
-    def boot_with_mirror(self, count=None, workers=None, disk=None):
+    def boot_with_mirror(self, count=None, workers=None, disk=None, kubelets=None):
         """Boot while the mirror is being filled."""
         failures = []
 
         def fill():
             try:
-                self.fill_mirror(workers or self.workers)
+                self.fill_mirror(workers or self.workers or kubelets)
             except LabError as exc:
                 failures.append(exc)
 
         filling = threading.Thread(target=fill, daemon=True)
         filling.start()
-        self.boot(count, workers, disk=disk)
+        self.boot(count, workers, disk=disk, kubelets=kubelets)
         if filling.is_alive():
             say("the nodes are up; waiting for the mirror to be filled")
         filling.join()

@@ -2,6 +2,7 @@
 
 import concurrent.futures
 import hashlib
+import json
 import shutil
 
 from .shell import LabError, run
@@ -72,6 +73,7 @@ base:
   "controller-* or salt-master_master":
     - match: compound
     - kubernetes_controller
+    - workers
     - overlay
 """
 PILLAR = f"""\
@@ -89,7 +91,7 @@ kubernetes_controller:
   worker:
     files:
       # The host's kernel, swap and cgroups are none of a worker's.
-      kubelet.yaml: {{{{cgroupDriver: cgroupfs, failCgroupV1: false, failSwapOn: false}}}}
+      kubelet.yaml: {{{{failCgroupV1: false, failSwapOn: false}}}}
       kube-proxy.yaml: {{{{conntrack: {{{{maxPerCore: 0, min: 0, tcpEstablishedTimeout: 0s, tcpCloseWaitTimeout: 0s}}}}}}}}
 """
 EMPTY_OVERLAY = "#!yaml\n{}\n"
@@ -211,8 +213,14 @@ def write_pillar(node, minions):
     controllers = "\n".join(f"    {minion.name}: {minion.address}" for minion in minions)
     node.write("/srv/pillar/top.sls", TOP)
     node.write("/srv/pillar/kubernetes_controller.sls", PILLAR.format(controllers=controllers))
-    if not (node.root / "srv/pillar/overlay.sls").exists():
-        node.write("/srv/pillar/overlay.sls", EMPTY_OVERLAY)
+    for name in ("workers", "overlay"):
+        if not (node.root / f"srv/pillar/{name}.sls").exists():
+            node.write(f"/srv/pillar/{name}.sls", EMPTY_OVERLAY)
+
+
+def declare_workers(node, declared):
+    """Write the keys of the lab's pillar that declare nodes with a kubelet; None takes them away."""
+    node.write("/srv/pillar/workers.sls", f"#!yaml\n{json.dumps({'kubernetes_controller': declared} if declared else {})}\n")
 
 
 def lay_over(node, text, source="the overlay"):
@@ -240,6 +248,7 @@ def forget_cluster(node, keys, minions):
     accept(node, keys, minions)
     (node.root / KUBECONFIG.lstrip("/")).unlink(missing_ok=True)
     node.write("/srv/pillar/overlay.sls", EMPTY_OVERLAY)
+    declare_workers(node, None)
     node.flush()
 
 

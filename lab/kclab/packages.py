@@ -14,17 +14,21 @@ def offer(lab, names):
     """Let the nodes of a lab install packages, with all that these need beyond the image; without names, those offered before."""
     if not lab.record:
         raise LabError(f"There is no lab {lab.name}; `lab --name {lab.name} boot` makes it.")
-    image = Path(lab.record["image"])
-    place = f"debian/{image.name}"  # what one image lacks, another may have, or have of another release
-    mirror = binaries.default_cache().absolute() / "mirror" / place
+    mirror = fetch(Path(lab.record["image"]), names)
+    for node in lab.machines:
+        node.write("/etc/apt/sources.list", f"deb [trusted=yes] {master.MIRROR}/debian/{mirror.name} ./\n")
+    lab.note(packages=True)
+
+
+def fetch(image, names):
+    """Return the directory of the mirror that has these packages. What one image lacks, another may have."""
+    mirror = binaries.default_cache().absolute() / "mirror/debian" / image.name
     mirror.mkdir(parents=True, exist_ok=True)
     with open(mirror / "lock", "w", encoding="ascii") as lock:
         fcntl.flock(lock, fcntl.LOCK_EX)  # another lab may have copied the packages, but not listed them yet
         if not all(any(mirror.glob(f"{name}_*.deb")) for name in names):
             _fetch(image, mirror, names)
-    for node in [*lab.nodes, lab.master]:
-        node.write("/etc/apt/sources.list", f"deb [trusted=yes] {master.MIRROR}/{place} ./\n")
-    lab.note(packages=True)
+    return mirror
 
 
 def _fetch(image, mirror, names):

@@ -1,4 +1,4 @@
-"""Workers: nodes with containerd, runc and CNI plugins over the image, on which a kubelet of the release runs pods."""
+"""Nodes that may run pods. The formula installs their software; the lab stands in for a kernel, a registry and a pod network."""
 
 import functools
 import hashlib
@@ -6,130 +6,97 @@ import io
 import json
 import shutil
 import tarfile
-import time
 from pathlib import Path
 
-from . import binaries, image, master, network
+from . import binaries, image, master, network, packages
 from .cgroup import Cgroup
 from .node import Node
 from .shell import run, say
 
-PACKAGES = (
-    "containerd", "runc", "containernetworking-plugins", "iptables", "nftables", "conntrack", "ethtool", "kmod", "mount",
-    "busybox-static",
-)  # fmt: skip
+PACKAGES = ("containerd", "containernetworking-plugins")  # that the formula installs
 POD_IMAGE = "lab.local/busybox:1"  # the only one there is; it sleeps where it is given no command
 STATE = ("containerd", "kubelet", "cni")  # below /var/lib: no overlay can be the upper layer of another
-PROGRAMS = "/usr/lib/kubernetes"
+PROGRAMS = "/usr/lib/kubernetes"  # for pods that need kubectl
+IMAGES = "/usr/lib/pod-images"
+POD_NETWORK = Path(__file__).with_name("pod-network.yaml")
 FILES = {
-    "etc/containerd/config.toml": f"""\
-version = 2
-[plugins."io.containerd.grpc.v1.cri"]
-  sandbox_image = "{POD_IMAGE}"
-  disable_apparmor = true
-  restrict_oom_score_adj = true
-  [plugins."io.containerd.grpc.v1.cri".cni]
-    bin_dir = "/usr/lib/cni"
-    conf_template = "/etc/containerd/cni.template"
-""",
-    # containerd writes it as soon as the node has its range of pods. Masqueraded, as controllers need no route to pods.
-    "etc/containerd/cni.template": """\
-{"cniVersion": "1.0.0", "name": "pods", "plugins": [
-  {"type": "bridge", "bridge": "cni0", "isGateway": true, "ipMasq": true, "hairpinMode": true,
-   "ipam": {"type": "host-local", "ranges": [[{"subnet": "{{.PodCIDR}}"}]], "routes": [{"dst": "0.0.0.0/0"}]}},
-  {"type": "portmap", "capabilities": {"portMappings": true}}]}
-""",
-    "etc/systemd/system/containerd.service.d/lab.conf": """\
+    "etc/systemd/system/containerd.service.d/lab.conf": f"""\
 [Service]
 ExecStartPre=
 ExecStartPre=/bin/sh /usr/local/sbin/worker-prepare
-ExecStartPost=/usr/bin/ctr --namespace k8s.io images import --digests=false /opt/pod-image.tar
+ExecStartPost=/usr/bin/ctr --namespace k8s.io images import --digests=false {IMAGES}/busybox.tar
 """,
-    "usr/local/sbin/worker-prepare": """\
+    "usr/local/sbin/worker-prepare": f"""\
 # nspawn mounts the hierarchies of cgroup v1, where the host has them, read-only.
 for directory in /sys/fs/cgroup/*; do mountpoint -q $directory && mount -o remount,bind,rw $directory; done
 mount --make-rshared /
-sysctl -qw net.ipv4.ip_forward=1
+ip route replace default via {network.GATEWAY} # or no process of the node itself would reach a Service
 # A kubelet sets these of the kernel, which is the host's: it finds them set.
 mkdir -p /run/sysctl
 for pair in vm/overcommit_memory=1 vm/panic_on_oom=0 kernel/panic=10 kernel/panic_on_oops=1; do
-  echo ${pair#*=} >/run/sysctl/$(basename ${pair%=*})
-  mountpoint -q /proc/sys/${pair%=*} || mount --bind /run/sysctl/$(basename ${pair%=*}) /proc/sys/${pair%=*}
+  echo ${{pair#*=}} >/run/sysctl/$(basename ${{pair%=*}})
+  mountpoint -q /proc/sys/${{pair%=*}} || mount --bind /run/sysctl/$(basename ${{pair%=*}}) /proc/sys/${{pair%=*}}
 done
 [ -e /dev/kmsg ] || mknod -m 600 /dev/kmsg c 1 11 # it watches for kills by the kernel there
 """,
 }
-RECIPE = (PACKAGES, FILES, POD_IMAGE)
+# What containerd must do without in a container that reaches no registry.
+CONTAINERD = {"sandbox_image": POD_IMAGE, "disable_apparmor": True, "restrict_oom_score_adj": True}
 
 
 class Worker(Node):
-    """A node that can run pods. What its kubelet and containerd keep is beside its root on the host."""
+    """A bare node with the rights to run pods. What its kubelet and containerd keep is beside its root on the host."""
 
     def __init__(self, lab, name, address):
-        programs = binaries.default_cache().absolute() / f"mirror/v{master.RELEASE}/bin/linux/{binaries.ARCH}"
-        super().__init__(lab, name, address, [(programs, PROGRAMS)])
+        cache = binaries.default_cache().absolute()
+        programs = cache / f"mirror/v{master.RELEASE}/bin/linux/{binaries.ARCH}"
+        super().__init__(lab, name, address, [(programs, PROGRAMS), (cache / "pod-images/ready", IMAGES)])
         self.cgroup = Cgroup(self.unit, controllers=True)
         self.rights = ["--capability=all", "--system-call-filter=add_key keyctl bpf"]
         self.rights += [f"--bind={self.directory}/{name}:/var/lib/{name}" for name in STATE]
 
     def create(self, base):
-        """Mount the overlay, as of any node, with what workers have in between."""
+        """Mount the overlay, as of any node, and add what stands in for a machine of its own."""
         for name in STATE:
             (self.directory / name).mkdir(parents=True, exist_ok=True)
-        super().create(f"{layer(Path(base))}:{base}")
-        for name in (*binaries.WORKER_BINARIES, "kubectl"):
-            link = self.root / "usr/bin" / name
-            if not link.is_symlink():
-                link.symlink_to(f"{PROGRAMS}/{name}")
+        super().create(base)
+        ensure(Path(base))
+        for path, text in FILES.items():
+            self.write(path, text)
 
 
-def join(lab):
-    """Let the lab's workers join the cluster, as an operator does whose workers are minions, and wait until they are ready."""
-    if not lab.workers:
-        return
-    for node in lab.workers:
-        say(f"salt-run k8s_rollout.worker {node.name} {node.address}")
-        lab.salt_run("k8s_rollout.worker", node.name, node.address)
-    say("salt 'worker-*' state.apply kubernetes_controller.worker")
-    lab.salt("worker-*", "state.apply", "kubernetes_controller.worker", timeout=300)
-    names = [f"node/{node.name}" for node in lab.workers]
-    for condition in ("create", "condition=Ready"):
-        lab.kubectl("wait", f"--for={condition}", "--timeout=120s", *names)
-    found = json.loads(lab.kubectl("get", "nodes", "-o", "json").stdout)["items"]
-    pods = {node["metadata"]["name"]: node["spec"]["podCIDR"] for node in found}
-    for node in [*lab.nodes, *lab.workers]:
-        for worker in lab.workers:
-            if worker.name != node.name:
-                node.exec(["ip", "route", "replace", pods[worker.name], "via", worker.address])
-    for node in lab.workers:  # else no process of the node itself would reach a Service
-        node.exec(["ip", "route", "replace", "default", "via", network.GATEWAY])
+def ensure(base):
+    """Fetch the packages that nodes with a kubelet install, and make the image of pods, once."""
+    mirror = packages.fetch(base, [*PACKAGES, "busybox-static"])
+    (base.parent / "pod-images").mkdir(exist_ok=True)
+    image.once(base.parent / "pod-images/ready", functools.partial(_build, next(mirror.glob("busybox-static_*.deb"))))
 
 
-def layer(base):
-    """Return the directory that lies over the image on workers, building it where this recipe has not been built yet."""
-    name = f"worker-{hashlib.sha256(repr((base.name, RECIPE)).encode()).hexdigest()[:12]}"
-    return image.once(base.with_name(name), functools.partial(_build, base))
+def declare(lab):
+    """Put the lab's workers into its pillar, and its controllers if they may run pods."""
+    packages.offer(lab, PACKAGES)
+    settings = {
+        "on_controllers": bool(lab.record.get("kubelets")),
+        "containerd": {"plugins": {"io.containerd.grpc.v1.cri": CONTAINERD}},
+    }
+    master.declare_workers(lab.master, {"workers": {node.name: node.address for node in lab.workers}, "worker": settings})
 
 
-def _build(base, layer):
+def connect(lab):
+    """Install the pod network after a rollout, as an operator does, and wait until all nodes are ready."""
+    say(f"kubectl apply -f {POD_NETWORK.name}")
+    lab.kubectl("apply", f"--filename={POD_NETWORK}")
+    lab.kubectl("wait", "--for=condition=Ready", "--timeout=180s", "nodes", "--all")
+
+
+def _build(package, directory):
     """Build beside the final name and rename, as the image."""
-    started = time.monotonic()
-    say(f"building what workers have over the image, once: {', '.join(PACKAGES[:3])}")
-    work = layer.with_name("worker.building")
+    work = directory.with_name("building")
     shutil.rmtree(work, ignore_errors=True)
-    image.change(work, base, image.IN_LAYER.format(packages=" ".join(PACKAGES)) + "  apt-get clean\n'\n")
-    upper = work / "upper"
-    for path in ("etc/resolv.conf", "etc/pip.conf"):
-        (upper / path).unlink(missing_ok=True)
-    for path in ("root", "var/lib/apt/lists"):
-        shutil.rmtree(upper / path, ignore_errors=True)
-    for path, text in FILES.items():
-        (upper / path).parent.mkdir(parents=True, exist_ok=True)
-        (upper / path).write_text(text, encoding="utf-8")
-    _pack(next(upper.glob("**/bin/busybox")), upper / "opt/pod-image.tar")
-    upper.rename(layer)
-    shutil.rmtree(work, ignore_errors=True)
-    say(f"the layer of workers is built, in {time.monotonic() - started:.0f} s")
+    run(["dpkg-deb", "--extract", package, work])
+    _pack(next(work.glob("**/bin/busybox")), work / "images/busybox.tar")
+    (work / "images").rename(directory)
+    shutil.rmtree(work)
 
 
 def _pack(busybox, target):

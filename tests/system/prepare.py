@@ -1,5 +1,5 @@
 """
-Builds what the scenarios need and the lab's cache does not have yet: the nodes' image, the workers' layer, programs.
+Builds what the scenarios need and the lab's cache does not have yet: the nodes' image, packages and programs.
 
 With ``--long``, it also builds the releases that only long tests use.
 """
@@ -21,12 +21,13 @@ OLDEST_RELEASE, OLDEST_ETCD = "1.35.4", "3.6.16"  # of the oldest minor releases
 def main() -> None:
     host.check()
     with ThreadPoolExecutor() as pool:  # the image mostly waits for downloads, while binaries may have to be compiled
-        layer = pool.submit(lambda: worker.layer(image.ensure()))
-        binaries.ensure(kubernetes=[master.RELEASE, PREVIOUS_RELEASE], etcd=[master.ETCD_RELEASE], workers=[master.RELEASE])
+        images = pool.submit(lambda: worker.ensure(image.ensure()))
+        for release in (master.RELEASE, PREVIOUS_RELEASE):  # both parts of a release share most of their build
+            binaries.ensure(kubernetes=[release], etcd=[master.ETCD_RELEASE], workers=[release])
         if "--long" in sys.argv[1:]:
             binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD], kubeadm=[master.RELEASE])
         s3.ensure()
-        layer.result()
+        images.result()
 
 
 if __name__ == "__main__":

@@ -6,7 +6,7 @@ from collections.abc import Iterable, Iterator
 from typing import Literal, NamedTuple
 
 from k8s_core.errors import FormulaError
-from k8s_core.model.config import downloads
+from k8s_core.model.config import downloads, workers
 from k8s_core.model.config.schema import PILLAR
 from k8s_core.model.config.types import Config, Download
 from k8s_core.model.job import Job
@@ -37,7 +37,9 @@ def collect(job: Job, cfg: Config, architectures: Iterable[str], cosign: str | N
     signature is not right, or if anybody on the way could have answered.
     """
     for arch in sorted(architectures):
-        for row in job.bind(downloads.rows(cfg, arch, {})):
+        of_nodes = downloads.of_nodes(cfg, arch, cfg["worker"]["release"] or cfg["release"]) if workers.declared(cfg) else []
+        rows = [row for row in downloads.rows(cfg, arch, {}) if all(row["name"] != other["name"] for other in of_nodes)]
+        for row in job.bind([*rows, *of_nodes]):
             section: Literal["binaries", "etcd"] = "etcd" if row["members"] else "binaries"
             is_declared = section == "binaries" or "etcd:release" not in cfg["unsaid"]
             if is_declared and not row["source"].startswith(mirror.MASTER):

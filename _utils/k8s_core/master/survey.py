@@ -81,7 +81,7 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
             rejected=node in rejected,
             installed=node in responding and node not in empty,
             serving=serving[node] if isinstance(serving.get(node), bool) else None,
-            workers=tuple(workers.led_to(config["pki"], traces[node])),
+            workers=tuple(name for name in workers.led_to(config["pki"], traces[node]) if name not in nodes),
         )
         for node in nodes
     }

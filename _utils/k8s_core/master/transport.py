@@ -134,6 +134,8 @@ class Transport:
                     waits[node] = _Wait()
                 elif job == jids[node] or (tag == PROGRESS and self._take_progress(node, data, jids[node])):
                     waits[node] = _Wait()
+            if tag and time.monotonic() - clock < POLL_S:  # or each response of many minions would cost a pass over all
+                continue
             # Time in which this process was suspended does not count against a minion.
             elapsed_s, clock = min(time.monotonic() - clock, 1.0), time.monotonic()
             for node, wait in list(waits.items()):
@@ -152,7 +154,7 @@ class Transport:
         targets = [node for node in nodes if node not in self.silent]
         if not self.opts.get("order_masters") and not self.alive.issuperset(targets):  # a syndic has its minions' keys itself
             accepted = minion_keys.known(self.opts).get("minions")
-            self.silent.update(node for node in targets if accepted is not None and node not in accepted)
+            self.silent.update({*targets}.difference(targets if accepted is None else accepted))
         return [node for node in targets if node not in self.silent]
 
     def _timeout_s(self, node: str, first_contact_s: float) -> float:

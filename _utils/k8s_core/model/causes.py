@@ -52,6 +52,11 @@ class Cause(str, enum.Enum):
     MEMBERS = "MembersUnhealthy"
     CONVERSION_WEBHOOK = "ConversionWebhookFails"
     AGGREGATED_API = "AggregatedAPIUnavailable"
+    NODE_MISSING = "NodeNotRegistered"
+    NODE_NOT_READY = "NodeNotReady"
+    NODE_SKEW = "NodeVersionSkew"
+    NODE_CORDONED = "NodeLeftCordoned"
+    NO_POD_NETWORK = "PodNetworkMissing"
     CERTIFICATE = "CertificateExpiring"
     CLOCK = "ClockSkew"
     ENDPOINT = "Endpoint"
@@ -86,7 +91,7 @@ RUN = "salt-run k8s_rollout."
 JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
 DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A controller is gone"
 HOST, STALE = "A component would not survive a restart", "A backup is overdue"
-UNATTENDED = "A renewal or drill is overdue"
+UNATTENDED, NODE = "A renewal or drill is overdue", "A node is not ready"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
 CUT_OFF, SOUND, UNCHECKED = "A member of etcd is cut off", "A sound object cannot be read", "A check could not run"
 NO_RESTART = "Restart no API server: it may not become ready."
@@ -179,6 +184,15 @@ TABLE = {
         "An aggregated API is unavailable, so discovery is incomplete and namespaces cannot be deleted. Repair its service.",
         "kubectl describe apiservice {subject}",
         "An aggregated API is unavailable",
+    ),
+    Cause.NODE_MISSING: Advice("The node is declared, but not registered.", RUN + "deploy", NODE),
+    Cause.NODE_NOT_READY: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u kubelet'", NODE),
+    Cause.NODE_SKEW: Advice("", RUN + "deploy", NODE),
+    Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", RUN + "deploy", NODE),
+    Cause.NO_POD_NETWORK: Advice(
+        "The node has no pod network. Install one (docs/workers.md), or check its pod there.",
+        "kubectl get daemonsets --all-namespaces",
+        NODE,
     ),
     Cause.CERTIFICATE: Advice("", RUN + "renew", "Everything has expired"),
     Cause.CLOCK: Advice("", "salt {node} cmd.run timedatectl", DOWN),

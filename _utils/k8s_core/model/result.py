@@ -25,6 +25,7 @@ class Result:
     responses: Mapping[str, Any] = field(default_factory=dict)  # of a state run, by node; None for one that did not respond
     summary: str = ""  # the answer to the command
     fields: Mapping[str, Any] = field(default_factory=dict)  # for the record
+    rows: Sequence[Mapping[str, Any]] = ()  # for its table: the changes of kubelets, which run no state
     pending: str = ""  # what the command has not done although nothing failed, in words that follow its name
 
     @property

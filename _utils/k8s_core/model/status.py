@@ -84,6 +84,7 @@ class Diagnosis(TypedDict, total=False):
     backups: dict[str, int]  # the sizes of its files
     notes: dict[str, str]  # the texts of the notes among them
     tasks: dict[str, Task]
+    nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
     drift: dict[str, str]  # by component, what differs from the pillar
     restore: Note  # of the last restore
 
@@ -93,6 +94,7 @@ class Overview(TypedDict):
 
     nodes: dict[str, dict[str, str] | None]  # as ``Diagnosis.components``
     releases: dict[str, list[str]]
+    kubelets: dict[str, dict[str, Any]] | None  # by Node, also a declared one that is missing: ready, release and skewed
     etcd: dict[str, int] | None  # size and quota of the largest member
     certificate: dict[str, Any] | None  # the next to expire
     backup: Copy | None  # the last one, on the master or a controller

@@ -17,7 +17,7 @@ class Usage(TypedDict):
 
     release: str  # its own
     apis: dict[str, str]  # the deprecated ones that were requested since it started, with the release that removes each
-    kubelets: dict[str, str]  # releases, by node
+    kubelets: dict[str, str]  # releases, by node; without those that have stopped reporting
 
 
 class Migration(TypedDict):
@@ -75,14 +75,20 @@ def _removed_apis(target: str, usages: Mapping[str, Usage]) -> list[str]:
 
 def _kubelet_skew(target: str, usages: Mapping[str, Usage]) -> list[str]:
     kubelets = {node: release for usage in usages.values() for node, release in usage["kubelets"].items() if minor(release)}
-    ages = {f"{node} ({release})": minor(target) - minor(release) for node, release in sorted(kubelets.items())}
-    cases = [
-        ("newer than", "Downgrade", [name for name, age in ages.items() if age < 0]),
-        (f"over {KUBELET_SKEW} minor releases older than", "Upgrade", [name for name, age in ages.items() if age > KUBELET_SKEW]),
-    ]
+    groups: dict[tuple[str, str], list[str]] = {}
+    for node, release in sorted(kubelets.items()):
+        if relation := kubelet_skew(release, target):
+            fix = "Downgrade" if minor(release) > minor(target) else "Upgrade"
+            groups.setdefault((fix, relation), []).append(f"{node} ({release})")
     return [
-        f"kubernetes_controller:release: kubelets would be {relation} the API servers of {target}: {messages.some(names, 10)}. "
-        f"{fix} them first, or delete the Nodes of machines that are gone."
-        for relation, fix, names in cases
-        if names
+        f"kubernetes_controller:release: kubelets would be {relation}: {messages.some(names, 10)}. {fix} them first "
+        "(declared nodes with kubernetes_controller:worker:release)."
+        for (fix, relation), names in sorted(groups.items())
     ]
+
+
+def kubelet_skew(release: str, api_release: str) -> str:
+    """Return how a kubelet breaks the version skew policy, in words that follow "is"; "" if it does not."""
+    age = minor(api_release) - minor(release)
+    relation = "newer than" if age < 0 else f"over {KUBELET_SKEW} minor releases older than" if age > KUBELET_SKEW else ""
+    return relation and f"{relation} the API servers of {api_release}"

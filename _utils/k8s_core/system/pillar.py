@@ -288,6 +288,10 @@ def _node(job: Job) -> dict[str, Any]:
     }
 
 
+def addresses(job: Job) -> list[str]:
+    return [address for own in _node(job)["interfaces"].values() for address in own]
+
+
 def _some_address(job: Job, interface: object) -> str:
     """Return an address of this minion: of the declared interface, or else of any other but the loopback."""
     interfaces = _node(job)["interfaces"]

@@ -6,14 +6,15 @@ The rules are those of Kubernetes for its own signers
 do everything gets a certificate.
 """
 
+import re
 from typing import Any, cast
 
 from cryptography import x509
 from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError, log_ignored
-from k8s_core.master.pki.workers import NODE as NAME  # one rule for all objects without a namespace
 from k8s_core.model.config.types import Pki
+from k8s_core.model.config.values import NODE_NAME as NAME  # one rule for all objects without a namespace
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.csr import CLIENT, KUBELET, SERVING, USAGE, Request
 from k8s_core.system.pki import issue
@@ -31,7 +32,7 @@ def shaped(response: Any) -> list[Request]:
         for item in items
         if isinstance(item, dict)
         and all(isinstance(item.get(field), str) for field in fields)
-        and NAME.fullmatch(item["name"])
+        and re.fullmatch(NAME, item["name"])
         and isinstance(item.get("usages"), list)
         and isinstance(item.get("expires_s"), (int, type(None)))
     ]

@@ -11,7 +11,7 @@ import functools
 import glob
 import os
 import secrets
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from typing import Literal, NamedTuple
 
 from cryptography import x509
@@ -91,19 +91,24 @@ def for_worker(cfg: Config, worker: str, address: str, server: str = "", dry_run
         server = server and arguments.https_url(server)
     except ValueError as exc:
         raise FormulaError(f"server: expected {exc}, found {server!r}.") from None
-    pki, texts = cfg["pki"], workers.texts(cfg, worker, address, server)
-    row, authorities = workers.certificate(pki, worker, [f"DNS:{worker}", f"IP:{address}"]), workers.authorities(pki, worker)
-    if not os.path.exists(authorities[0]["sources"][0]):
+    texts = workers.texts(cfg, worker, address, server)
+    if not os.path.exists(workers.authorities(cfg["pki"], worker)[0]["sources"][0]):
         raise FormulaError(f"There is no cluster yet for {worker} to join.\n  Next: salt-run k8s_rollout.deploy")
+    return for_nodes(cfg["pki"], {worker: address}, texts, dry_run)
+
+
+def for_nodes(pki: Pki, addresses: Mapping[str, str], texts: Mapping[str, str], dry_run: bool = False) -> dict[str, Change]:
+    """Make the shares of the nodes with these ``addresses``, and return the changes. ``texts`` is by path."""
 
     def steps(pki: Pki) -> Iterator[Step]:
-        yield from _directories(pki, {workers.share(pki, worker)})
-        yield from _leaf(pki, row, False)
-        for delivery in authorities:
-            yield from _delivery(pki, delivery)
+        yield from _directories(pki, {workers.share(pki, worker) for worker in addresses})
         for path, text in texts.items():
             if files.text(path) != text:
                 yield Step(path, "not as declared", functools.partial(files.write, path, text))
+        for worker, address in addresses.items():
+            yield from _leaf(pki, workers.certificate(pki, worker, [f"DNS:{worker}", f"IP:{address}"]), False)
+            for delivery in workers.authorities(pki, worker):
+                yield from _delivery(pki, delivery)
 
     return {step.path: Change(step.why, step.done) for step in steps(pki)} if dry_run else _take(pki, steps)
 
@@ -168,7 +173,7 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     yield from _encryption(pki)
     for row in pki["certificates"]:
         yield from _leaf(pki, row, force)
-    for row in workers.certificates(pki):
+    for row in workers.certificates(pki, workers.names(pki)):
         yield from _leaf(pki, row, force)
         for delivery in workers.authorities(pki, str(row["minion"])):
             yield from _delivery(pki, delivery)

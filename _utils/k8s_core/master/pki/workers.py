@@ -5,25 +5,24 @@ Its certificate is both what the kubelet joins with, and what it serves with.
 """
 
 import glob
+import json
 import os
 import re
 import shlex
 from collections.abc import Collection
-from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, rotation
-from k8s_core.model import net
-from k8s_core.model.config import placeholders
+from k8s_core.model import net, nodes
+from k8s_core.model.config import values
+from k8s_core.model.config import workers as declaration
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
-from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki import issue
 
 KEY = "kubernetes_worker"  # of the pillar that file_tree makes of the share
-NODE = re.compile(r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?")  # what Kubernetes takes as the name of a node
-SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
+MARKS = "marks.json"  # in the share of a declared node: the labels and taints that its Node last got
 
 AGAIN = "rm -f /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"  # with a new CA
 
@@ -68,20 +67,23 @@ def renewal_by_hand(pki: Pki, names: Collection[str]) -> str:
 
 
 def addresses(pki: Pki) -> dict[str, str]:
-    """Return the address of each worker whose certificate the master renews, by name."""
-    sans = {str(row["minion"]): row["sans"] for row in certificates(pki)}
+    """Return the address of each worker of ``k8s_rollout.worker`` whose certificate the master renews, by name."""
+    sans = {str(row["minion"]): row["sans"] for row in certificates(pki, unmanaged(pki))}
     return {worker: next((san[3:] for san in own if san.startswith("IP:")), worker) for worker, own in sans.items()}
 
 
 def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]:
-    """Return a worker's declared files by their paths on the master. ``server`` defaults to that of the admin kubeconfig."""
-    if not NODE.fullmatch(worker):
+    """Return a worker's declared files by their paths on the master. ``server`` defaults to the pillar's."""
+    if not re.fullmatch(values.NODE_NAME, worker):
         raise FormulaError(f"{worker!r} cannot be the name of a node: lower-case letters, digits, hyphens and dots.")
     if not net.is_ip(address):
         raise FormulaError(f"{worker}: {address!r} is not an IP address.")
-    words = {**placeholders.values(cfg, None), "id": worker, "address": address, "server": server or cfg["admin"]["server"]}
-    declared = placeholders.fill(cfg["worker"]["files"], words)
-    return {f"{share(cfg['pki'], worker)}/{name}": _text(content) for name, content in declared.items()}
+    if worker in declaration.declared(cfg) or worker in managed(cfg["pki"]):
+        raise FormulaError(
+            f"Rollouts manage the node {worker} (kubernetes_controller:workers).\n  Next: salt-run k8s_rollout.plan"
+        )
+    declared = declaration.texts(cfg, worker, address, server or cfg["worker"]["server"] or cfg["admin"]["server"])
+    return {f"{share(cfg['pki'], worker)}/{name}": text for name, text in declared.items()}
 
 
 def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
@@ -101,14 +103,43 @@ def certificate(pki: Pki, worker: str, sans: list[str]) -> Certificate:
 
 
 def names(pki: Pki) -> list[str]:
-    """Return the workers that have a certificate."""
+    """Return the nodes that have a certificate."""
+    return _having(pki, "kubelet.crt")
+
+
+def managed(pki: Pki) -> list[str]:
+    """Return the nodes that a rollout has set up, whether or not they are still declared."""
+    return _having(pki, nodes.MANIFEST)
+
+
+def unmanaged(pki: Pki) -> list[str]:
+    """Return the workers of ``k8s_rollout.worker``."""
+    return sorted({*names(pki)} - {*managed(pki)})
+
+
+def _having(pki: Pki, file: str) -> list[str]:
     places = share({**pki, "directory": glob.escape(pki["directory"])}, "*")
-    return sorted(path.split("/")[-3] for path in glob.glob(f"{places}/kubelet.crt"))
+    return sorted(path.split("/")[-3] for path in glob.glob(f"{places}/{file}"))
+
+
+def credentials(pki: Pki, worker: str) -> dict[str, str]:
+    """Return the fingerprints of a node's certificate, key and CAs."""
+    return nodes.fingerprints({name: files.text(f"{share(pki, worker)}/{name}") for name in nodes.CREDENTIALS}, True)
+
+
+def marks(pki: Pki, worker: str) -> nodes.Marks:
+    """They are noted here and not on the Node, where a kubelet could add a taint to the list in order to lose it."""
+    noted = files.load(f"{share(pki, worker)}/{MARKS}")
+    return {"labels": noted.get("labels", {}), "taints": noted.get("taints", [])}
+
+
+def note_marks(pki: Pki, worker: str, given: nodes.Marks) -> None:
+    files.write(f"{share(pki, worker)}/{MARKS}", json.dumps(given) + "\n")
 
 
 def led_to(pki: Pki, addresses: Collection[str]) -> list[str]:
     """Return the workers whose files lead to API servers at one of these addresses."""
-    urls = {name: SERVER.findall(files.text(f"{share(pki, name)}/bootstrap.kubeconfig")) for name in names(pki)}
+    urls = {name: nodes.SERVER.findall(files.text(f"{share(pki, name)}/bootstrap.kubeconfig")) for name in names(pki)}
     return [name for name, servers in urls.items() if {net.host(url) for url in servers} & {*addresses}]
 
 
@@ -123,10 +154,10 @@ def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
     return paths
 
 
-def certificates(pki: Pki) -> list[Certificate]:
-    """Return the rows of the certificates that workers have got, so that they are renewed with all others."""
+def certificates(pki: Pki, workers: Collection[str]) -> list[Certificate]:
+    """Return the rows of the certificates that these workers have got, so that they are renewed with all others."""
     rows = []
-    for worker in names(pki) if pki["authorities"]["kubernetes"]["managed"] else ():
+    for worker in workers if pki["authorities"]["kubernetes"]["managed"] else ():
         present = issue.read_certificate(f"{share(pki, worker)}/kubelet.crt")
         rows.append(certificate(pki, worker, pem.valid_for(issue.pem_of(present))))
     return rows
@@ -153,7 +184,3 @@ def authorities(pki: Pki, worker: str) -> list[Delivery]:
 
 def _target(address: str) -> str:
     return shlex.quote(f"root@{net.bracketed(address)}:/etc/kubernetes/")
-
-
-def _text(content: Any) -> str:
-    return content if isinstance(content, str) else go_yaml.dump(content, sort_keys=False, compact=True)

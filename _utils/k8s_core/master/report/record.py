@@ -38,7 +38,7 @@ class Recorder:
         self._switched: set[tuple[str, str]] = set()  # components that one step stopped, and another one starts
 
     def add_nodes(self, nodes: Iterable[str]) -> None:
-        self.record["nodes"] += [node for node in nodes if node not in self.record["nodes"]]
+        self.record["nodes"][:] = dict.fromkeys([*self.record["nodes"], *nodes])
 
     def progress(self, node: str, event: Mapping[str, Any], now: float) -> bool:
         """Take a node's progress event. Returns False if it is not about a component."""
@@ -65,7 +65,8 @@ class Recorder:
             "name": title, "seconds": round(now - began, 1), "result": result.salt_result, "nodes": sorted(nodes),
             "after_s": self._after(began),
         })  # fmt: skip
-        self.add_nodes(result.responses)
+        self.add_nodes([*result.responses, *(row["node"] for row in result.rows)])
+        record["rows"] += [{**dict.fromkeys(FACTS), "changes": {}, **row} for row in result.rows]
         message: Message = {"node": "master", "state": title, "part": part or record["what"], "said": result.message.strip()}
         for node, response in result.responses.items():
             self._response({**message, "node": node}, response, node in nodes)

@@ -1,9 +1,10 @@
 """The cluster on one screen."""
 
 from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
 
 from k8s_core.master.report import summary, terminal
-from k8s_core.model import backup, causes, clock, tasks
+from k8s_core.model import backup, causes, clock, messages, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Problem
 from k8s_core.model.config.schema import API
@@ -29,6 +30,7 @@ def overview(nodes: Sequence[str], reports: Mapping[str, Diagnosis], copies: Seq
     return {
         "nodes": {node: reports.get(node, {}).get("components") for node in nodes},
         "releases": {name: sorted(values) for name, values in sorted(releases.items())},
+        "kubelets": None,
         "etcd": {"size": largest["size"], "quota": largest["quota"]} if largest else None,
         "certificate": min(certificates, key=lambda entry: entry["until"], default=None),
         "backup": max(copies, key=lambda copy: copy["made"], default=None),
@@ -61,6 +63,7 @@ def line(status: Overview, problems: Sequence[Problem]) -> str:
 
 def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tuple[str, str]]:
     yield "Releases:", _releases(status)
+    yield "Nodes:", _nodes(status["kubelets"])
     if etcd := status["etcd"]:
         share = f"of {backup.size(etcd['quota'])} ({etcd['size'] / etcd['quota']:.0%})" if etcd["quota"] else "(no quota)"
         yield "etcd:", f"{backup.size(etcd['size'])} {share}"
@@ -85,6 +88,17 @@ def _facts(status: Overview, now: float, has_destination: bool) -> Iterator[tupl
     yield "Drift:", "; ".join(reversed(sentences)) or "none"
     for text in status["unfinished"] or ["none"]:
         yield "Unfinished:", text
+
+
+def _nodes(kubelets: Mapping[str, Mapping[str, Any]] | None) -> str:
+    if not kubelets:
+        return "unknown" if kubelets is None else "none"
+    down = [name for name, node in kubelets.items() if not node["ready"]]
+    skewed = [f"{name} ({node['release']})" for name, node in kubelets.items() if node["skewed"]]
+    releases = ", ".join(sorted({node["release"] for node in kubelets.values()} - {""}))
+    parts = [f"{len(kubelets) - len(down)} of {len(kubelets)} ready" + f" ({releases})" * bool(releases)]
+    parts += [f"{label}: {messages.some(names, 5)}" for label, names in (("not ready", down), ("out of skew", skewed)) if names]
+    return "; ".join(parts)
 
 
 def _ago(moment: float, now: float) -> str:

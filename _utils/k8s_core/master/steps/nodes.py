@@ -54,7 +54,7 @@ class Survey(Step):
         verdict = agreement(run)
         if verdict.passed:
             run.cluster.former = survey.former_controllers(run, state)
-            run.cluster.has_workers = bool(workers.names(config["pki"])) and not rotation.status(directory)
+            run.cluster.has_workers = bool(workers.unmanaged(config["pki"])) and not rotation.status(directory)
         return verdict
 
 

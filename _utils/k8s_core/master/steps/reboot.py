@@ -7,8 +7,9 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError
 from k8s_core.master import operations, survey
 from k8s_core.master.step import Run, Step
+from k8s_core.master.steps import drain
 from k8s_core.master.steps.nodes import Apply, options
-from k8s_core.model import clock, operation
+from k8s_core.model import clock, nodes, operation
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Outcome, Result
@@ -69,8 +70,8 @@ class CheckRestartable(Step):
     part = "health"
 
     def execute(self, run: Run) -> Result:
-        nodes = list(run.config["controllers"])
-        responses = dict.fromkeys(nodes, "no answer") | run.transport.call(nodes, "k8s_reboot.problems")
+        names = list(run.config["controllers"])
+        responses = dict.fromkeys(names, "no answer") | run.transport.call(names, "k8s_reboot.problems")
         problems = {node: response if isinstance(response, list) else [str(response)] for node, response in responses.items()}
         if errors := survey.grouped(problems):
             raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
@@ -108,12 +109,12 @@ class NodeStep(Step):
                 state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not answer"
                 raise FormulaError(
                     f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
-                    "No other controller is rebooted until it is ready."
+                    "No other machine is rebooted until it is ready."
                 )
             time.sleep(POLL_S)
         if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.node]:
             return True
-        run.call(self.node, "k8s_reboot.start", bool)
+        _start(run, self.node)
         del self.progress.boot_ids[self.node]
         self.progress.save(run)
         return False
@@ -132,9 +133,13 @@ class Reboot(NodeStep):
         self.progress.times[node] = time.time()
         self.progress.save(run)
         # A response may be lost in the shutdown, so only the boot id tells what has happened.
-        responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="drain")
+        if node in run.config["controllers"]:
+            responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="drain")
+        else:
+            responses = run.transport.call([node], "k8s_node.reboot", boot_id)
         if (response := responses.get(node, True)) is not True:
             raise FormulaError(f"{node} was not rebooted: {str(response).removeprefix('ERROR: ')}")
+        drain.keep_cordoned(run)
         began = time.monotonic()
         if not self.await_boot(run):
             raise FormulaError(
@@ -168,8 +173,41 @@ class Restart(Step):
             return Result("Not known.", warnings=[f"{self.node} does not answer, so it stays as it is. Check its console."])
         if status["pending"]:
             raise FormulaError(f"{self.node} is still being drained, or is shutting down. Run this again when it is back.")
-        run.call(self.node, "k8s_reboot.start", bool)
+        _start(run, self.node)
         return Result(f"The components of {self.node} are started.")
+
+
+def _start(run: Run, node: str) -> None:
+    """Nothing is stopped on a worker."""
+    if node in run.config["controllers"]:
+        run.call(node, "k8s_reboot.start", bool)
+
+
+@dataclass(frozen=True)
+class AwaitNode(Step):
+    """Until the kubelet reports the new boot, the Node's condition is that of before."""
+
+    machine: str
+    name: str  # of its Node
+    part = "reboot"
+
+    def execute(self, run: Run) -> Result:
+        boot_id, timeout_s = run.call(self.machine, "k8s_reboot.status", dict)["boot_id"], run.request.reboot.timeout_s
+        give_up = run.give_up_after(timeout_s)
+        while True:
+            node = drain.listed(run, [self.name]).get(self.name)
+            # Only a node that was Ready has been cordoned.
+            is_tolerated = node and node["cordon"] != "formula" and nodes.lacks_only_network(node)
+            if node and node["boot_id"] == boot_id and (node["ready"] or is_tolerated):
+                return Result("It is back.")
+            if give_up():
+                run.stop_if_requested()
+                reason = node["message"] if node and node["boot_id"] == boot_id else "its kubelet has not reported since the boot"
+                raise FormulaError(
+                    f"{self.name} is not Ready {timeout_s} s after its reboot: {reason.rstrip('.')}. No other machine is "
+                    f"rebooted until it is.\n  Next: salt {self.machine} cmd.run 'journalctl -n 50 -u kubelet'"
+                )
+            time.sleep(POLL_S)
 
 
 @dataclass(frozen=True)
@@ -202,11 +240,13 @@ class Finish(Step):
     def execute(self, run: Run) -> Result:
         progress, groups = self.progress, dict[str, list[str]]()
         for node in progress.nodes:
-            if node not in progress.boot_ids:
+            if node not in progress.boot_ids and node in run.nodes.unavailable:
+                groups.setdefault("Did not reach", []).append(node)
+            elif node not in progress.boot_ids:
                 groups.setdefault("No reboot is required on", []).append(node)
             elif self.earlier.get(node) == progress.boot_ids[node]:
                 groups.setdefault("An earlier run rebooted", []).append(progress.when(node))
             else:
                 groups.setdefault("Would reboot" if run.test else "Rebooted", []).append(node)
-        summary = " ".join(f"{label} {', '.join(nodes)}." for label, nodes in groups.items())
+        summary = " ".join(f"{label} {', '.join(names)}." for label, names in groups.items())
         return Result(summary, summary=summary)

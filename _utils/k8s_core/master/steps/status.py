@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError, origin, suppress
-from k8s_core.master import minion_keys, operations, task_log
+from k8s_core.master import minion_keys, node_plan, operations, task_log
 from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import reporter, status, store, summary
@@ -16,6 +16,7 @@ from k8s_core.master.step import Run, Step
 from k8s_core.model import backup, causes, operation, restore, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
+from k8s_core.model.config import workers as declaration
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.record import Record
@@ -97,13 +98,17 @@ class ShowStatus(Step):
             unfinished = operations.unfinished(run, notes)
         except OSError as exc:
             findings.append(causes.unknown("unfinished operations", files.explain(exc)))
-        problems += causes.problems([("master", finding) for finding in findings], run.request.cluster)
+        kubelets, of_nodes = node_plan.diagnose(run.config, reports)
+        if kubelets is None and not problems and declaration.declared(run.config):
+            findings.append(causes.unknown("the nodes", "no API server has listed them"))
+        problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
         if "error" in record or not summary.is_running(record):  # or its operation is in good hands
             problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
         last = catalog.newest(run, copies, complete=False)
         overview = status.overview(
             list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
         )
+        overview["kubelets"] = kubelets
         overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})

@@ -26,7 +26,7 @@ MAX_NAMES = 20
 
 def affected(run: Run, authorities: Collection[str]) -> tuple[list[str], list[str]]:
     """Return the workers that know one of these CAs: those that are minions of this master, and the others."""
-    names = workers.names(run.config["pki"]) if {*AUTHORITIES} & {*authorities} else []
+    names = workers.unmanaged(run.config["pki"]) if {*AUTHORITIES} & {*authorities} else []
     minions = minion_keys.known(run.transport.opts).get("minions", ()) if names else ()
     return [name for name in names if name in minions], [name for name in names if name not in minions]
 
@@ -51,7 +51,9 @@ class PrepareWorker(WorkerStep):
             return Result(message, summary=guide or message)
         message = f"The files of {name} {'would be' if run.test else 'were'} made."
         changes = {path: {"old": change.why, "new": "as declared"} for path, change in made.items()}
-        warnings = kubeconfig.unknown_server(f"The kubeconfig of {name}", server or run.config["admin"]["server"])
+        warnings = kubeconfig.unknown_server(
+            f"The kubeconfig of {name}", server or run.config["worker"]["server"] or run.config["admin"]["server"]
+        )
         return Result(message, run.changed, changes, warnings.get("warnings", []), summary=guide or message)
 
 

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 
 from k8s_core.master import operations
 from k8s_core.master.step import Plan, Run, Step, answer, question, refusal
+from k8s_core.master.steps import drain
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.master.steps.reboot import Progress, Restart
 from k8s_core.master.steps.rotation import CancelRotation
@@ -20,7 +21,7 @@ CONSEQUENCES = {
     Kind.EVICTION: "The keys that the machine had stay TRUSTED. If its Salt key was rejected, it stays so.",
     Kind.REPAIR: "A member whose data were moved aside stays broken.",
     Kind.MEMBERS: "The members of etcd stay as they are now, until a deploy brings them to the declared controllers.",
-    Kind.REBOOT: "A controller that was drained and not rebooted is started. The others are not rebooted.",
+    Kind.REBOOT: "A machine that was drained and not rebooted is started and uncordoned. The others are not rebooted.",
     Kind.ROTATION: "The current CA or key stays. The new one is archived, and a rollout stops trusting it.",
     Kind.ENCRYPTION: "The API servers keep every key that they have now, and read all stored objects.",
     Kind.ISSUER: "The API servers keep the issuers that they have now.",
@@ -62,6 +63,7 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
             return
         if operation.kind is Kind.REBOOT:
             yield from (Restart(f"Start the components on {node}", node) for node in Progress.of(operation).interrupted)
+            yield drain.UncordonLeftovers()
         if operation.kind is Kind.ROTATION:
             yield CancelRotation("Archive the new keys", operation.data["names"])
         yield Forget(f"Abandon the {operation.title}", operation)

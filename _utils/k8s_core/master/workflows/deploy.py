@@ -13,7 +13,7 @@ from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
-from k8s_core.master.workflows import upgrade
+from k8s_core.master.workflows import kubelets, upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
@@ -31,7 +31,7 @@ NAMES = {
 
 
 def deploy(config: Config, request: Request) -> Iterator[Step]:
-    """Bring every controller to the declared configuration. Certificates that are due are renewed on the way."""
+    """Bring controllers and nodes to the declared configuration. Certificates that are due are renewed on the way."""
     compare = options(config, mode=planning.mode(config, request.scheduled))
     return _deploy(config, Survey(compare=compare), request.scheduled, force=False)
 
@@ -59,6 +59,8 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         back_up = not nested or bool(changed) and not run.backed_up
         begin = None if nested else operations.begin(Kind.MEMBERS, "change of members", command(run.request, "deploy"))
         yield from node_steps(config, cluster, scheduled, back_up, run.test, begin)
+        # After all else, so that no node can keep the control plane from a change.
+        yield from kubelets.rollout(run, config, only_credentials=nested or planning.mode(config, scheduled) != "automatic")
         if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):  # others have their own answer
             yield upgrade.reminder(run.request)
 
@@ -82,6 +84,8 @@ def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterato
         yield refusal("Check the workers' endpoint", message)
     if message := admin.unresolvable_endpoint_error(config):
         yield refusal("Resolve the endpoint", message)
+    if message := kubelets.declaration_error(config, cluster, scheduled):
+        yield refusal("Check the nodes", message)
     if upgrade.changes_minor(config, cluster, scheduled):
         yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
 

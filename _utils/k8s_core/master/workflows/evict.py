@@ -124,6 +124,8 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     error = eviction.refusal(minion, controllers, cluster.read(pki["directory"]), known, leaving) or (
         plan["fault"] if plan else ""
     )
+    if minion in run.config["workers"]:
+        error = f"kubernetes_controller:workers:{minion} is declared. Remove it from the pillar first, then run this again."
     if not error and run.transport.opts.get("open_mode"):
         error = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
     if error:

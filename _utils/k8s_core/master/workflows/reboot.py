@@ -1,4 +1,4 @@
-"""A rolling reboot of the controllers."""
+"""A rolling reboot of the controllers and the declared workers."""
 
 import functools
 import time
@@ -7,10 +7,13 @@ from dataclasses import replace
 
 from k8s_core.master import operations
 from k8s_core.master.step import Plan, Report, Run, Step, question, refusal, warning
+from k8s_core.master.steps import drain
 from k8s_core.master.steps import reboot as steps
+from k8s_core.master.steps.kubelets import SurveyNodes
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
 from k8s_core.model import messages
+from k8s_core.model.config import workers as declaration
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Request
@@ -18,18 +21,24 @@ from k8s_core.model.result import Result
 
 
 def reboot(config: Config, request: Request) -> Iterator[Step]:
-    """Reboot one controller after another, etcd's leader last. The same command resumes a run that has not ended."""
-    controllers = config["controllers"]
-    if unknown := [node for node in request.reboot.nodes if node not in controllers]:
-        errors = [f"nodes: {node} is not a controller{messages.nearest(node, controllers)}." for node in unknown]
+    """Reboot one machine after another: controllers, etcd's leader last, then workers. The same command resumes a run."""
+    machines, kind = _machines(config), "a controller or a declared worker" if config["workers"] else "a controller"
+    if unknown := [node for node in request.reboot.nodes if node not in machines]:
+        errors = [f"nodes: {node} is not {kind}{messages.nearest(node, machines)}." for node in unknown]
         yield refusal("Check the arguments", "\n".join(errors))
     else:
         yield Plan("Look for an unfinished reboot", _begin)
 
 
+def _machines(config: Config) -> dict[str, str]:
+    """Return their addresses."""
+    return config["controllers"] | {name: entry["address"] for name, entry in config["workers"].items()}
+
+
 def _begin(run: Run) -> Iterator[Step]:
     earlier, controllers = Progress.of(operations.find(run, Kind.REBOOT)), list(run.config["controllers"])
-    earlier.nodes = [node for node in earlier.nodes if node in controllers]
+    machines = _machines(run.config)
+    earlier.nodes = [node for node in earlier.nodes if node in machines]
     interrupted = earlier.interrupted
     for node in interrupted if run.request.confirm else ():
         yield Recover(f"Wait for {node} to return", node, earlier)
@@ -38,7 +47,10 @@ def _begin(run: Run) -> Iterator[Step]:
     else:
         yield Survey()
         yield from _check(run, controllers)
-        yield from (Settle(f"Wait until {node} takes requests", node, earlier) for node in interrupted)
+        yield from (Settle(f"Wait until {node} takes requests", node, earlier) for node in interrupted if node in controllers)
+    workers = [node for node in run.request.reboot.nodes or machines if node not in controllers]
+    if workers and run.request.confirm:
+        yield SurveyNodes(names=workers, with_objects=False)
     yield Plan("Plan the order", functools.partial(_roll, earlier))
 
 
@@ -49,18 +61,15 @@ def _check(run: Run, nodes: list[str]) -> Iterator[Step]:
 
 def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     request, selection = run.request, steps.selection(run.request)
+    controllers, selected = run.config["controllers"], request.reboot.nodes or [*_machines(run.config)]
     is_stale = earlier.is_stale(time.time())
-    if (
-        earlier.selection == selection
-        and not is_stale
-        and {*earlier.nodes} == {*(request.reboot.nodes or run.config["controllers"])}
-    ):
+    if earlier.selection == selection and not is_stale and {*earlier.nodes} == {*selected}:
         # Only the system knows whether a reboot is required, and it may have changed its mind.
         again = [*earlier.done, *earlier.boot_ids] if request.reboot.if_required else []
         progress = replace(earlier, done=[node for node in earlier.done if node not in again])
     else:
         leaders = [node for node, status in run.cluster.nodes.items() if status.get("member", {}).get("leads")]
-        nodes = sorted(dict.fromkeys(request.reboot.nodes or run.config["controllers"]), key=lambda node: node in leaders)
+        nodes = sorted(dict.fromkeys(selected), key=lambda node: (node not in controllers, node in leaders))
         progress, again = Progress(selection, nodes), []
         if earlier.nodes:
             reason = "That was more than an hour ago" if is_stale else "This one takes other nodes or arguments"
@@ -70,26 +79,50 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     if not request.confirm:
         yield question("Confirm the reboot", _question(run, progress, again))
         return
-    rebooted = dict(progress.boot_ids)
+    if silent := [f"{node}: {run.nodes.unavailable[node]}" for node in request.reboot.nodes if node in run.nodes.unavailable]:
+        yield refusal("Check the workers", "\n".join(silent))
+        return
+    rebooted, kubelets = dict(progress.boot_ids), _kubelets(run)
     for node in progress.remaining:
-        if node in again or node not in progress.boot_ids:  # otherwise the earlier run has rebooted it
+        if node in rebooted:
+            yield from _return(run, node, kubelets.get(node))
+        if (node in again or node not in rebooted) and node not in run.nodes.unavailable:
             if request.reboot.sls:
                 yield ApplyOwn(f"Apply {', '.join(request.reboot.sls)} on {node}", [node], request.reboot.sls)
-                yield from () if run.test else _check(run, [node])
-            yield Plan(f"Reboot {node}", functools.partial(_reboot, node, progress))
+                yield from () if run.test or node not in controllers else _check(run, [node])
+            yield Plan(f"Reboot {node}", functools.partial(_reboot, node, kubelets.get(node), progress))
         yield MarkDone(f"Record that {node} is done", node, progress)
     yield Finish("Finish the reboot", progress, rebooted)
 
 
-def _reboot(node: str, progress: Progress, run: Run) -> Iterator[Step]:
-    if run.request.reboot.if_required and not run.call(node, "k8s_reboot.required", bool):
+def _kubelets(run: Run) -> dict[str, str]:
+    """Return the name of each machine's Node, whoever has installed its kubelet. That of one which is gone does not count."""
+    objects, declared = drain.listed_if_possible(run) or {}, declaration.declared(run.config)
+    active = {name: node for name, node in objects.items() if node["reports"] or node["cordon"] == "formula" or name in declared}
+    by_address = {address: name for name, node in active.items() for address in node["addresses"]}
+    names = {node: node if node in active else by_address.get(address) for node, address in _machines(run.config).items()}
+    return {node: name for node, name in names.items() if name}
+
+
+def _return(run: Run, node: str, kubelet: str | None) -> Iterator[Step]:
+    if kubelet and not run.test:
+        yield steps.AwaitNode(f"Wait until {kubelet} is Ready", node, kubelet)
+        yield drain.uncordon([kubelet])
+
+
+def _reboot(node: str, kubelet: str | None, progress: Progress, run: Run) -> Iterator[Step]:
+    is_known = node not in run.nodes.unsynced
+    if run.request.reboot.if_required and is_known and not run.call(node, "k8s_reboot.required", bool):
         caveat = " The SLS may change that." if run.test and run.request.reboot.sls else ""
         yield Report(f"Skip {node}", Result(f"Its system requires no reboot.{caveat}"), prominent=True)
         return
+    if kubelet:
+        yield drain.drain([kubelet])
     yield Reboot(f"Reboot {node}", node, progress)
-    if not run.test:
+    if not run.test and node in run.config["controllers"]:
         yield CheckHealth(f"Check the health of {node}", [node], options=options(run.config))
         yield Settle(f"Wait until {node} takes requests", node, progress)
+    yield from _return(run, node, kubelet)
 
 
 def _question(run: Run, progress: Progress, again: list[str]) -> str:
@@ -102,11 +135,13 @@ def _question(run: Run, progress: Progress, again: list[str]) -> str:
         for node in progress.remaining
         if node not in nodes
     ]
-    lines += [f"These controllers are drained and rebooted, one at a time: {', '.join(nodes)}."] * bool(nodes)
+    controllers = [node for node in nodes if node in run.config["controllers"]]
+    for kind, names in (("controllers", controllers), ("workers", [node for node in nodes if node not in controllers])):
+        lines += [f"These {kind} are drained and rebooted, one at a time: {', '.join(names)}."] * bool(names)
     lines += [f"Each first gets the SLS {', '.join(wanted.sls)}."] * bool(wanted.sls)
-    lines += ["A controller that requires no reboot is skipped."] * wanted.if_required
-    if count == 1:
+    lines += ["A machine that requires no reboot is skipped."] * wanted.if_required
+    if count == 1 and controllers:
         lines.append("This is the only controller, so its reboot is an outage of the Kubernetes API.")
-    elif count == 2 and run.config["etcd"]["managed"]:
+    elif count == 2 and controllers and run.config["etcd"]["managed"]:
         lines.append("etcd has no quorum without one of two members, so each reboot is an outage of the Kubernetes API.")
     return "\n".join(lines)

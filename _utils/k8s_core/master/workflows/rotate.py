@@ -11,7 +11,7 @@ from k8s_core.master.steps import workers
 from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
-from k8s_core.master.workflows import deploy, evict, pending
+from k8s_core.master.workflows import deploy, evict, kubelets, pending
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.operation import Kind
 from k8s_core.model.pki import pem
@@ -71,6 +71,8 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     for stage in stages:
         if stage == "drop" and todo.minion_workers and not request.test:
             yield evict.update_workers(todo.minion_workers)
+        if stage == "drop" and {*todo.names} & {*workers.AUTHORITIES} and not request.test:
+            yield kubelets.require_credentials(config)
         yield AdvanceRotation(STAGES[stage], todo.names, stage)
         if stage != "end" and not request.test:
             yield from deploy.rollout(config)

@@ -11,10 +11,11 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.model import messages, net, paths
-from k8s_core.model.config import downloads, flags, sections, values
+from k8s_core.model.config import downloads, flags, sections, values, workers
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared
 from k8s_core.model.config.types import Components, Config, Settings
+from k8s_core.model.nodes import KUBELET, PROXY
 
 KEY_SIZES_BITS = {"ec": (256, 384, 521), "rsa": (2048, 3072, 4096)}
 # Options of a unit that decide on a process's variables, and those that etcd reads.
@@ -54,7 +55,7 @@ def of_keys(cfg: Declared) -> list[str]:
         The merged configuration, in which each value has at least the right type.
     """
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
-    return [fault for check in (*checks, _destination, _objects) for fault in check(cfg)]
+    return [fault for check in (*checks, _destination, _objects, workers.errors) for fault in check(cfg)]
 
 
 def _destination(cfg: Declared) -> Iterator[str]:
@@ -230,7 +231,7 @@ def _etcd_variables(cfg: Declared) -> Iterator[str]:
 def _pins(cfg: Declared) -> Iterator[str]:
     """Check that each pinned checksum belongs to a file that is fetched; any other would have no effect."""
     for section, names, pins in (
-        ("binaries", cfg["binaries"]["names"], cfg["binaries"]["checksums"]),
+        ("binaries", [*cfg["binaries"]["names"], KUBELET, PROXY], cfg["binaries"]["checksums"]),
         ("etcd", downloads.etcd_archives(cfg), cfg["etcd"]["checksums"]),
     ):
         for name in pins:

@@ -4,7 +4,7 @@ from collections.abc import Callable
 from typing import Literal
 
 from k8s_core.model import messages
-from k8s_core.model.config import sections
+from k8s_core.model.config import sections, workers
 from k8s_core.model.config.releases import unsupported
 from k8s_core.model.config.schema import ARCHITECTURES, PILLAR
 from k8s_core.model.config.sections import Shared
@@ -20,15 +20,17 @@ def rows(cfg: Shared, arch: str, components: Components) -> list[Download]:
     arch, components
         Of the node.
     """
-    binaries, etcd, downloads = cfg["binaries"], cfg["etcd"], []
-    for name in binaries["names"]:
-        source = f"{binaries['mirror']}/v{cfg['release']}/bin/linux/{arch}/{name}"
-        downloads.append(
-            _row(cfg, arch, components.get("kube-apiserver"), "binaries", name, source, f"{source}.{binaries['algorithm']}")
-        )
-    base = f"{etcd['mirror']}/v{etcd['release']}"
+    downloads = [_binary(cfg, arch, components.get("kube-apiserver"), name) for name in cfg["binaries"]["names"]]
+    base = f"{cfg['etcd']['mirror']}/v{cfg['etcd']['release']}"
     source = f"{base}/{etcd_archive(cfg, arch)}"
     return [*downloads, _row(cfg, arch, components.get("etcd"), "etcd", "etcd", source, f"{base}/SHA256SUMS")]
+
+
+def of_nodes(cfg: Shared, arch: str, release: str) -> list[Download]:
+    """Return the rows of kubelet and kube-proxy. Nothing links to them, and they are apart from the control plane's releases."""
+    own: Shared = {**cfg, "release": release, "release_dir": cfg["worker"]["release_dir"]}
+    key = f"{PILLAR}:worker:release_dir"
+    return [{**_binary(own, arch, None, name), "directory_key": key, "homes": [], "links": {}} for name in workers.programs(cfg)]
 
 
 def releases(cfg: Shared) -> list[Releases]:
@@ -53,18 +55,18 @@ def notes(cfg: NodeConfig, exists: Callable[[str], bool]) -> list[str]:
     exists
         Tells whether this node has a path.
     """
-    unpinned = [
-        row["name"]
-        for row in cfg["downloads"]
-        if not row["checksum"]
-        and not row["source"].startswith("salt://")
-        and not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")
-    ]
+    lacking = [row for row in cfg["downloads"] if not exists(f"{row['directory']}/{next(iter(row['members']), row['name'])}")]
+    return unverified(lacking, cfg["release"])
+
+
+def unverified(fetched: list[Download], release: str) -> list[str]:
+    """Return a sentence if no pinned checksum vouches for one of these files."""
+    unpinned = dict.fromkeys(row["name"] for row in fetched if not row["checksum"] and not row["source"].startswith("salt://"))
     if not unpinned:
         return []
     return [
         f"Not verified: {', '.join(unpinned)}. No checksum is pinned, so this node trusts those of the mirror. Pin them on the "
-        f"master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {cfg['release']}`"
+        f"master, where cosign, if installed, also verifies their signatures. Next: `salt-run k8s_release.pin {release}`"
     ]
 
 
@@ -76,6 +78,11 @@ def etcd_archives(cfg: Shared) -> list[str]:
 def etcd_archive(cfg: Shared, arch: str) -> str:
     """Return the name of etcd's archive for an architecture as etcd names it."""
     return f"etcd-v{cfg['etcd']['release']}-linux-{arch}.tar.gz"
+
+
+def _binary(cfg: Shared, arch: str, awaited: Component | None, name: str) -> Download:
+    source = f"{cfg['binaries']['mirror']}/v{cfg['release']}/bin/linux/{arch}/{name}"
+    return _row(cfg, arch, awaited, "binaries", name, source, f"{source}.{cfg['binaries']['algorithm']}")
 
 
 def _row(

@@ -58,7 +58,7 @@ def idle_nulls(defaults: Mapping[str, Any], pillar: Mapping[str, Any]) -> Iterat
             **known[key],
             "unit": {name: {option: 1 for unit in units for option in unit.get(name, {})} for name in SECTIONS},
         }
-    return _idle(known, {key: value for key, value in pillar.items() if key != "controllers"}, (PILLAR,))
+    return _idle(known, {key: value for key, value in pillar.items() if key not in ("controllers", "workers")}, (PILLAR,))
 
 
 def _idle(known: Any, given: Any, path: Path, is_merged: bool = True) -> Iterator[str]:

@@ -33,6 +33,7 @@ Override = Literal[
     "turn", "neighbours", "skew", "downgrade", "etcd", "overlap", "etcd-ports", "members", "identity", "release", "drop-ins",
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
     "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
+    "unmanaged-pods",
 ]  # fmt: skip
 Usage = Literal["serverAuth", "clientAuth"]
 Unit = dict[str, dict[str, Any]]  # of systemd: {section: {option: value}}
@@ -358,8 +359,28 @@ class DeclaredAdmin(TypedDict):
 
 
 class Worker(TypedDict):
-    #: They go to `/etc/kubernetes` at each run of it. `{id}` and `{address}` are the worker's; `{server}` is the API.
+    #: `true`: each controller gets a kubelet and kube-proxy, so that API servers reach Services. Its Node is tainted.
+    on_controllers: Annotated[bool, False]
+    release: Annotated[str, optional(values.release), ""]  #: Of kubelet and kube-proxy. Empty: that of the API servers.
+    release_dir: Annotated[str, directory, "/opt/kubernetes-node"]  #: Has `RELEASE/bin/`.
+    #: Where workers reach the API. Empty: `admin:server`.
+    server: Annotated[str, optional(values.https_url("https://10.8.0.100:6443")), ""]
+    batch_size: Annotated[int, number("nodes", 1), 1]  #: How many workers change at once, after the first has passed.
+    drain_timeout_s: Annotated[float, timeout, 600]  #: When a drain fails.
+    ready_timeout_s: Annotated[float, timeout, 120]  #: When a node that does not become ready is rolled back.
+    #: `/etc/containerd/config.toml`, as YAML or text, where the formula installs containerd. A change restarts it, but no pod.
+    containerd: Annotated[str | dict[str, Any], compounds.content]
+    #: They go to `/etc/kubernetes`. `{id}` and `{address}` are the node's; `{server}` is the API. A change restarts kubelets.
     files: Annotated[dict[str, str | dict[str, Any]], Table(compounds.content, values.worker_file)]
+
+
+class DeclaredWorker(TypedDict, total=False):
+    address: Annotated[str, values.address]  #: Where API servers reach its kubelet.
+    labels: Annotated[dict[str, str], Table(values.label_value, values.label_key)]  #: Of its Node. Those of others stay.
+    taints: Annotated[list[str], Many(values.taint, distinct=True)]  #: Likewise, each as `KEY=VALUE:EFFECT` or `KEY:EFFECT`.
+
+
+WORKER = section(DeclaredWorker, compounds.Addressed, required=("address",))
 
 
 class Shared(TypedDict):
@@ -393,7 +414,9 @@ class Shared(TypedDict):
     #: The `resources` of an EncryptionConfiguration, with only the names of keys: the master creates them. A key cannot be
     #: renamed. A change restarts the API server.
     encryption: Annotated[list[EncryptionRule], Many(RULE, separator="")]
-    worker: Worker  #: What `k8s_rollout.worker` creates, beside the CAs and a certificate.
+    #: The machines that run pods: `minion ID: IP address`, or an entry with labels and taints, in the order of a rollout.
+    workers: Annotated[dict[str, DeclaredWorker], Table(WORKER), {}]
+    worker: Worker  #: What all nodes with a kubelet have in common.
     #: Objects that the formula keeps in the cluster by server-side apply. It leaves other fields alone, but a list must have as
     #: many items as here. `null` stops that, and deletes nothing.
     objects: Annotated[dict[str, dict[str, Any]], Table(compounds.kubernetes_object)]

@@ -25,6 +25,10 @@ MOST_DAYS = 36500  # a date has no room for a year of five digits
 PATH_MAX = 4095
 LEAST_SERVICES = 8  # addresses that the API server wants to have for services
 FILE_NAME = r"[A-Za-z0-9][\w.-]*"
+NODE_NAME = r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?"
+LABEL_VALUE = r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?"
+DNS_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
+LABEL_KEY = rf"({DNS_LABEL}(\.{DNS_LABEL}){{0,9}}/)?{LABEL_VALUE}"
 STRING: Json = {"type": "string"}
 ABSOLUTE: Json = {"type": "string", "pattern": "^/"}
 
@@ -243,6 +247,19 @@ def _name(value: Any) -> str:
     return str(value) if type(value) is int else _word(value)
 
 
+def _label_value(value: Any) -> str:
+    """YAML reads `true` as a boolean, but Kubernetes' labels are texts."""
+    return str(value).lower() if isinstance(value, bool) else _name(value)
+
+
+def _taint(value: Any) -> str:
+    """A dictionary is the form that a Node has."""
+    if not isinstance(value, Mapping) or not {"key", "effect"} <= {*value} <= {"key", "value", "effect"}:
+        return _word(value)
+    text = _label_value(value.get("value", ""))
+    return f"{value['key']}{'=' * bool(text)}{text}:{value['effect']}"
+
+
 def _subject_name(value: Any) -> str:
     return re.sub(r"^(?:(?:DNS|IP)(?: Address)?:\s*)+", "", _word(value), flags=re.I)
 
@@ -294,4 +311,13 @@ pillar_key = matching("a key of the pillar", r"\w[\w.-]*")
 etcd_key = matching("a key such as /kubernetes_controller/turn", r"/?[\w.-]+(/[\w.-]+)*")
 probe_path = matching("a path such as /readyz", r"/\S*")
 lease = matching("a lease: NAME, NAMESPACE/NAME, or empty for none", r"(\{lease\}|([a-z0-9.-]+/)?[a-z0-9.-]+)?")
+label_key = matching("the key of a label, such as example.com/zone", LABEL_KEY, "not {words}", _text)
+label_value = matching("the value of a label: up to 63 letters, digits, _, . and -", f"({LABEL_VALUE})?", clean=_label_value)
+label_value = replace(label_value, forms={**label_value.forms, "type": ["string", "integer", "boolean"]})
+taint = matching(
+    "a taint, such as dedicated=gpu:NoSchedule",
+    f"{LABEL_KEY}(={LABEL_VALUE})?:(NoSchedule|PreferNoSchedule|NoExecute)",
+    clean=_taint,
+)
+taint = replace(taint, forms={**taint.forms, "type": ["string", "object"]})
 remote_name = matching("the name of a remote: letters, digits, _ and -", r"\w[\w-]*", clean=_text)

@@ -6,7 +6,7 @@ from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.clients import apiserver, readiness
-from k8s_core.node.cluster import encrypted
+from k8s_core.node.cluster import encrypted, nodes
 from k8s_core.node.generation import disk
 
 
@@ -16,10 +16,7 @@ def collect(api: Component) -> upgrade.Usage:
         raise FormulaError("it is not ready")
     with apiserver.Client(api, encrypted.TRIES) as client:
         metrics = client.send("/metrics", accept="text/plain")
-        kubelets = {
-            node["metadata"]["name"]: node.get("status", {}).get("nodeInfo", {}).get("kubeletVersion", "").removeprefix("v")
-            for node in client.items("/api/v1/nodes")
-        }
+    kubelets = {name: node["release"] for name, node in nodes.listed(api).items() if node["reports"]}
     return {"release": disk.release(api["home"]) or "", "apis": upgrade.deprecated_apis(metrics["body"]), "kubelets": kubelets}
 
 

@@ -86,6 +86,12 @@ def reboot(job: Job, boot_id: str, overrides: Mapping[str, Any]) -> None:
                 raise FormulaError(f"{str(exc).rstrip('.')}. The components were started again.") from exc
 
 
+def reboot_worker(boot_id: str) -> None:
+    """The master has evicted its pods. A repeated call does nothing."""
+    if status() == {"boot_id": boot_id, "pending": False}:
+        _schedule([])
+
+
 def start(config: NodeConfig) -> None:
     """Start what a drain stops, and wait for none of it."""
     hold.refuse_if_held(config["components"])
@@ -145,6 +151,6 @@ def _is_served_elsewhere(endpoint: vip.Address, api: Component) -> bool:
 
 def _schedule(units: list[str]) -> None:
     """The service remains after its exit, as logind may delay the shutdown for a program that inhibits it."""
-    script = f"systemctl reboot || {{ systemctl start --no-block {' '.join(units)}; exit 1; }}"
+    script = "systemctl reboot" + f" || {{ systemctl start --no-block {' '.join(units)}; exit 1; }}" * bool(units)
     timer = [f"--on-active={DELAY_S}", "--timer-property=AccuracySec=100ms"]
     run.output(run.program(["systemd-run", f"--unit={UNIT}", "--collect", "--remain-after-exit", *timer, "sh", "-c", script]))

@@ -11,12 +11,14 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import suppress
 from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Check, Finding
+from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import space
 from k8s_core.model.job import Job
 from k8s_core.model.status import Diagnosis, EtcdStatus
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import etcdctl
+from k8s_core.node.cluster import nodes
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import disk
 from k8s_core.node.probe import checks
@@ -49,6 +51,11 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
             report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
         if "etcd" in components and (member := _member(components["etcd"])):
             report["etcd"] = member
+        with suppress(CommandExecutionError, OSError):  # the master asks all controllers, and tells if none has listed them
+            if API in components:
+                report["nodes"] = {
+                    name: {**node, "labels": {}} for name, node in nodes.listed(components[API], probe=True).items()
+                }
         results = future.result()
     report["components"] = {name: _state(name, results[name], report.get("etcd")) for name in components}
     report["findings"] = [check.finding for check in results.values() if check.finding] + findings

@@ -1,0 +1,121 @@
+"""Steps that take the pods off nodes, through whichever controller's API server responds."""
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.master import survey
+from k8s_core.master.step import Run, Step, error_of
+from k8s_core.model import drain as rules
+from k8s_core.model import messages
+from k8s_core.model.nodes import NodeObject
+from k8s_core.model.result import Outcome, Result
+
+MAX_NAMES = 5
+REPEAT_S = 30  # until a wait is explained again
+
+
+def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
+    """Return the response of the first controller that has one to this function of ``k8s_node``. Raises FormulaError."""
+    errors = {}
+    for node in run.config["controllers"]:
+        if node not in run.cluster.unsynced:
+            response = run.transport.call([node], f"k8s_node.{function}", *arguments).get(node)
+            if isinstance(response, dict):
+                return response
+            errors[node] = [error_of(response)]
+    raise FormulaError("\n".join(survey.grouped(errors)))
+
+
+def listed(run: Run, names: Sequence[str] | None = None) -> dict[str, NodeObject]:
+    return ask(run, "listed", names and list(names))
+
+
+def listed_if_possible(run: Run) -> dict[str, NodeObject] | None:
+    """A test run may find no API server where a real one would have started it."""
+    try:
+        return listed(run)
+    except FormulaError as exc:
+        if not run.test:
+            raise
+        log_ignored(exc)
+        return None
+
+
+def drain(names: Sequence[str]) -> Step:
+    return Drain(f"Drain {messages.some(names, MAX_NAMES)}", names)
+
+
+def uncordon(names: Sequence[str]) -> Step:
+    return Uncordon(f"Uncordon {messages.some(names, MAX_NAMES)}", names)
+
+
+def keep_cordoned(run: Run, but: Sequence[str] = ()) -> None:
+    """From now on, a run that fails or is stopped uncordons only these."""
+    run.undo[:] = [*(step for step in run.undo if not isinstance(step, Uncordon)), *([uncordon(but)] if but else [])]
+
+
+@dataclass(frozen=True)
+class Drain(Step):
+    """The pods of a node that is not Ready cannot terminate, so it is left as it is."""
+
+    names: Sequence[str]
+    part, activity, changes_nodes = "drain", "evict pods", True
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result("Its pods would be evicted.", Outcome.PLANNED)
+        ready = [name for name, node in listed(run, self.names).items() if node["ready"]]
+        if not ready:
+            return Result("It is not Ready, so no pod was evicted.")
+        keep_cordoned(run, but=ready)
+        timeout_s, force = run.config["worker"]["drain_timeout_s"], "unmanaged-pods" in run.config["rollout"]["ignore"]
+        give_up, explained = run.give_up_after(timeout_s), 0.0
+        while blockers := ask(run, "evict", ready, force):
+            lines = rules.describe(blockers)
+            if unmanaged := [line for line in lines if rules.UNMANAGED in line]:
+                ignore = {"ignore": [*run.config["rollout"]["ignore"], "unmanaged-pods"]}
+                raise FormulaError("\n".join([*unmanaged, f"Delete or move it, and run this again. {messages.override(ignore)}"]))
+            if give_up():
+                run.stop_if_requested()
+                advice = "Make room for its replacement, or relax the budget. Then run this again."
+                limit = f"The drain did not end within {timeout_s:g} s (kubernetes_controller:worker:drain_timeout_s)."
+                raise FormulaError("\n".join([*lines, f"{limit} {advice}"]))
+            if time.monotonic() - explained > REPEAT_S:
+                explained = time.monotonic()
+                run.say(f"Waiting for {lines[0]}" + " Other pods are left, too." * (len(lines) > 1))
+        return Result("All pods are evicted.")
+
+
+@dataclass(frozen=True)
+class Uncordon(Step):
+    """A node that the operator has cordoned stays so."""
+
+    names: Sequence[str]
+    part = "drain"
+
+    def execute(self, run: Run) -> Result:
+        keep_cordoned(run)
+        names = list(self.names) if run.test else ask(run, "uncordon", list(self.names))["uncordoned"]
+        if not names:
+            return Result("Nothing to uncordon.")
+        message = f"Pods {'would' if run.test else 'can'} be scheduled on {messages.some(names, MAX_NAMES)} again."
+        return Result(message, run.changed, dict.fromkeys(names, "uncordoned"))
+
+
+@dataclass(frozen=True)
+class UncordonLeftovers(Step):
+    """For an operation that is abandoned, maybe because the API is down."""
+
+    title: str = "Uncordon the drained nodes"
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        try:
+            names = [name for name, node in listed(run).items() if node["cordon"] == "formula" and node["ready"]]
+            return uncordon(names).execute(run) if names else Result()
+        except FormulaError as exc:
+            log_ignored(exc)  # the status names a node that is left cordoned
+            return Result()

@@ -1,0 +1,260 @@
+"""Steps on the nodes whose kubelets the formula manages. Each is a fixed number of jobs, however many nodes it has."""
+
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, cast
+
+from k8s_core.errors import FormulaError
+from k8s_core.master import minion_keys, node_plan, survey
+from k8s_core.master.node_plan import Change, Target
+from k8s_core.master.pki import material, workers
+from k8s_core.master.step import Run, Step, error_of
+from k8s_core.master.steps import drain
+from k8s_core.master.steps.certificates import PkiStep
+from k8s_core.model import messages, nodes
+from k8s_core.model.config import downloads
+from k8s_core.model.config.schema import ARCHITECTURES
+from k8s_core.model.config.types import Config, Download
+from k8s_core.model.nodes import Machine, NodesStatus, Question, Update
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import pillar, synced
+
+MAX_NAMES = 10
+JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy'"
+
+
+def some(names: Sequence[str]) -> str:
+    return messages.some(names, MAX_NAMES)
+
+
+def downloads_of(config: Config, release: str) -> dict[str, list[Download]]:
+    return {arch: downloads.of_nodes(config, arch, release) for arch in ARCHITECTURES.values()}
+
+
+def by_reason(reasons: Mapping[str, str]) -> list[str]:
+    """Return each reason once, after some of the nodes that have it."""
+    groups: dict[str, list[str]] = {}
+    for name, reason in reasons.items():
+        groups.setdefault(reason, []).append(name)
+    return [f"{some(names)}: {reason}" for reason, names in groups.items()]
+
+
+def _errors(names: Sequence[str], responses: Mapping[str, Any]) -> dict[str, str]:
+    return {name: error_of(responses.get(name)) for name in names if responses.get(name) is not True}
+
+
+@dataclass(frozen=True)
+class SurveyNodes(Step):
+    """Changes nothing but the formula's code on the nodes. One that does not respond is a warning."""
+
+    title: str = "Survey the nodes"
+    names: Sequence[str] = ()
+    targets: Mapping[str, Target] = field(default_factory=dict)
+    with_objects: bool = True
+    part, activity = "nodes", "respond, or to finish a change"
+
+    def execute(self, run: Run) -> Result:
+        responses = self._ask(run, self.names)
+        outdated = [name for name, response in responses.items() if not isinstance(response, dict)]
+        if outdated and not run.test:
+            run.warnings += run.declaration.formula.install(run.transport, outdated)
+            for attempt in range(survey.RETRIES):
+                time.sleep(survey.RETRY_S if attempt and outdated else 0)
+                responses |= self._ask(run, outdated)
+                outdated = [name for name in outdated if not isinstance(responses[name], dict)]
+        machines = {name: cast(Machine, response) for name, response in responses.items() if isinstance(response, dict)}
+        keys = minion_keys.known(run.transport.opts) if len(responses) < len(self.names) else {}
+        accepted = {*keys.get("minions", self.names)}
+        unavailable = {name: f"Cannot be surveyed: {error_of(responses[name])}" for name in outdated if not run.test}
+        for name in (name for name in self.names if name not in responses):
+            unavailable[name] = (
+                "The minion does not respond." if name in accepted else "Its Salt key is not accepted (`salt-key -L`)."
+            )
+        objects = drain.listed_if_possible(run) if self.with_objects else None
+        run.nodes = NodesStatus(machines, outdated if run.test else [], unavailable, objects)
+        warnings = [f"{line} This run leaves it as it is." for line in by_reason(unavailable)]
+        return Result(f"{len(responses)} of {len(self.names)} responded.", warnings=warnings)
+
+    def _ask(self, run: Run, names: Sequence[str]) -> dict[str, Any]:
+        first = next(iter(self.targets.values()), None)
+        default: Question = {"server": "", "socket": nodes.CONTAINERD, "ipv6": False}
+        question = first.question if first else default
+        urls = {name: target.question["server"] for name, target in self.targets.items()}
+        servers = {name: url for name, url in urls.items() if url != question["server"]}
+        code = {path: synced.digest(data) for path, data in run.declaration.formula.node_code.items()}
+        rows = downloads_of(run.config, first.release) if first else {}
+        responses = run.transport.call(names, "k8s_node.survey", code, question, servers, rows, give_up=run.stop_requested)
+        run.stop_if_requested()
+        return responses
+
+
+@dataclass(frozen=True)
+class IssueNodeFiles(PkiStep):
+    """A node takes them only when its turn has come."""
+
+    title: str = "Issue the files of the nodes"
+    targets: Sequence[Target] = ()
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        pki, texts = run.config["pki"], dict[str, str]()
+        for target in self.targets:  # the manifest first: with it, the SLS `worker` leaves a node alone
+            share = workers.share(pki, target.node.name)
+            texts |= {f"{share}/{name}": target.texts[name] for name in (nodes.MANIFEST, *target.texts)}
+        changes = material.for_nodes(pki, {target.node.name: target.node.address for target in self.targets}, texts)
+        pillar.forget(run.transport.opts, {target.node.name for target in self.targets} if changes else ())
+        return Result(changes={"files": len(changes)} if changes else {})
+
+
+@dataclass(frozen=True)
+class RenewCredentials(Step):
+    """A failure is a warning, unless it is ``required``: then the old CA is about to be dropped."""
+
+    title: str = "Update the credentials of the nodes"
+    required: bool = False
+    part = "nodes"
+
+    def execute(self, run: Run) -> Result:
+        pki, managed = run.config["pki"], {*workers.managed(run.config["pki"])}
+        machines = {name: machine for name, machine in run.nodes.machines.items() if machine["installed"] and name in managed}
+        expected = {name: workers.credentials(pki, name) for name in machines}
+        planned = {path.split("/")[-3] for path in run.planned_paths if path.split("/")[-2] == workers.KEY}
+        due = [name for name in machines if machines[name]["credentials"] != expected[name] or name in planned]
+        errors = {name: FORBIDDEN for name in due if is_forbidden(run, machines[name])}
+        if (allowed := [name for name in due if name not in errors]) and not run.test:
+            pillar.forget(run.transport.opts, {*allowed})
+            arguments = {name: expected[name] for name in allowed}, run.config["worker"]["ready_timeout_s"]
+            errors |= _errors(allowed, run.transport.call(allowed, "k8s_node.renew", *arguments, activity="restart the kubelet"))
+        if self.required:
+            self._refuse_to_cut_off(run, errors | run.nodes.unavailable)
+        warnings = [f"{line.rstrip('.')}. It still needs its new credentials." for line in by_reason(errors)]
+        if not (renewed := [name for name in due if name not in errors]):
+            return Result("Up to date.", warnings=warnings)
+        message = f"{some(renewed)} {'would get' if run.test else 'got'} new credentials."
+        return Result(message, run.changed, dict.fromkeys(renewed, "credentials"), warnings)
+
+    @staticmethod
+    def _refuse_to_cut_off(run: Run, errors: Mapping[str, str]) -> None:
+        """A node that is down loses nothing: the first rollout that reaches it brings its credentials."""
+        objects = run.nodes.objects or {}
+        if serving := {name: error for name, error in errors.items() if name in objects and objects[name]["reports"]}:
+            advice = "Its kubelet runs, and would be cut off. Both CAs are still trusted. Fix that, and run this again."
+            raise FormulaError("\n".join([*by_reason(serving), advice]))
+
+
+FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
+
+
+def is_forbidden(run: Run, machine: Machine) -> bool:
+    return machine["test"] and not (run.test or run.request.overrule_test)
+
+
+@dataclass(frozen=True)
+class FetchBinaries(Step):
+    names: Sequence[str]
+    release: str
+    part, activity, changes_nodes = "nodes", "download", True
+
+    def execute(self, run: Run) -> Result:
+        rows = downloads_of(run.config, self.release)
+        if errors := _errors(self.names, run.transport.call(self.names, "k8s_node.fetch", rows)):
+            raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
+        used = [row for arch in {run.nodes.machines[name]["arch"] for name in self.names} for row in rows[arch]]
+        return Result("Their checksums are right.", warnings=downloads.unverified(used, self.release))
+
+
+@dataclass(frozen=True)
+class MarkNodes(Step):
+    """Creates the Nodes that are missing, too."""
+
+    title: str = "Set the labels and taints"
+    targets: Sequence[Target] = ()
+    part = "nodes"
+
+    def execute(self, run: Run) -> Result:
+        pki, marks = run.config["pki"], {target.node.name: target.node.marks for target in self.targets}
+        if not run.test:
+            drain.ask(run, "mark", {name: (declared, workers.marks(pki, name)) for name, declared in marks.items()})
+            for name, declared in marks.items():
+                workers.note_marks(pki, name, declared)
+        message = f"{some([*marks])} {'would get' if run.test else 'got'} the declared labels and taints."
+        return Result(message, run.changed, marks)
+
+
+@dataclass(frozen=True)
+class UpdateNodes(Step):
+    """Each node restarts, waits for its gate and rolls back by itself."""
+
+    changes: Sequence[Change]
+    part, activity, changes_nodes = "nodes", "become ready", True
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            rows = [_row(change) | {"result": f"would {change.process}"} for change in self.changes]
+            return Result("Would change.", Outcome.PLANNED, rows=rows)
+        responses = self._update(run)
+        updates = {name: cast(Update, response) for name, response in responses.items() if isinstance(response, dict)}
+        rows = [
+            _row(change) | {"result": update["result"], "seconds": update["seconds"]}
+            for change in self.changes
+            if (update := updates.get(change.name))
+        ]
+        errors = {change.name: _failure(responses.get(change.name)) for change in self.changes}
+        if not (errors := {name: error for name, error in errors.items() if error}):
+            return Result("ready", rows=rows)
+        drain.keep_cordoned(run, but=[name for name, update in updates.items() if update["result"] != "not serving"])
+        advice = f"No other node is changed.\n  Next: {JOURNAL.format(next(iter(errors)))}"
+        return Result("\n".join([*by_reason(errors), advice]), Outcome.FAILED, rows=rows)
+
+    def _update(self, run: Run) -> dict[str, Any]:
+        config, status = run.config, run.nodes
+        expected = {
+            change.name: change.target.fingerprints(status.machines[change.name])
+            | workers.credentials(config["pki"], change.name)
+            for change in self.changes
+        }
+        ready = [name for name in expected if node_plan.must_be_ready((status.objects or {}).get(name))]
+        keep = {"generations": config["rollout"]["keep_generations"], "releases": config["rollout"]["keep_releases"]}
+        pillar.forget(run.transport.opts, expected)
+        return run.transport.call(expected, "k8s_node.update", expected, ready, config["worker"]["ready_timeout_s"], keep)
+
+
+def _row(change: Change) -> dict[str, Any]:
+    releases = {"from": {"release": change.release} if change.release else None, "to": {"release": change.target.release}}
+    return {"node": change.name, "component": nodes.KUBELET, "process": change.process, **releases}
+
+
+def _failure(response: object) -> str:
+    if not isinstance(response, dict):
+        return f"{error_of(response).rstrip('.')}."
+    return f"{response['error'].rstrip('.')}.{' It was rolled back.' * (response['result'] == 'old serving')}" * bool(
+        response["error"]
+    )
+
+
+@dataclass(frozen=True)
+class RemoveNode(Step):
+    """The master's files go last, so an interrupted removal is found again."""
+
+    name: str
+    part, changes_nodes = "nodes", True
+
+    def execute(self, run: Run) -> Result:
+        name, is_reachable = self.name, self.name not in run.nodes.unavailable
+        if run.test:
+            return Result(f"{name} would be drained and removed.", Outcome.PLANNED, {name: "removed"})
+        drain.keep_cordoned(run)
+        if is_reachable:
+            run.call(name, "k8s_node.remove", bool)
+        drain.ask(run, "delete", name)
+        workers.withdraw(run.config["pki"], name)
+        pillar.forget(run.transport.opts, [name])
+        advice = (
+            "Reboot it to clear the mounts and network of its pods."
+            if is_reachable
+            else "Its kubelet is still installed, and would register again. Do not start that machine as it is."
+        )
+        return Result(
+            f"{name} was removed.", changes={name: "removed"}, warnings=[f"{name} is removed from the cluster. {advice}"]
+        )

@@ -1,0 +1,203 @@
+"""The part of a rollout that follows the control plane: workers, and the kubelets of controllers."""
+
+import functools
+from collections.abc import Iterator, Mapping, Sequence
+
+from k8s_core.master import node_plan, survey
+from k8s_core.master import plan as planning
+from k8s_core.master.node_plan import Change, Target
+from k8s_core.master.pki import workers as shares
+from k8s_core.master.step import Plan, Report, Run, Step, refusal, warning
+from k8s_core.master.steps import drain, kubelets
+from k8s_core.master.steps.backup import RefreshBackupKeys
+from k8s_core.master.steps.kubelets import RenewCredentials, SurveyNodes, some
+from k8s_core.master.steps.nodes import Apply
+from k8s_core.model import messages, nodes, upgrade
+from k8s_core.model.config import downloads, workers
+from k8s_core.model.config.schema import API, PILLAR
+from k8s_core.model.config.types import Config
+from k8s_core.model.request import command
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import ClusterStatus
+from k8s_core.system import mirror
+
+PREFLIGHT = "Run the preflight of the nodes"
+
+
+def declaration_error(config: Config, cluster: ClusterStatus, scheduled: bool) -> str:
+    """Return what is wrong with the declared nodes before anything is touched, or ""."""
+    if not workers.declared(config) or planning.mode(config, scheduled) != "automatic":
+        return ""
+    if not config["pki"]["authorities"]["kubernetes"]["managed"]:
+        return (
+            f"{PILLAR}:pki:authorities:kubernetes: the master lacks this CA's key, so it cannot issue the certificates of "
+            'declared nodes. docs/workers.md has the manual steps ("With a CA that you brought").'
+        )
+    release, ignore = _release(config, cluster), config["rollout"]["ignore"]
+    relation = upgrade.kubelet_skew(release, str(planning.target_releases(config, cluster)[API]))
+    if relation and "kubelet-skew" not in ignore:
+        return f"{PILLAR}:worker:release: {release} is {relation}. {messages.override({'ignore': [*ignore, 'kubelet-skew']})}"
+    return ""
+
+
+def rollout(run: Run, config: Config, only_credentials: bool) -> Iterator[Step]:
+    """Repairs, restores, rotations and scheduled renewals bring nodes their credentials, and change nothing else there."""
+    managed = shares.managed(config["pki"])
+    if only_credentials:
+        yield from (SurveyNodes(names=managed, with_objects=False), RenewCredentials()) if managed else ()
+    elif managed or workers.declared(config):
+        targets = node_plan.targets(config, _release(config, run.cluster))
+        survey_nodes = SurveyNodes(names=[*dict.fromkeys([*targets, *managed])], targets=targets)
+        yield survey_nodes
+        yield Plan("Prepare the nodes", functools.partial(_prepare, survey_nodes))
+
+
+def require_credentials(config: Config) -> Step:
+    """For a rotation that is about to drop a CA."""
+
+    def expand(run: Run) -> Iterator[Step]:
+        if managed := shares.managed(config["pki"]):
+            yield from (SurveyNodes(names=managed), RenewCredentials(required=True))
+
+    return Plan("Check the credentials of the nodes", expand)
+
+
+def _release(config: Config, cluster: ClusterStatus) -> str:
+    return config["worker"]["release"] or str(planning.target_releases(config, cluster)[API])
+
+
+def _prepare(survey_nodes: SurveyNodes, run: Run) -> Iterator[Step]:
+    """All nodes pass the preflight and have their binaries before any kubelet restarts."""
+    config, targets = run.config, survey_nodes.targets
+    machines = {name: machine for name, machine in run.nodes.machines.items() if name in targets}
+    due, errors = node_plan.changes(targets, run.nodes), _preflight(run, targets)
+    if not run.test:
+        yield kubelets.IssueNodeFiles(targets=[targets[name] for name in machines if name not in errors])
+        if due and config["backups"]["schedule"] and config["backups"]["recipients"]:
+            yield RefreshBackupKeys()
+    yield RenewCredentials()
+    if errors:
+        yield _refusal(errors)
+        return
+    unprepared = [name for name, machine in machines.items() if machine["unprepared"]]
+    lacking = [name for name, machine in machines.items() if machine["downloads"]]
+    if run.test:
+        needs = {name: [*machines[name]["unprepared"], *machines[name]["downloads"]] for name in [*unprepared, *lacking]}
+        for line in kubelets.by_reason({name: f"would get {', '.join(items)}." for name, items in needs.items()}):
+            yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
+    else:
+        if unprepared:
+            yield Apply("Install the container runtime and the kernel settings", unprepared, ["runtime"])
+        if lacking:
+            release = targets[lacking[0]].release
+            yield kubelets.FetchBinaries(f"Download {' and '.join(workers.programs(config))} {release}", lacking, release)
+        if unprepared or lacking:
+            yield survey_nodes
+    yield Plan("Update the nodes", functools.partial(_roll, targets, survey_nodes.names))
+
+
+def _preflight(run: Run, targets: Mapping[str, Target]) -> dict[str, list[str]]:
+    """Return the errors of the nodes that would be changed."""
+    config, status, errors = run.config, run.nodes, {}
+    due = {change.name for change in node_plan.changes(targets, status)}
+    # In a test run, the control plane or its endpoint may be yet to come.
+    api_serves = not run.test or all(run.cluster.nodes.get(node, {}).get("converged") for node in config["controllers"])
+    for name, target in targets.items():
+        machine = status.machines.get(name)
+        if machine and (name in due or machine["unprepared"] or machine["downloads"]):
+            rows = [
+                row for row in downloads.of_nodes(config, machine["arch"], target.release) if row["name"] in machine["downloads"]
+            ]
+            errors[name] = [
+                *node_plan.preflight(config, target, machine, api_serves),
+                *filter(None, (row["unsupported"] or mirror.untrusted(row) for row in rows)),
+                *[kubelets.FORBIDDEN] * kubelets.is_forbidden(run, machine),
+            ]
+            failure = machine["failures"].get(nodes.generation(target.fingerprints(machine)))
+            if failure and run.request.scheduled:
+                errors[name].append(f"this change was rolled back before, and only a run by hand tries it again: {failure}")
+    return {name: texts for name, texts in errors.items() if texts}
+
+
+def _refusal(errors: Mapping[str, Sequence[str]]) -> Step:
+    return refusal(PREFLIGHT, "\n".join([*survey.grouped(errors), "No kubelet was changed."]))
+
+
+def _roll(targets: Mapping[str, Target], surveyed: Sequence[str], run: Run) -> Iterator[Step]:
+    if errors := _preflight(run, targets):  # only now is the version of a runtime known that was just installed
+        yield _refusal(errors)
+        return
+    status, due = run.nodes, node_plan.changes(targets, run.nodes)
+    objects, new = status.objects or {}, [change for change in due if change.is_new]
+    cordoned = [name for name, node in objects.items() if node["cordon"] == "formula"]
+    if unmarked := _unmarked(run, targets, {change.name for change in new}):
+        yield kubelets.MarkNodes(targets=unmarked)
+    if new:
+        yield kubelets.UpdateNodes(f"Start the kubelet on {_names(new)}", new)
+    for batch in node_plan.batches(due, status, run.config["worker"]["batch_size"]):
+        draining = [change.name for change in batch if change.drains]
+        if draining and not run.test:
+            yield drain.drain(draining)
+        yield kubelets.UpdateNodes(f"Update the kubelet on {_names(batch)}", batch)
+        if not run.test and (draining or any(change.name in cordoned for change in batch)):
+            yield drain.uncordon([change.name for change in batch])
+    idle = targets.keys() - {change.name for change in due}
+    if left := [name for name in cordoned if name in idle and objects[name]["ready"]]:
+        yield drain.uncordon(left)
+    yield from _departures(run, [name for name in surveyed if name not in targets])
+    if new and not run.test:
+        yield Plan("Check the pod network", _check_network)
+    yield from _gaps(run, targets, {change.name for change in due})
+
+
+def _unmarked(run: Run, targets: Mapping[str, Target], new: set[str]) -> list[Target]:
+    """Return the nodes whose labels and taints are to be set. A test run does not list those that are new anyway."""
+    objects = run.nodes.objects
+    return [
+        target
+        for name, target in targets.items()
+        if objects is not None and name in run.nodes.machines and not (run.test and name in new)
+        if name not in objects
+        or not nodes.has_marks(objects[name], target.node.marks)
+        or shares.marks(run.config["pki"], name) != target.node.marks
+    ]
+
+
+def _names(batch: Sequence[Change]) -> str:
+    return messages.some([change.name for change in batch], drain.MAX_NAMES)
+
+
+def _departures(run: Run, leaving: Sequence[str]) -> Iterator[Step]:
+    title, objects = "Remove the nodes that are no longer declared", run.nodes.objects or {}
+    if leaving and (not run.request.confirm or run.request.scheduled):
+        message = f"{some(leaving)}: no longer declared. To drain and remove: {command(run.request, 'deploy', confirm=True)}"
+        pending = f"has not removed {some(leaving)}"
+        planned = Result(message, Outcome.PLANNED, dict.fromkeys(leaving, "no longer declared"))
+        yield Report(title, planned if run.test else Result("See the warning.", warnings=[message], pending=pending))
+        return
+    for name in leaving:
+        if name in run.nodes.unavailable and name in objects and objects[name]["reports"]:
+            advice = "Its kubelet runs, and would register again. Start the minion, or switch the machine off."
+            yield refusal(title, f"{name}: {run.nodes.unavailable[name]} {advice}")
+        elif name in run.nodes.machines and kubelets.is_forbidden(run, run.nodes.machines[name]):
+            yield refusal(title, f"{name}: {kubelets.FORBIDDEN}")
+        else:
+            yield from (drain.drain([name]), kubelets.RemoveNode(f"Remove {name}", name))
+
+
+def _check_network(run: Run) -> Iterator[Step]:
+    if names := [name for name, node in drain.listed(run).items() if nodes.lacks_only_network(node)]:
+        yield warning("Check the pod network", f"{some(names)}: NotReady until a pod network runs there. See docs/workers.md.")
+
+
+def _gaps(run: Run, targets: Mapping[str, Target], due: set[str]) -> Iterator[Step]:
+    """A node that was not reached fails no run, but the run must not claim that all is as declared."""
+    title = "Check that all nodes were reached"
+    unreached = [name for name in run.nodes.unavailable if name in targets]
+    unsynced = [name for name in run.nodes.unsynced if name in targets and name not in due]
+    if run.test and (unreached or unsynced):
+        lines = [f"{some(unreached)}: not reached."] * bool(unreached)
+        lines += [f"{some(unsynced)}: no modules of this version of the formula. A real run sends them."] * bool(unsynced)
+        yield Report(title, Result(f"Not known yet: {' '.join(lines)}", Outcome.UNKNOWN))
+    elif unreached:
+        yield Report(title, Result("See the warning.", pending=f"has reached all nodes but {some(unreached)}"))

@@ -1,0 +1,157 @@
+"""The machines whose kubelets the formula installs: what they report, what the API says of them, and their files."""
+
+import hashlib
+import json
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any, Literal, TypedDict
+
+from k8s_core.model.status import file_fingerprint
+
+KUBELET, PROXY = "kubelet", "kube-proxy"
+MANIFEST = "node.json"  # among a node's files. It has the release, and shows that rollouts manage this node
+RUNTIME_CONFIG = "containerd.toml"
+AUTHORITIES = ("ca.crt", "client-ca.crt")
+CREDENTIALS = (*AUTHORITIES, "kubelet.key", "kubelet.crt")  # no part of a generation, so a rollback never brings back a CA
+CONTAINERD = "unix:///run/containerd/containerd.sock"
+SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
+NO_NETWORK = "NetworkReady=false"
+CORDON_MANAGER = "kubernetes-controller-drain"
+
+
+class Question(TypedDict):
+    """What a node has to know of its declaration to answer the survey. These fields are in its MANIFEST, too."""
+
+    server: str
+    socket: str  # of the container runtime
+    ipv6: bool  # pods have such addresses
+
+
+class Runtime(TypedDict):
+    managed: bool  # the formula has installed it, or would
+    version: str  # of containerd; "" without one
+    error: str  # why a kubelet cannot use one that is not managed
+
+
+class Machine(TypedDict):
+    """A node's response to the survey."""
+
+    test: bool  # Salt's setting forbids changes
+    arch: str
+    is_debian: bool
+    addresses: list[str]
+    swap: list[str]
+    cgroup_v1: bool
+    runtime: Runtime
+    server_error: str
+    foreign: str  # the unit of a kubelet that has none of the formula's files
+    unprepared: list[str]  # what ``runtime.sls`` would change
+    downloads: list[str]  # programs that are to be fetched
+    releases: list[str]  # of the live and the good generation
+    installed: bool  # it has a generation, or the files of ``k8s_rollout.worker``
+    unfinished: bool  # the live generation has not passed its gate
+    files: dict[str, str]  # fingerprints of the live generation's files, as they are in their places
+    stopped: list[str]  # programs that do not run as these files say
+    credentials: dict[str, str]  # fingerprints of those in use
+    failures: dict[str, str]  # reasons, by generation
+
+
+class NodeObject(TypedDict):
+    """What the API server says of a Node."""
+
+    ready: bool
+    reports: bool  # its kubelet posts the status
+    message: str  # of the condition Ready
+    release: str
+    boot_id: str
+    addresses: list[str]
+    labels: dict[str, str]
+    taints: list[str]
+    cordon: Literal["", "operator", "formula"]
+
+
+class Marks(TypedDict):
+    labels: dict[str, str]
+    taints: list[str]  # as kubectl takes them
+
+
+class Update(TypedDict):
+    """How the change of a node ended."""
+
+    result: Literal["new serving", "old serving", "not serving"]
+    error: str
+    seconds: float
+
+
+@dataclass
+class NodesStatus:
+    """The result of the survey of nodes."""
+
+    machines: dict[str, Machine] = field(default_factory=dict)
+    unsynced: list[str] = field(default_factory=list)  # lack this version of the formula; a test run does not send it
+    unavailable: dict[str, str] = field(default_factory=dict)  # why these could not be surveyed
+    objects: dict[str, NodeObject] | None = None  # None if the API was not asked, or a test run could not
+
+
+def generation(fingerprints: Mapping[str, str]) -> str:
+    return hashlib.sha256(json.dumps(fingerprints, sort_keys=True).encode()).hexdigest()[:16]
+
+
+def fingerprints(texts: Mapping[str, str], has_own_runtime: bool) -> dict[str, str]:
+    """Return those of the files that a node takes. A runtime that was there before keeps its configuration."""
+    return {name: file_fingerprint(text) for name, text in texts.items() if has_own_runtime or name != RUNTIME_CONFIG}
+
+
+def summarize(node: Mapping[str, Any]) -> NodeObject:
+    metadata, spec, status = node["metadata"], node.get("spec", {}), node.get("status", {})
+    ready: Mapping[str, str] = next(
+        (condition for condition in status.get("conditions") or () if condition["type"] == "Ready"), {}
+    )
+    # The API server records who last set each field, so a node that the operator has uncordoned and cordoned again is theirs.
+    owners = [entry["manager"] for entry in metadata.get("managedFields", ()) if _has_cordoned(entry)]
+    return {
+        "ready": ready.get("status") == "True",
+        "reports": ready.get("status") in ("True", "False"),
+        "message": ready.get("message", "Its kubelet has never posted a status."),
+        "release": status.get("nodeInfo", {}).get("kubeletVersion", "").removeprefix("v"),
+        "boot_id": status.get("nodeInfo", {}).get("bootID", ""),
+        "addresses": [entry["address"] for entry in status.get("addresses") or () if entry["type"] == "InternalIP"],
+        "labels": metadata.get("labels", {}),
+        "taints": [*map(taint_text, spec.get("taints") or ())],
+        "cordon": "" if not spec.get("unschedulable") else "formula" if owners == [CORDON_MANAGER] else "operator",
+    }
+
+
+def _has_cordoned(entry: Mapping[str, Any]) -> bool:
+    return "f:unschedulable" in entry.get("fieldsV1", {}).get("f:spec", {})
+
+
+def lacks_only_network(node: NodeObject) -> bool:
+    """A kubelet joins its reasons in brackets, so this one stands alone if the message begins with it."""
+    return node["reports"] and node["message"].startswith("container runtime network not ready") and NO_NETWORK in node["message"]
+
+
+def taint_text(taint: Mapping[str, Any]) -> str:
+    return f"{taint['key']}{'=' + taint['value'] if taint.get('value') else ''}:{taint['effect']}"
+
+
+def taint_object(text: str) -> dict[str, str]:
+    pair, _, effect = text.rpartition(":")
+    key, _, value = pair.partition("=")
+    return {"key": key, "value": value, "effect": effect}
+
+
+def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks) -> dict[str, Any]:
+    """Return the merge patch that gives a Node its declared labels and taints. Of the others, only the ``previous`` ones go."""
+    ours = {(taint["key"], taint["effect"]) for taint in map(taint_object, [*previous["taints"], *declared["taints"]])}
+    others = [taint for taint in node.get("spec", {}).get("taints") or () if (taint["key"], taint["effect"]) not in ours]
+    labels = dict.fromkeys(previous["labels"]) | declared["labels"]
+    return {
+        "metadata": {"resourceVersion": node["metadata"]["resourceVersion"], **({"labels": labels} if labels else {})},
+        "spec": {"taints": [*others, *map(taint_object, declared["taints"])]},
+    }
+
+
+def has_marks(node: NodeObject, marks: Marks) -> bool:
+    return marks["labels"].items() <= node["labels"].items() and {*marks["taints"]} <= {*node["taints"]}

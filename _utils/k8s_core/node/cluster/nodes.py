@@ -1,0 +1,115 @@
+"""The Nodes of the cluster: their state, labels and taints, and the eviction of their pods."""
+
+import json
+import time
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.model import drain, nodes
+from k8s_core.model.config.schema import FORMULA
+from k8s_core.model.config.types import Instance
+from k8s_core.model.drain import Blocker
+from k8s_core.model.nodes import Marks, NodeObject
+from k8s_core.node.clients import apiserver
+from k8s_core.node.clients.apiserver import ApiError, Client, Object
+from k8s_core.system import observations
+
+NODES = "/api/v1/nodes"
+TRIES = 3
+CONFLICT, CONFLICT_TRIES = 409, 10  # kubelet and controllers write to a Node, too
+ROUND_S = 5
+
+
+def listed(api: Instance, names: Collection[str] | None = None, probe: bool = False) -> dict[str, NodeObject]:
+    """Return these Nodes, as far as they exist, or all. Raises FormulaError."""
+    with Client(api, TRIES) as client:
+        found = client.items(NODES, probe=probe) if names is None else (client.find(f"{NODES}/{name}") for name in names)
+        return {node["metadata"]["name"]: nodes.summarize(node) for node in found if node}
+
+
+def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]]) -> None:
+    """
+    Give Nodes their declared labels and taints in the place of the previous ones.
+
+    One that does not exist is created, so that no pod is scheduled there before it has its taints.
+    """
+    with Client(api, TRIES) as client:
+        for name, (declared, previous) in marks.items():
+            for retries in reversed(range(CONFLICT_TRIES)):
+                try:
+                    node = client.find(f"{NODES}/{name}") or client.call(NODES, "POST", _new(name, declared))
+                    _patch(client, name, nodes.marks_patch(node, declared, previous), FORMULA)
+                    break
+                except ApiError as exc:
+                    if exc.status != CONFLICT or not retries:
+                        raise
+                    log_ignored(exc)
+
+
+def evict(api: Instance, names: Collection[str], force: bool) -> dict[str, list[Blocker]]:
+    """
+    Cordon nodes, and evict their pods for a few seconds. Returns the pods that are left, by node.
+
+    Nothing is touched if a pod has no controller that would recreate it, unless ``force``.
+    """
+    with Client(api, TRIES) as client:
+        pods, deadline = _pods(client, names), time.monotonic() + ROUND_S
+        if unmanaged := [] if force else [pod for pod in pods if not drain.controller_of(pod)]:
+            return drain.by_node((pod, drain.UNMANAGED) for pod in unmanaged)
+        for name in names:
+            if (node := client.find(f"{NODES}/{name}")) and not nodes.summarize(node)["cordon"]:
+                _patch(client, name, {"spec": {"unschedulable": True}}, nodes.CORDON_MANAGER)
+        while True:
+            left = [
+                (pod, _evict(api, pod) if force or drain.controller_of(pod) else drain.UNMANAGED) for pod in _pods(client, names)
+            ]
+            if not left or time.monotonic() > deadline:
+                return drain.by_node(left)
+            observations.pause(1)
+
+
+def uncordon(api: Instance, names: Collection[str]) -> list[str]:
+    """Uncordon those that ``evict`` has cordoned, and return them."""
+    cordoned = [name for name, node in listed(api, names).items() if node["cordon"] == "formula"]
+    with Client(api, TRIES) as client:
+        for name in cordoned:
+            _patch(client, name, {"spec": {"unschedulable": None}}, nodes.CORDON_MANAGER)
+    return cordoned
+
+
+def delete(api: Instance, name: str) -> None:
+    Client(api, TRIES).find(f"{NODES}/{name}", method="DELETE")
+
+
+def _new(name: str, marks: Marks) -> Object:
+    spec = {"taints": [*map(nodes.taint_object, marks["taints"])]}
+    return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": marks["labels"]}, "spec": spec}
+
+
+def _patch(client: Client, name: str, patch: Mapping[str, Any], manager: str) -> None:
+    client.call(f"{NODES}/{name}?fieldManager={manager}", "PATCH", patch, content_type="application/merge-patch+json")
+
+
+def _pods(client: Client, names: Collection[str]) -> list[Object]:
+    return [pod for name in names for pod in client.items("/api/v1/pods", f"spec.nodeName={name}") if drain.must_leave(pod)]
+
+
+def _evict(api: Instance, pod: Object) -> str:
+    """Return why the pod is still there."""
+    metadata = pod["metadata"]
+    if metadata.get("deletionTimestamp"):
+        return drain.terminating(pod)
+    place = {key: metadata[key] for key in ("name", "namespace")}
+    # A StatefulSet gives the same name to the pod that replaces this one.
+    options = {"preconditions": {"uid": metadata["uid"]}}
+    body = json.dumps({"apiVersion": "policy/v1", "kind": "Eviction", "metadata": place, "deleteOptions": options})
+    try:
+        response = apiserver.request(api, f"/api/v1/namespaces/{place['namespace']}/pods/{place['name']}/eviction", "POST", body)
+    except OSError as exc:
+        raise FormulaError(f"the API server does not respond: {exc}") from exc
+    if response["status"] < 400 or response["status"] in (404, CONFLICT):
+        return drain.terminating(pod)
+    with suppress(ValueError, LookupError, TypeError):  # only this has the name of the budget
+        return str(json.loads(response["body"])["details"]["causes"][0]["message"])
+    return apiserver.error_of(response)

@@ -1,0 +1,85 @@
+"""
+A kubelet's files. Each generation is kept below ``HOME``, and the live one is copied to the places that a worker of
+``k8s_rollout.worker`` has, too.
+"""
+
+import contextlib
+import fcntl
+import json
+import os
+import shutil
+from collections.abc import Iterable, Iterator, Mapping
+from typing import Any
+
+from k8s_core.model import nodes
+from k8s_core.model.status import file_fingerprint
+from k8s_core.node.generation import disk, store
+from k8s_core.system import files
+
+CONFIG, UNITS, STATE = "/etc/kubernetes", "/etc/systemd/system", "/var/lib/kubelet"
+RUNTIME_CONFIG = "/etc/containerd/config.toml"
+HOME = f"{CONFIG}/node"
+OWN_RUNTIME = f"{HOME}/runtime"  # runtime.sls creates it before it installs containerd
+TRUST = f"{HOME}/trust"  # the fingerprint of the CAs that the kubelet has started with
+LOCK = "/run/kubernetes-node.lock"
+
+
+@contextlib.contextmanager
+def locked() -> Iterator[None]:
+    """The job of a master that was killed goes on, and the next one waits for it."""
+    with open(LOCK, "w", encoding="ascii", opener=files.private) as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
+
+
+def place(name: str) -> str:
+    return RUNTIME_CONFIG if name == nodes.RUNTIME_CONFIG else f"{UNITS if name.endswith('.service') else CONFIG}/{name}"
+
+
+def in_place(names: Iterable[str]) -> dict[str, str]:
+    """Return the texts of those files that are in their places."""
+    return {name: files.text(place(name)) for name in names if os.path.isfile(place(name))}
+
+
+def read(link: disk.Link) -> dict[str, str]:
+    """Return the texts of a generation; {} if there is none."""
+    directory = f"{HOME}/{link}"
+    return {name: files.text(f"{directory}/{name}") for name in sorted(os.listdir(directory))} if os.path.isdir(directory) else {}
+
+
+def manifest(texts: Mapping[str, str]) -> dict[str, Any]:
+    """What ran before the formula managed this node has none."""
+    return dict(json.loads(texts.get(nodes.MANIFEST) or "{}"))
+
+
+def units(names: Iterable[str]) -> list[str]:
+    """Return the names of the units among some files, the kubelet first."""
+    services = [name.removesuffix(".service") for name in names if name.endswith(".service")]
+    return sorted(services, key=lambda unit: (unit != nodes.KUBELET, unit))
+
+
+def keep(texts: Mapping[str, str]) -> str:
+    """Store a generation unless it is there, and return its name."""
+    name, parent = nodes.generation(nodes.fingerprints(texts, True)), f"{HOME}/generations"
+    os.makedirs(parent, mode=0o700, exist_ok=True)
+    if any(files.text(f"{parent}/{name}/{file}") != text for file, text in texts.items()):
+        shutil.rmtree(f"{parent}/{name}", ignore_errors=True)
+        store.write(HOME, name, {file: disk.File(text, "0600", "root", "root", True) for file, text in texts.items()}, "root")
+    return name
+
+
+def put(texts: Mapping[str, str]) -> list[str]:
+    """Copy files to their places, and return those that differed."""
+    changed = [name for name, text in texts.items() if files.text(place(name)) != text or os.path.islink(place(name))]
+    for name in changed:
+        os.makedirs(os.path.dirname(place(name)), exist_ok=True)
+        files.write(place(name), texts[name], "0644" if name == nodes.RUNTIME_CONFIG else "0600")
+    return changed
+
+
+def trust() -> str:
+    return file_fingerprint("".join(in_place(nodes.AUTHORITIES).values()))
+
+
+def has_new_authorities() -> bool:
+    return files.text(TRUST) != trust()

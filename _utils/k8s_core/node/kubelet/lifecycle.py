@@ -1,0 +1,168 @@
+"""Install, change and remove a node's kubelet and kube-proxy. Each function can be repeated after an interruption."""
+
+import os
+import shutil
+import time
+from collections.abc import Mapping, Sequence
+
+from k8s_core.errors import FormulaError, describe, suppress
+from k8s_core.model import nodes
+from k8s_core.model.config.types import Download
+from k8s_core.model.job import Job
+from k8s_core.model.nodes import KUBELET, PROXY, Update
+from k8s_core.node.generation import binaries, disk, store
+from k8s_core.node.kubelet import layout, registration
+from k8s_core.node.kubelet.layout import HOME
+from k8s_core.system import files, mirror, pillar, processes, run
+
+SHARE = "kubernetes_worker"
+KUBECONFIG, CLIENT_CERTIFICATE = f"{layout.STATE}/kubeconfig", f"{layout.STATE}/pki/kubelet-client-current.pem"
+STANDARD_UNITS = (f"{KUBELET}.service", f"{PROXY}.service")  # of a worker that was set up by hand
+UNDELIVERED = (
+    "its pillar lacks the files that the master has for it. The master's ext_pillar needs `file_tree` (docs/salt.md), and no "
+    f"other source of {SHARE}"
+)
+
+
+def fetch(downloads: Sequence[Download]) -> None:
+    """Raises FormulaError."""
+    for download in downloads:
+        if binaries.missing(download):
+            if error := download["unsupported"] or mirror.untrusted(download):
+                raise FormulaError(error)
+            binaries.install(download)
+        binaries.open_up(download)
+
+
+def update(job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: float, keep: Mapping[str, int]) -> Update:
+    """
+    Run the files of this node's pillar, which must have the ``expected`` fingerprints. Roll back if the gate fails.
+
+    ``keep`` has the numbers of ``generations`` and ``releases`` that stay.
+    """
+    began, share = time.monotonic(), _share(job, expected)
+    texts = {name: text for name, text in share.items() if name not in nodes.CREDENTIALS}
+    expectation: registration.Expectation = "ready" if was_ready else "registered"
+    if not layout.read("live") and layout.units(present := layout.in_place(texts)):  # a worker that was set up by hand
+        name = layout.keep(present)
+        store.promote(HOME, name, "good")
+        store.promote(HOME, name)
+    name, good = layout.keep(texts), disk.target(HOME, "good")
+    layout.put({file: share[file] for file in nodes.CREDENTIALS})
+    if not (error := _run(job, name, expectation, timeout_s)):
+        store.promote(HOME, name, "good")
+        _tidy(layout.manifest(texts), keep)
+        return {"result": "new serving", "error": "", "seconds": time.monotonic() - began}
+    if not good or good == name:
+        return {"result": "not serving", "error": error, "seconds": time.monotonic() - began}
+    if second := _run(job, good, expectation, timeout_s):
+        error = f"{error.rstrip('.')}. The rollback failed, too: {second}"
+    else:
+        store.record_failure(HOME, name, error)
+    return {"result": "not serving" if second else "old serving", "error": error, "seconds": time.monotonic() - began}
+
+
+def renew(job: Job, expected: Mapping[str, str], timeout_s: float) -> None:
+    """Install the credentials. A kubelet reloads its certificate, but needs a restart for other CAs. Raises FormulaError."""
+    layout.put(_share(job, expected))
+    if layout.has_new_authorities():
+        units = layout.units(layout.read("live") or layout.in_place(STANDARD_UNITS))
+        _restart(units)
+        if error := registration.wait(job.minion, units, "", "connected", timeout_s):
+            files.remove(layout.TRUST)  # the next run tries again
+            raise FormulaError(error)
+
+
+def remove() -> None:
+    """Stop the kubelet and its containers, and delete its credentials and programs. The runtime and the pods' volumes stay."""
+    texts = layout.read("good") | layout.read("live") or layout.in_place(STANDARD_UNITS)
+    texts.pop(nodes.RUNTIME_CONFIG, None)
+    _withdraw(texts, [*texts])
+    if texts and shutil.which("ctr"):  # those of DaemonSets
+        tasks = ["ctr", "--namespace=k8s.io", "tasks"]
+        for task in run.program([*tasks, "list", "--quiet"]).stdout.split():
+            run.program([*tasks, "delete", "--force", task])
+    for path in (*map(layout.place, nodes.CREDENTIALS), KUBECONFIG, layout.TRUST):
+        files.remove(path)
+    shutil.rmtree(f"{layout.STATE}/pki", ignore_errors=True)
+    if manifest := layout.manifest(texts):
+        binaries.remove(_stale_releases(manifest, "", 0))
+    for name in ("good", "live", store.FAILED):
+        files.remove(f"{HOME}/{name}")
+    shutil.rmtree(f"{HOME}/generations", ignore_errors=True)
+    files.flush([layout.CONFIG, layout.STATE])
+
+
+def _share(job: Job, expected: Mapping[str, str]) -> dict[str, str]:
+    share = pillar.present_pillar(job).get(SHARE)
+    texts = {name: str(share[name]) for name in expected if name in share} if isinstance(share, Mapping) else {}
+    if nodes.fingerprints(texts, True) != expected:
+        raise FormulaError(UNDELIVERED)
+    return texts
+
+
+def _run(job: Job, name: str, expected: registration.Expectation, timeout_s: float) -> str:
+    """Make a generation live, and return why its gate failed, or ""."""
+    try:
+        texts = _activate(name)
+    except (FormulaError, OSError) as exc:
+        return describe(exc)
+    return registration.wait(job.minion, layout.units(texts), layout.manifest(texts).get("release", ""), expected, timeout_s)
+
+
+def _activate(name: str) -> dict[str, str]:
+    """What an interrupted change left may be of the live or of the good generation, so both count as previous."""
+    previous = [texts for texts in (layout.read("good"), layout.read("live")) if texts]
+    store.promote(HOME, name)
+    texts = layout.read("live")
+    for former in previous:
+        _withdraw(former, [file for file in former if file not in texts and file != nodes.RUNTIME_CONFIG])
+    changed = {*layout.put(texts), *(file for former in previous for file in texts if former.get(file) != texts[file])}
+    processes.systemctl("daemon-reload")
+    if nodes.RUNTIME_CONFIG in changed:  # containers outlive containerd
+        processes.systemctl("reset-failed", "containerd.service", check=False)
+        if run.program(["systemctl", "restart", "containerd.service"]).returncode:
+            raise FormulaError(f"containerd does not start. Its log: {' '.join(_runtime_log())}")
+    if "bootstrap.kubeconfig" in changed:  # a kubelet keeps the server that it once took from there
+        files.remove(KUBECONFIG)
+    processes.systemctl("enable", "--force", *(f"{unit}.service" for unit in layout.units(texts)))
+    _restart(layout.units(texts))
+    files.flush([layout.UNITS])
+    return texts
+
+
+def _runtime_log() -> list[str]:
+    return [line for line in processes.journal("containerd") if line.startswith("containerd: ")][-1:]
+
+
+def _restart(units: Sequence[str]) -> None:
+    """With new CAs, the kubelet needs a new client certificate. It stops first, or it could write the old one again."""
+    processes.systemctl("stop", *(f"{unit}.service" for unit in units))
+    if layout.has_new_authorities():
+        files.remove(CLIENT_CERTIFICATE)
+    processes.start(*units)
+    files.write(layout.TRUST, layout.trust())
+
+
+def _withdraw(texts: Mapping[str, str], names: Sequence[str]) -> None:
+    """Stop and remove some files of a generation."""
+    for unit in layout.units(layout.in_place(names)):
+        processes.systemctl("disable", "--now", f"{unit}.service")
+        if unit == PROXY:  # its rules would shadow those of whatever replaces it
+            with suppress(FormulaError):
+                run.program([os.path.join(layout.manifest(texts).get("directory", ""), PROXY), "--cleanup"])
+    for name in names:
+        files.remove(layout.place(name))
+    if f"{KUBELET}.service" in names:
+        processes.systemctl("daemon-reload")
+
+
+def _tidy(manifest: Mapping[str, str], keep: Mapping[str, int]) -> None:
+    store.forget_failures(HOME)
+    store.prune(HOME, keep["generations"])
+    binaries.remove(_stale_releases(manifest, manifest["release"], keep["releases"]))
+
+
+def _stale_releases(manifest: Mapping[str, str], declared: str, keep: int) -> list[str]:
+    directory = manifest["directory"].removesuffix(f"/{manifest['release']}/bin")
+    return binaries.stale({"directory": directory, "declared": declared, "homes": [], "keep": keep})

@@ -1,0 +1,102 @@
+"""What a node reports of itself. The master decides what speaks against a change."""
+
+import os
+import re
+import shutil
+from collections.abc import Mapping
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import net, nodes
+from k8s_core.model.config.schema import ARCHITECTURES
+from k8s_core.model.config.types import Download
+from k8s_core.model.job import Job
+from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
+from k8s_core.node.generation import binaries, disk, store
+from k8s_core.node.kubelet import layout
+from k8s_core.system import files, https, pillar, processes, run
+
+CGROUP_V2 = "/sys/fs/cgroup/cgroup.controllers"
+# What runtime.sls sets up.
+HOST_FILES = ("/etc/modules-load.d/kubernetes.conf", "/etc/sysctl.d/90-kubernetes.conf")
+SYSCTLS = ("net/ipv4/ip_forward", "net/bridge/bridge-nf-call-iptables")
+IPV6_SYSCTLS = ("net/ipv6/conf/all/forwarding", "net/bridge/bridge-nf-call-ip6tables")
+PLUGIN = "/opt/cni/bin/loopback"
+
+
+def architecture(job: Job) -> str:
+    machine = job.grains.get("cpuarch", "x86_64")
+    return str(ARCHITECTURES.get(machine, machine))
+
+
+def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]) -> Machine:
+    """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
+    live, links, own = layout.read("live"), disk.links(layout.HOME), runtime(question["socket"])
+    manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
+    installed = bool(live) or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2
+    credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
+    return {
+        "test": job.test or job.functions["config.get"]("test", omit_opts=True) is True,
+        "arch": architecture(job),
+        "is_debian": job.grains.get("os_family") == "Debian",
+        "addresses": pillar.addresses(job),
+        "swap": [line.split()[0] for line in files.text("/proc/swaps").splitlines()[1:]],
+        "cgroup_v1": not os.path.exists(CGROUP_V2),
+        "runtime": own,
+        "server_error": question["server"] and _server_error(question["server"]),
+        "foreign": "" if installed else processes.of_unit(KUBELET).unit,
+        "unprepared": _unprepared(own, question["ipv6"]),
+        "downloads": [row["name"] for row in downloads.get(architecture(job), []) if binaries.missing(row, False)],
+        "releases": [manifest["release"] for manifest in manifests if manifest],
+        "installed": installed,
+        "unfinished": links["live"] != links["good"],
+        "files": nodes.fingerprints(layout.in_place(live), True),
+        "stopped": [unit for unit in layout.units(live) if not _runs(unit, manifests[0].get("directory"))],
+        "credentials": nodes.fingerprints(credentials, True),
+        "failures": store.failures(layout.HOME),
+    }
+
+
+def runtime(socket: str) -> Runtime:
+    program, is_default = shutil.which("containerd"), socket == nodes.CONTAINERD
+    is_listening = os.path.exists(socket.removeprefix("unix://"))
+    is_present = bool(program or shutil.which("crio") or is_listening or not is_default)
+    managed, version, error = os.path.exists(layout.OWN_RUNTIME) or not is_present, "", ""
+    if program and is_default:
+        with suppress(FormulaError):
+            version = "".join(re.findall(r" v?(\d+\.\d+\.\d+)", run.program([program, "--version"]).stdout)[:1])
+    if not managed and not is_listening:
+        error = f"nothing listens on {socket}. Start it, or set containerRuntimeEndpoint in worker:files:kubelet.yaml"
+    elif (
+        not managed and is_default and re.search(r"^\s*disabled_plugins\s*=[^\]]*cri\b", files.text(layout.RUNTIME_CONFIG), re.M)
+    ):
+        error = f"{layout.RUNTIME_CONFIG} has cri in disabled_plugins. Remove it there, and restart containerd"
+    return {"managed": managed, "version": version, "error": error}
+
+
+def _unprepared(own: Runtime, ipv6: bool) -> list[str]:
+    sysctls = [*SYSCTLS, *(IPV6_SYSCTLS if ipv6 else ())]
+    checks = {
+        "containerd": not own["managed"] or bool(own["version"]) and processes.of_unit("containerd").state == "active",
+        "CNI plugins": not own["managed"] or os.path.exists(PLUGIN),
+        "nftables": bool(shutil.which("nft")),
+        "kernel settings": all(map(os.path.exists, HOST_FILES))
+        and all(files.text(f"/proc/sys/{name}").strip() == "1" for name in sysctls),
+    }
+    return [name for name, is_done in checks.items() if not is_done]
+
+
+def _runs(unit: str, directory: str | None) -> bool:
+    """A binary that was replaced under the same name shows as deleted."""
+    process = processes.of_unit(unit)
+    is_current = unit not in (KUBELET, PROXY) or not directory or process.binary == os.path.realpath(f"{directory}/{unit}")
+    return process.state == "active" and process.enabled and is_current
+
+
+def _server_error(url: str) -> str:
+    """Any response counts: the node may have no CA yet."""
+    host, port = net.place(url)
+    try:
+        https.request(str(host), port or 443, "/livez", None)
+    except https.NoAnswer as exc:
+        return str(exc)
+    return ""
