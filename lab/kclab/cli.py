@@ -12,9 +12,9 @@ from .shell import LabError, say
 USAGE = """\
 usage: lab [--name NAME] VERB …
 
-  up [--nodes N] [--workers N] [--disk ext4|xfs]
-                      boot, roll out the control plane, let workers join, and show its health (can be repeated)
-  boot [--nodes N] [--workers N] [--disk ext4|xfs]
+  up [--nodes N] [--workers N] [--kubelets] [--disk ext4|xfs]
+                      boot, roll out the cluster, and show its health (can be repeated); --kubelets: on controllers, too
+  boot [--nodes N] [--workers N] [--kubelets] [--disk ext4|xfs]
                       the bare nodes and the salt-master only
   down                remove the lab without a trace
   reset [NODE …]      controllers bare again, fast, and the master forgets them; or these nodes only

@@ -72,14 +72,13 @@ def ensure(base):
     image.once(base.parent / "pod-images/ready", functools.partial(_build, next(mirror.glob("busybox-static_*.deb"))))
 
 
-def declare(lab):
+def declare(lab, ipv6=False):
     """Put the lab's workers into its pillar, and its controllers if they may run pods."""
     packages.offer(lab, PACKAGES)
-    settings = {
-        "on_controllers": bool(lab.record.get("kubelets")),
-        "containerd": {"plugins": {"io.containerd.grpc.v1.cri": CONTAINERD}},
-    }
-    master.declare_workers(lab.master, {"workers": {node.name: node.address for node in lab.workers}, "worker": settings})
+    runtime = {"plugins": {"io.containerd.grpc.v1.cri": CONTAINERD}}
+    workers = {node.name: node.ipv6 if ipv6 else node.address for node in lab.workers}
+    settings = {"on_controllers": bool(lab.record.get("kubelets")), "containerd": runtime}
+    master.declare_workers(lab.master, {"workers": workers, "worker": settings})
 
 
 def connect(lab):

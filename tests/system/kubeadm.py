@@ -4,7 +4,8 @@ import io
 import shlex
 import tarfile
 
-from kclab import binaries, master, network, worker
+import by_hand
+from kclab import binaries, master, worker
 from kclab.lab import Lab
 from kclab.shell import run
 
@@ -34,6 +35,8 @@ cgroupDriver: cgroupfs # as containerd has it here; the host's kernel and swap a
 failCgroupV1: false
 failSwapOn: false
 """
+NETWORK = """{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "isGateway": true, "ipMasq": true, "ipam":
+  {"type": "host-local", "ranges": [[{"subnet": "10.250.NUMBER.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}"""
 ANYWAY = "--ignore-preflight-errors=all"
 
 
@@ -61,10 +64,11 @@ def pack(target):
 
 def furnish(node, images):
     """Give a node the kubelet of the packages, kubeadm, the images of the control plane, and a way out."""
+    by_hand.install(node)
+    node.write("/etc/cni/net.d/10-pods.conflist", NETWORK.replace("NUMBER", node.address.rpartition(".")[2]))
     (node.root / "usr/bin/kubeadm").symlink_to(f"{worker.PROGRAMS}/kubeadm")
     node.write("/usr/lib/systemd/system/kubelet.service", UNIT)
     node.write("/etc/hosts", f"{(node.root / 'etc/hosts').read_text()}{node.lab.nodes[0].address} {ENDPOINT}\n")
-    node.exec(["ip", "route", "replace", "default", "via", network.GATEWAY])
     node.exec(["systemctl", "enable", "kubelet"])
     with open(images, "rb") as file:
         node.exec(["ctr", "--namespace=k8s.io", "images", "import", "--digests=false", "-"], stdin=file)

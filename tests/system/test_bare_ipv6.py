@@ -183,15 +183,13 @@ def test_a_scheduled_backup_is_taken_on_ipv6(alone):
 def test_a_worker_joins_on_ipv6(alone):
     alone.lab.boot_with_mirror(workers=1)
     (node,) = alone.lab.workers
-    alone.lab.salt_run("k8s_rollout.worker", node.name, node.ipv6)
-    answer = alone.apply(sls="kubernetes_controller.worker", target=node.name)[node.name]
-    assert answer.ok, answer.failures
-    for condition in ("create", "condition=Ready"):
-        alone.kubectl("wait", f"--for={condition}", "--timeout=120s", f"node/{node.name}")
+    worker.declare(alone.lab, ipv6=True)
+    assert alone.orchestrate().returncode == 0
     # Its kube-proxy leads to the API servers, and these reach its kubelet.
     node.exec(["ip", "-6", "route", "replace", "default", "via", network.ipv6(network.GATEWAY)])
     ask = ["curl", "-sk", "-m", "5", f"https://[{KUBERNETES}]/readyz"]
     alone.wait_for("the Service", lambda: node.exec(ask, check=False).stdout == "ok", 60)
+    worker.connect(alone.lab)
     alone.token()  # the default service account is there
     pod = ["run", "hello", f"--image={worker.POD_IMAGE}", "--restart=Never", '--overrides={"spec": {"hostNetwork": true}}']
     alone.kubectl(*pod, "--", "echo", "hello")

@@ -40,9 +40,10 @@ WHOAMI = (
 @pytest.fixture
 def cluster_with_worker(bare):
     bare.lab.boot_with_mirror(workers=1)
+    worker.declare(bare.lab)
     cluster = variant(bare, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY, controllers=2)
     assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
-    worker.join(bare.lab)
+    worker.connect(bare.lab)
     yield cluster
     bare.lab.boot(workers=0)
 

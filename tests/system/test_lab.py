@@ -185,7 +185,7 @@ def test_status_tells_what_runs(alone):
 def test_down_leaves_no_process_mount_namespace_cgroup_or_file(alone):
     alone.boot(1, workers=1)
     (worker,) = alone.workers
-    worker.exec(["systemctl", "is-active", "containerd"])
+    worker.exec(["systemctl", "is-active", "salt-minion"])
     for _ in range(2):  # again is fine
         done = command("down")
         assert done.returncode == 0, done.stderr

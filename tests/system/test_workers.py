@@ -1,5 +1,5 @@
 """
-Real workers: a kubelet and a kube-proxy of the release join by the operator's commands, and pods are served.
+Workers that are not declared: a kubelet and a kube-proxy of the release join by the operator's commands, and pods are served.
 
 The rotation of all CAs is here, too, as it takes minutes and matters to workers as much as to other clients.
 """
@@ -11,6 +11,7 @@ import subprocess
 import time
 from types import SimpleNamespace
 
+import by_hand
 import credentials
 import leaks
 import pytest
@@ -66,7 +67,7 @@ def cluster(disposable_shared):
 def workers(cluster):
     """Two workers that joined the cluster."""
     cluster.lab.boot_with_mirror(workers=2)
-    worker.join(cluster.lab)
+    by_hand.join(cluster.lab, cluster.lab.workers)
     yield cluster.lab.workers
     cluster.lab.boot(workers=0)
 

@@ -3,7 +3,7 @@ A simulated cluster, on which the real workflows run through the real engine, wi
 
 It stands in for the transport. Its nodes do what they are told, and have no restart lock and no quorum check. So the order of
 the steps alone has to be safe, and ``Cluster.violations`` lists where it was not. It proves nothing about real nodes.
-``simulated_data`` has what etcd stores, and what nodes do in backups and restores.
+``simulated_data`` has what etcd stores, and what nodes do in backups and restores. ``simulated_nodes`` has the kubelets.
 """
 
 import contextlib
@@ -20,8 +20,10 @@ from typing import NamedTuple
 from unittest import mock
 
 import simulated_data
+import simulated_nodes
 import yaml
 from simulated_data import Etcd
+from simulated_nodes import Kubelet
 
 from k8s_core import errors
 from k8s_core.master import engine, minion_keys
@@ -44,7 +46,9 @@ from k8s_core.system.pki import fingerprints
 
 DEFAULTS = TABLE.completed(yaml.safe_load((Path(__file__).parents[2] / "kubernetes_controller/defaults.yaml").read_text()))
 BUNDLES = ("kubernetes-ca.crt", "signer-ca.crt", "etcd-ca.crt", "front-proxy-ca.crt", "service-account.pub")  # the first signs
-FORMULA = SimpleNamespace(saltenv="base", defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: [])
+FORMULA = SimpleNamespace(
+    saltenv="base", node_code={}, defaults=DEFAULTS, matches=lambda digests: True, install=lambda transport, nodes: []
+)
 NO_PODS = {group: {"count": 0, "names": []} for group in ("restart", "wait", "recreate")} | {"until": ""}
 RESPONSES = {  # that do not depend on the node, by function
     "test.ping": True,
@@ -64,7 +68,7 @@ trusted_keys = functools.cache(lambda text: sorted(fingerprints.of_public_keys(t
 
 
 def address(node):
-    return f"10.8.0.{node[1:]}" if node.startswith("c") else f"10.8.1.{node[1:]}"
+    return f"10.8.0.{node[1:]}" if node.startswith("c") else f"10.8.{1 + int(node[1:]) // 250}.{int(node[1:]) % 250}"
 
 
 @contextlib.contextmanager
@@ -89,6 +93,8 @@ class Machine:
     live: dict = field(default_factory=dict)  # generations by component
     running: set = field(default_factory=set)
     responds: bool = True
+    is_on: bool = True  # its kubelet runs, whether or not its minion responds
+    kubelet: Kubelet = field(default_factory=Kubelet)
     boots: int = 0
     on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
     requires_reboot: bool | None = None  # None: always
@@ -178,7 +184,7 @@ class Cluster:
         self.leader, self.etcd_full, self.rejected = None, False, set()
         self.responses, self.backup_error = dict(RESPONSES), ""
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
-        self.shares, self.violations = {}, []
+        self.shares, self.violations, self.jobs = {}, [], []
         self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
         self.declare(nodes)
 
@@ -289,7 +295,8 @@ class Cluster:
 
     def share(self, node):
         if node not in self.shares:
-            self.shares[node] = {path.name: path.read_text() for path in (self.directory / "hosts" / node).glob("*/*")}
+            kind = "kubernetes_controller_pki" if node.startswith("c") else "*"
+            self.shares[node] = {path.name: path.read_text() for path in (self.directory / "hosts" / node).glob(f"{kind}/*")}
         return dict(self.shares[node])
 
     def running(self, component):
@@ -382,11 +389,13 @@ class Cluster:
         return (takers, victim) if self.trace.is_due("crash") else (self._responding(nodes), None)
 
     def _responding(self, nodes):
-        return [node for node in nodes if node in self.salt_keys["minions"] and self.machines[node].responds]
+        return [node for node in nodes if node in self.machines and node not in self.rejected and self.machines[node].responds]
 
     def call(self, nodes, function, *arguments, **keywords):
         takers, victim = self._begin_job([*nodes])
+        self.jobs += [function] * bool(takers)
         handlers = {
+            **simulated_nodes.handlers(self, address),
             "file.directory_exists": lambda node, path, **_: bool(self.machines[node].live),
             "service.status": lambda node, name, **_: name in self.machines[node].running,
             "k8s_component.start": lambda node, **_: self.boot(node) or [],
@@ -429,7 +438,14 @@ class Cluster:
         if self.has_quorum() and self.members.keys() != {*self.nodes}:
             findings.append(Finding(Cause.STOPPED, "The members are not the declared controllers."))
         member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
-        return {"findings": findings, "restore": machine.note, **({"etcd": member} if "etcd" in machine.running else {})}
+        kubelets = {"nodes": simulated_nodes.handlers(self, address)["k8s_node.listed"](node)} if self.serving(node) else {}
+        kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
+        return {
+            "findings": findings,
+            "restore": machine.note,
+            **kubelets,
+            **({"etcd": member} if "etcd" in machine.running else {}),
+        }
 
     def _move_data_aside(self, node, **_):
         if not self._member_fault(node):
@@ -505,7 +521,9 @@ class Cluster:
     # -- the SLS
 
     def _apply(self, nodes, sls, pillar):
-        if sls == "binaries":
+        for node in nodes if sls == "runtime" else ():
+            self.machines[node].kubelet.prepared = True
+        if sls in ("binaries", "runtime"):
             return
         if any(restore.is_held(self.machines[node].note) for node in nodes):
             raise Refused("a restore is unfinished")

@@ -114,6 +114,9 @@ def errors(cfg: Shared) -> Iterator[str]:
             yield f"{key}: {node.address} belongs to {owners[node.address]} already."
         elif (ip := net.parse_ip(node.address)) and (ip.is_loopback or ip.is_unspecified or ip.is_link_local):
             yield f"{key}: {node.address} is not reachable from other machines. Write its own address."
+        taints = [f"{taint['key']}:{taint['effect']}" for taint in map(nodes.taint_object, node.marks["taints"])]
+        if repeated := next((taint for taint in taints if taints.count(taint) > 1), ""):
+            yield f"{key}:taints: has {repeated} twice, with different values. Keep one."
     yield from _file_errors(cfg)
     yield from _collisions(cfg, any(node.is_controller for node in members.values()))
 

@@ -1,0 +1,276 @@
+"""Declared nodes in the simulated cluster: order, interruptions, and how they meet other commands."""
+
+import sys
+from pathlib import Path
+
+import pytest
+
+sys.path.append(str(Path(__file__).parent))
+from simulation import Cluster, Interruption, Machine, address
+
+from k8s_core.errors import ConfigError
+from k8s_core.master.pki import workers as shares
+from k8s_core.master.steps.kubelets import UpdateNodes
+from k8s_core.model import drain, nodes
+from k8s_core.model.config import workers
+from k8s_core.model.formats import toml
+from k8s_core.model.request import Reboot, Worker
+from k8s_core.model.result import Outcome
+
+OLD, NEW = "1.36.3", "1.37.2"
+WORKERS = ["w1", "w2", "w3", "w4"]
+MORE_PODS = {"files": {"kubelet.yaml": {"maxPods": 200}}}
+
+
+def founded(directory, names=WORKERS, **pillar):
+    cluster = Cluster(directory, ["c1", "c2"], {"release": OLD, "workers": {name: address(name) for name in names}, **pillar})
+    cluster.machines |= {name: Machine() for name in names}
+    cluster.responses["k8s_upgrade.usage"] = {"release": OLD, "apis": {}, "kubelets": {}}
+    assert cluster.run("deploy").errors == []
+    return cluster
+
+
+@pytest.fixture
+def cluster(tmp_path):
+    return founded(tmp_path / "pki", worker={"on_controllers": True, "batch_size": 2})
+
+
+def of_kubelets(cluster, field):
+    return {name: getattr(machine.kubelet, field) for name, machine in cluster.machines.items()}
+
+
+def batches(trace):
+    return [[change.name for change in step.changes] for step in trace.steps if isinstance(step, UpdateNodes)]
+
+
+def switch_off(cluster, name):
+    cluster.machines[name].responds = cluster.machines[name].is_on = False
+
+
+def test_one_node_then_batches_then_each_controller(cluster):
+    cluster.declare(release=NEW)
+    assert batches(cluster.run("deploy")) == [["w1"], ["w2", "w3"], ["w4"], ["c1"], ["c2"]]
+    assert ({*of_kubelets(cluster, "release").values()}, cluster.violations) == ({NEW}, [])
+    assert batches(cluster.run("deploy")) == []
+
+
+def test_dry_run_changes_nothing(cluster):
+    cluster.declare(release=NEW, workers={"w4": None, "w5": address("w5")})
+    cluster.machines["w5"] = Machine()
+    before = {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()}, repr(cluster.machines)
+    trace = cluster.run("deploy", test=True, confirm=True)
+    assert batches(trace)[:2] == [["w5"], ["w1"]] and trace.results[-1].message == "w4 would be drained and removed."
+    assert before == (
+        {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()},
+        repr(cluster.machines),
+    )
+
+
+@pytest.mark.parametrize("kind", ["stop", "kill"])
+def test_upgrade_resumes_after_any_step(tmp_path, kind):
+    start = founded(tmp_path / "pki", ["w1", "w2"])
+    start.machines["w2"].kubelet.cordon = "operator"
+    start.declare(release=NEW)
+    titles = [step.title for step in start.copy(tmp_path / "whole").run("deploy").steps]
+    for after in range(titles.index("Survey the nodes"), len(titles)):
+        cluster = start.copy(tmp_path / f"pki-{after}")
+        cluster.run("deploy", Interruption(kind, after))
+        assert kind == "kill" or not cluster.machines["w1"].kubelet.cordon
+        assert (cluster.run("deploy").errors, cluster.violations) == ([], [])
+        kubelets = [cluster.machines[name].kubelet for name in ("w1", "w2")]
+        assert [(own.release, own.restarts, own.cordon) for own in kubelets] == [(NEW, 2, ""), (NEW, 2, "operator")]
+
+
+def test_failed_change_reaches_no_further_node(cluster):
+    cluster.machines["w3"].kubelet.fails = True
+    cluster.declare(release=NEW)
+    trace = cluster.run("deploy")
+    assert batches(trace) == [["w1"], ["w2", "w3"]] and "w3: kubelet keeps exiting. It was rolled back." in trace.text
+    assert {*of_kubelets(cluster, "cordon").values()} == {""}
+    assert batches(cluster.run("deploy")) == [["w3"]]
+    trace = cluster.run("deploy", scheduled=True)
+    assert (trace.outcome, batches(trace)) == (Outcome.FAILED, [])
+
+
+def test_blocked_drain_ends_and_uncordons(cluster):
+    cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/db-0", "reason": "The disruption budget db needs 1 healthy pods"}]
+    cluster.declare(release=NEW, worker={"drain_timeout_s": 0.01})
+    trace = cluster.run("deploy")
+    assert "w1: pod shop/db-0: The disruption budget db" in trace.text and "within 0.01 s" in trace.text
+    assert (batches(trace), cluster.machines["w1"].kubelet.cordon) == ([], "")
+
+
+@pytest.mark.parametrize(
+    ("facts", "error"),
+    [
+        ({"swap": ["/swap.img"]}, "swap is on (/swap.img)"),
+        ({"cgroup_v1": True}, "uses cgroup v1"),
+        ({"server_error": "timed out"}, "cannot reach the API at https://10.8.0.1:6443: timed out"),
+        ({"runtime": {"managed": False, "version": "1.4.13", "error": ""}}, "containerd 1.4.13 is too old"),
+        ({"runtime": {"managed": True, "version": "", "error": ""}, "is_debian": False}, "has no container runtime"),
+        ({"foreign": "/usr/lib/systemd/system/kubelet.service"}, "has a kubelet that the formula did not install"),
+        ({"test": True}, "`test: True`"),
+    ],
+)
+def test_preflight_of_one_node_holds_all(cluster, facts, error):
+    cluster.machines["w4"].kubelet.facts = facts
+    cluster.declare(worker=MORE_PODS)
+    trace = cluster.run("deploy")
+    assert (trace.outcome, batches(trace)) == (Outcome.FAILED, [])
+    assert trace.text.startswith("w4: ") and error in trace.text
+
+
+def test_refused_newcomer_leaves_no_trace(cluster):
+    cluster.machines["w5"] = Machine()
+    cluster.declare(workers={"w5": "10.9.9.9", "w6": address("w6")})
+    assert "w6: Its Salt key is not accepted" in cluster.run("deploy").text
+    assert shares.managed(cluster.config["pki"]) == ["c1", "c2", *WORKERS]
+
+
+@pytest.mark.parametrize(
+    ("workflow", "arguments"),
+    [
+        ("deploy", {}),
+        ("renew", {"force": True}),
+        ("rotate_ca", {"authority": "kubernetes"}),
+        ("rotate_ca", {"authority": "kubernetes", "overlap": False, "confirm": True}),
+        ("reboot", {"confirm": True}),
+    ],
+)
+def test_dead_worker_blocks_nothing_and_catches_up(cluster, workflow, arguments):
+    switch_off(cluster, "w2")
+    trace = cluster.run(workflow, **arguments)
+    assert trace.errors == [] and "w2: The minion does not respond" in trace.text
+    cluster.machines["w2"].responds = cluster.machines["w2"].is_on = True
+    assert cluster.run("deploy").errors == []
+    assert of_kubelets(cluster, "credentials") == {
+        name: shares.credentials(cluster.config["pki"], name) for name in cluster.machines
+    }
+
+
+def test_rotation_does_not_cut_off_a_kubelet_whose_minion_is_silent(cluster):
+    cluster.machines["w2"].responds = False
+    assert "Both CAs are still trusted" in cluster.run("rotate_ca", authority="kubernetes").text
+    cluster.machines["w2"].responds = True
+    assert cluster.run("rotate_ca", authority="kubernetes").errors == []
+
+
+@pytest.mark.parametrize(
+    ("workflow", "arguments"), [("rotate_ca", {"authority": "signer"}), ("renew", {"scheduled": True, "confirm": True})]
+)
+def test_other_commands_change_no_kubelet(cluster, workflow, arguments):
+    cluster.declare(worker=MORE_PODS, workers={"w4": None}, rollout={"mode": "manual"})
+    trace = cluster.run(workflow, **arguments)
+    assert (trace.errors, batches(trace), bool(cluster.machines["w4"].kubelet.files)) == ([], [], True)
+
+
+def test_removal_needs_a_confirmation_by_hand(cluster):
+    cluster.declare(workers={"w4": None})
+    for arguments in ({}, {"scheduled": True, "confirm": True}):
+        assert "w4: no longer declared" in cluster.run("deploy", **arguments).text
+    assert cluster.run("worker", worker=Worker("w4", address("w4"))).outcome is Outcome.FAILED
+    assert cluster.run("deploy", confirm=True).errors == []
+    own = cluster.machines["w4"].kubelet
+    assert (own.files, own.marks, own.has_pods, "w4" in shares.names(cluster.config["pki"])) == ({}, None, False, False)
+
+
+def test_newer_kubelets_are_refused_before_anything_is_touched(cluster):
+    cluster.declare(worker={"release": NEW}, scheduler={"settings": {"v": 2}})
+    trace = cluster.run("deploy")
+    assert [step.title for step in trace.steps] == ["Survey the controllers", "Check the nodes"]
+    assert f"worker:release: {NEW} is newer than the API servers of {OLD}" in trace.text
+
+
+def test_reboot_stops_at_a_worker_that_does_not_return(cluster):
+    cluster.machines["w2"].on_reboot = "hang"
+    assert "w2 did not return" in cluster.run("reboot", confirm=True, reboot=Reboot(timeout_s=0)).text
+    assert [name for name, cordon in of_kubelets(cluster, "cordon").items() if cordon] == ["w2"]
+    cluster.machines["w2"].responds = cluster.machines["w2"].is_on = True
+    assert (cluster.run("reboot", confirm=True).errors, cluster.violations) == ([], [])
+    assert ({machine.boots for machine in cluster.machines.values()}, {*of_kubelets(cluster, "cordon").values()}) == ({1}, {""})
+
+
+def test_status_names_nodes(cluster):
+    switch_off(cluster, "w2")
+    cluster.machines["w3"].kubelet.release = "1.32.0"
+    result = cluster.run("status", test=True).results[-1]
+    assert "5 of 6 ready (1.32.0, 1.36.3); not ready: w2; out of skew: w3 (1.32.0)" in result.summary
+    problems = [(problem["nodes"], problem["cause"]) for problem in result.fields["problems"]]
+    assert problems == [(["w2"], "NodeNotReady"), (["w3"], "NodeVersionSkew")]
+
+
+def test_number_of_jobs_does_not_depend_on_the_number_of_workers(tmp_path):
+    jobs = []
+    for count in (1, 12):
+        cluster = founded(tmp_path / f"pki-{count}", [f"w{number}" for number in range(1, count + 1)])
+        cluster.jobs.clear()
+        assert cluster.run("deploy").errors == []
+        jobs.append(cluster.jobs)
+    assert jobs == [["k8s_controller.survey", "k8s_node.survey", "k8s_node.listed"]] * 2
+
+
+# -- the pillar
+
+
+def test_spellings_of_a_worker(resolve):
+    entry = {"address": "10.8.0.202/24", "labels": {"rack": 7, "gpu": True}, "taints": [{"key": "a/b", "effect": "NoExecute"}]}
+    config = resolve({"workers": {"worker-1": "10.8.0.201", "worker-2": entry, "controller-1": "10.8.0.101"}}, node=None)
+    assert [tuple(node) for node in workers.declared(config).values()] == [
+        ("worker-1", "10.8.0.201", {"labels": {}, "taints": []}, False),
+        ("worker-2", "10.8.0.202", {"labels": {"rack": "7", "gpu": "true"}, "taints": ["a/b:NoExecute"]}, False),
+        ("controller-1", "10.8.0.101", {"labels": {workers.CONTROL_PLANE: ""}, "taints": []}, True),
+    ]
+
+
+@pytest.mark.parametrize(
+    ("pillar", "error"),
+    [
+        ({"workers": {"w": "nowhere"}}, "workers:w: 'nowhere' is not an IP address"),
+        ({"workers": {"w": {"labels": {"a": "b"}}}}, "workers:w:address: missing"),
+        ({"workers": {"W_1": "10.8.0.201"}}, "workers:W_1: cannot be the name of a Node"),
+        ({"workers": {"w": "10.8.0.101"}}, "workers:w: 10.8.0.101 belongs to controller-1"),
+        ({"workers": {"controller-1": "10.8.0.201"}}, "is not the address of this controller"),
+        ({"workers": {"w": {"address": "10.8.0.201", "taints": ["gpu"]}}}, "is not a taint"),
+        ({"workers": {"w": {"address": "10.8.0.201", "taints": ["a=1:NoSchedule", "a=2:NoSchedule"]}}}, "a:NoSchedule twice"),
+        ({"workers": {"w": {"address": "10.8.0.201", "labels": {"a b": "c"}}}}, "labels:a b: not the key of a label"),
+        ({"worker": {"on_controllers": True}, "conf_dir": "/etc/kubernetes"}, "conf_dir: a kubelet has its files in"),
+        ({"worker": {"on_controllers": True, "release_dir": "/opt/kubernetes"}}, "each needs its own"),
+        ({"worker": {"on_controllers": True, "files": {"kubelet.service": "[Service]\n"}}}, "`ExecStart=kubelet`"),
+        ({"worker": {"on_controllers": True, "files": {"kubelet.yaml": None}}}, "declared nodes need this file"),
+    ],
+)
+def test_bad_declaration_has_one_error(resolve, pillar, error):
+    with pytest.raises(ConfigError) as caught:
+        resolve(pillar, node=None)
+    assert len(caught.value.errors) == 1 and error in caught.value.errors[0]
+
+
+def test_containerds_configuration_is_toml():
+    tomllib = pytest.importorskip("tomllib")
+    document = {"version": 2, "plugins": {"a.b": {"empty": {}, "list": [{"x": 1.5}, "\x7f\n😀"], "c": {"d": {"on": True}}}}}
+    assert tomllib.loads(toml.dump(document)) == document
+
+
+# -- objects of the API
+
+
+@pytest.mark.parametrize(
+    ("managers", "cordon"), [([nodes.CORDON_MANAGER], "formula"), (["kubectl"], "operator"), ([], "operator")]
+)
+def test_cordon_belongs_to_whoever_set_it_last(managers, cordon):
+    fields = [{"manager": manager, "fieldsV1": {"f:spec": {"f:unschedulable": {}}}} for manager in managers]
+    assert nodes.summarize({"metadata": {"managedFields": fields}, "spec": {"unschedulable": True}})["cordon"] == cordon
+
+
+@pytest.mark.parametrize(
+    ("metadata", "phase", "leaves"),
+    [
+        ({}, "Running", True),
+        ({"ownerReferences": [{"kind": "ReplicaSet", "controller": True}]}, "Pending", True),
+        ({"ownerReferences": [{"kind": "DaemonSet", "controller": True}]}, "Running", False),
+        ({"annotations": {drain.MIRROR: "hash"}}, "Running", False),
+        ({}, "Succeeded", False),
+    ],
+)
+def test_which_pods_a_drain_evicts(metadata, phase, leaves):
+    assert drain.must_leave({"metadata": metadata, "status": {"phase": phase}}) is leaves
