@@ -19,7 +19,7 @@ MAY_IMPORT = {
 }
 # Each imports only from those before it, as docs/architecture.md shows.
 ROOMS = [
-    *("generation", "clients", "etcd", "cluster", "probe", "rehearsal"),
+    *("generation", "clients", "etcd", "cluster", "probe", "kubelet", "rehearsal"),
     *("preflight", "rollout", "backup", "operations", "report", "compat"),
 ]
 MODULES = {".".join(path.relative_to(CORE).with_suffix("").parts): path for path in sorted(CORE.rglob("*.py"))}

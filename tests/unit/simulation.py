@@ -499,7 +499,7 @@ class Cluster:
             **({"pending": self.pending(node)} if pending else {}),
             "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
             "due": due,
-            "health": {"serving": API in machine.running if API in live else None},
+            "health": {"serving": API in machine.running if API in live else None, "certificates": {}},
         }
 
     def apply(self, nodes, sls, pillar, test):

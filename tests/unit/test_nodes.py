@@ -117,7 +117,7 @@ def test_preflight_of_one_node_holds_all(cluster, facts, error):
     cluster.declare(worker=MORE_PODS)
     trace = cluster.run("deploy")
     assert (trace.outcome, batches(trace)) == (Outcome.FAILED, [])
-    assert trace.text.startswith("w4: ") and error in trace.text
+    assert trace.results[-1].message.startswith("w4: ") and error in trace.text
 
 
 def test_refused_newcomer_leaves_no_trace(cluster):
