@@ -43,7 +43,7 @@ def fetch(downloads: dict[str, list[Download]]) -> bool:
     return True
 
 
-def update(expected: dict[str, dict[str, str]], ready: list[str], timeout_s: float, keep: dict[str, int]) -> Update:
+def update(expected: dict[str, dict[str, str]], timeout_s: float, ready: list[str], keep: dict[str, int]) -> Update:
     """Internal. Run the files whose fingerprints ``expected`` has by node. Those in ``ready`` must be Ready again."""
     with layout.locked():
         return lifecycle.update(JOB, expected[JOB.minion], JOB.minion in ready, timeout_s, keep)
@@ -81,9 +81,9 @@ def mark(marks: dict[str, tuple[Marks, Marks]]) -> dict[str, Any]:
     return {}
 
 
-def evict(names: list[str], force: bool) -> dict[str, list[Blocker]]:
-    """Internal. On a controller: cordon nodes and evict their pods; with ``force`` also those that nothing recreates."""
-    return nodes.evict(_api(), names, force)
+def evict(names: list[str], force: bool, uids: list[str] | None = None) -> dict[str, list[Blocker]]:
+    """Internal. On a controller: cordon nodes and evict their pods. ``k8s_core.node.cluster.nodes`` has the details."""
+    return nodes.evict(_api(), names, force, uids)
 
 
 def uncordon(names: list[str]) -> dict[str, list[str]]:

@@ -31,13 +31,6 @@ containerd and the CNI plugins are installed:
     - require:
       - cmd: That is on disk before containerd is
 
-containerd runs:
-  service.running:
-    - name: containerd
-    - enable: True
-    - require:
-      - pkg: containerd and the CNI plugins are installed
-
 {# Copies, as the pods that install a network see only this directory. The one that shows them complete comes last. #}
 The CNI plugins are where pod networks expect them:
   cmd.run:

@@ -1,7 +1,7 @@
 """
 The master's time and memory for a rollout with nothing to do, by the number of workers. Needs no lab.
 
-Pillar validation, engine, transport, certificates and record are the real ones. Minions are simulated, and so is Salt's event bus.
+Pillar validation, engine, transport, certificates and record are the real ones. Minions and Salt's event bus are simulated.
 """
 
 import argparse

@@ -31,7 +31,7 @@ def cluster(bare_shared):
     packages.offer(lab, ["haproxy", "keepalived"])
     worker.declare(lab)
     lab.nodes[2].kill()
-    yield variant(bare_shared, SHARED, SHORT_REHEARSAL, controllers=2)
+    yield variant(bare_shared, SHARED, SHORT_REHEARSAL, {"worker": {"drain_timeout_s": 120}}, controllers=2)
     lab.pillar(None)
     lab.boot(workers=0, kubelets=False)
 
@@ -96,6 +96,7 @@ def test_bare_machines_become_nodes(cluster):
     assert releases(cluster) == dict.fromkeys(NODES, PREVIOUS_RELEASE)
     for name, node in objects(cluster).items():
         is_tainted = CONTROL_PLANE in [taint["key"] for taint in node["spec"]["taints"]]
+        assert "kubernetes-controller/uninitialized" not in str(node["spec"])
         assert is_tainted is (CONTROL_PLANE in node["metadata"]["labels"]) is (name not in WORKERS)
 
 
@@ -156,6 +157,15 @@ def test_labels_and_taints_restart_nothing(cluster, service):
     )
     cluster.kubectl("taint", "node", "worker-1", "own-")
     assert not restarted(cluster, before)
+
+
+def test_deleted_node_is_registered_again(cluster, service):
+    cluster.kubectl("delete", "node", "controller-2")
+    assert "no rollout has finished its registration" in run(cluster, "status", status=1)
+    run(cluster, "deploy")
+    node = objects(cluster)["controller-2"]
+    assert {"kubernetes.io/hostname", CONTROL_PLANE} <= {*node["metadata"]["labels"]}
+    assert [taint["key"] for taint in node["spec"]["taints"]] == [CONTROL_PLANE]
 
 
 def test_preflight_names_each_fault(cluster, service):

@@ -33,7 +33,7 @@ def handlers(cluster, address):
         own = kubelet(name)
         return {
             **{"test": False, "arch": "amd64", "is_debian": True, "addresses": [address(name)], "swap": [], "cgroup_v1": False},
-            **{"server_error": "", "foreign": "", "downloads": [], "unfinished": False, "stopped": []},
+            **{"server_error": "", "advertised": [], "foreign": "", "downloads": [], "unfinished": False, "stopped": []},
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
             "unprepared": [] if own.prepared else ["containerd"],
             "releases": [own.release] * bool(own.release),
@@ -57,6 +57,7 @@ def handlers(cluster, address):
             own.failures[nodes.generation(files)] = "kubelet keeps exiting"
             return {"result": "old serving", "error": "kubelet keeps exiting", "seconds": 1}
         own.files, own.release, own.failures = files, release, {}
+        own.marks = own.marks or {"labels": {}, "taints": [nodes.STARTUP_TAINT]}
         own.credentials = {file: expected[name][file] for file in nodes.CREDENTIALS}
         return {"result": "new serving", "error": "", "seconds": 1}
 
@@ -76,7 +77,9 @@ def handlers(cluster, address):
             kubelet(name).marks = declared
         return {}
 
-    def evict(_, names, force):
+    def evict(_, names, force, uids):
+        if others := [name for name in cluster.machines if kubelet(name).cordon == "formula" and name not in names]:
+            cluster.violations.append(f"{names} were drained while {others} were still cordoned")
         for own in map(kubelet, names):
             own.cordon, own.has_pods = own.cordon or "formula", bool(own.blockers)
         return {name: kubelet(name).blockers for name in names if kubelet(name).blockers}

@@ -377,6 +377,9 @@ class Cluster:
 
     # -- the transport
 
+    def limited(self, seconds):
+        return contextlib.nullcontext()
+
     def _begin_job(self, nodes):
         """Return the nodes that take a job, and the one that dies in it."""
         if self.trace.is_killed:

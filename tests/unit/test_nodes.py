@@ -92,8 +92,34 @@ def test_failed_change_reaches_no_further_node(cluster):
     assert (trace.outcome, batches(trace)) == (Outcome.FAILED, [])
 
 
+def test_change_that_takes_a_minion_down_reaches_no_further_node(cluster):
+    cluster.declare(worker=MORE_PODS)
+    assert batches(cluster.run("deploy", Interruption("crash", "UpdateNodes", "w1"))) == [["w1"]]
+    trace = cluster.run("deploy")
+    assert batches(trace) == [] and "w1: has not responded since it got this change" in trace.text
+    cluster.declare(workers={"w1": None})
+    assert batches(cluster.run("deploy"))[0] == ["w2"]
+
+
+@pytest.mark.parametrize("facts", [{"files": None}, {"runtime": {}}, {"releases": [1]}, {"credentials": {"a": []}}])
+def test_nonsense_of_a_worker_stops_no_replacement_of_keys(cluster, facts):
+    cluster.machines["w2"].kubelet.facts = facts
+    cluster.declare(worker={"release": NEW})  # nor does a declaration that a deploy refuses
+    trace = cluster.run("rotate_ca", authority="kubernetes", overlap=False, confirm=True)
+    assert trace.errors == [] and "w2: Cannot be surveyed" in trace.text
+    assert cluster.machines["w3"].kubelet.credentials == shares.credentials(cluster.config["pki"], "w3")
+
+
+def test_kubelet_registers_a_deleted_node_again(cluster):
+    cluster.machines["c1"].kubelet.marks = None
+    assert batches(cluster.run("deploy")) == [["c1"]]
+    assert cluster.machines["c1"].kubelet.marks["taints"] == [workers.CONTROL_PLANE_TAINT]
+
+
 def test_blocked_drain_ends_and_uncordons(cluster):
-    cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/db-0", "reason": "The disruption budget db needs 1 healthy pods"}]
+    cluster.machines["w1"].kubelet.blockers = [
+        {"pod": "shop/db-0", "uid": "1", "reason": "The disruption budget db needs 1 healthy pods"}
+    ]
     cluster.declare(release=NEW, worker={"drain_timeout_s": 0.01})
     trace = cluster.run("deploy")
     assert "w1: pod shop/db-0: The disruption budget db" in trace.text and "within 0.01 s" in trace.text
@@ -109,6 +135,7 @@ def test_blocked_drain_ends_and_uncordons(cluster):
         ({"runtime": {"managed": False, "version": "1.4.13", "error": ""}}, "containerd 1.4.13 is too old"),
         ({"runtime": {"managed": True, "version": "", "error": ""}, "is_debian": False}, "has no container runtime"),
         ({"foreign": "/usr/lib/systemd/system/kubelet.service"}, "has a kubelet that the formula did not install"),
+        ({"advertised": ["eth0"]}, "eth0 would lose its IPv6 default route"),
         ({"test": True}, "`test: True`"),
     ],
 )
@@ -121,8 +148,8 @@ def test_preflight_of_one_node_holds_all(cluster, facts, error):
 
 
 def test_refused_newcomer_leaves_no_trace(cluster):
-    cluster.machines["w5"] = Machine()
-    cluster.declare(workers={"w5": "10.9.9.9", "w6": address("w6")})
+    cluster.machines |= {"w5": Machine(), "w7": Machine()}
+    cluster.declare(workers={"w5": "10.9.9.9", "w6": address("w6"), "w7": address("w7")})
     assert "w6: Its Salt key is not accepted" in cluster.run("deploy").text
     assert shares.managed(cluster.config["pki"]) == ["c1", "c2", *WORKERS]
 
@@ -181,13 +208,16 @@ def test_newer_kubelets_are_refused_before_anything_is_touched(cluster):
     assert f"worker:release: {NEW} is newer than the API servers of {OLD}" in trace.text
 
 
-def test_reboot_stops_at_a_worker_that_does_not_return(cluster):
+@pytest.mark.parametrize(("pause_s", "boots"), [(0, {1}), (7200, {1, 2})])
+def test_reboot_stops_at_a_worker_that_does_not_return(cluster, pause_s, boots):
     cluster.machines["w2"].on_reboot = "hang"
     assert "w2 did not return" in cluster.run("reboot", confirm=True, reboot=Reboot(timeout_s=0)).text
     assert [name for name, cordon in of_kubelets(cluster, "cordon").items() if cordon] == ["w2"]
     cluster.machines["w2"].responds = cluster.machines["w2"].is_on = True
+    cluster.machines["w2"].on_reboot = "boot"
+    cluster.wait(pause_s)
     assert (cluster.run("reboot", confirm=True).errors, cluster.violations) == ([], [])
-    assert ({machine.boots for machine in cluster.machines.values()}, {*of_kubelets(cluster, "cordon").values()}) == ({1}, {""})
+    assert ({machine.boots for machine in cluster.machines.values()}, {*of_kubelets(cluster, "cordon").values()}) == (boots, {""})
 
 
 def test_status_names_nodes(cluster):

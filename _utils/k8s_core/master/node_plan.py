@@ -30,6 +30,10 @@ class Target(NamedTuple):
     def question(self) -> Question:
         return cast(Question, json.loads(self.texts[nodes.MANIFEST]))
 
+    @property
+    def digest(self) -> str:
+        return nodes.generation(nodes.fingerprints(self.texts, True))
+
     def fingerprints(self, machine: Machine) -> dict[str, str]:
         return nodes.fingerprints(self.texts, machine["runtime"]["managed"])
 
@@ -60,13 +64,13 @@ def changes(wanted: Mapping[str, Target], status: NodesStatus) -> list[Change]:
     result, objects, unsynced = [], status.objects or {}, {*status.unsynced}
     for name, target in wanted.items():
         if name in status.machines:
-            result.append(_change(target, status.machines[name], objects.get(name)))
+            result.append(_change(target, status.machines[name], objects.get(name), status.objects is not None))
         elif name in unsynced and not (name in objects and objects[name]["release"]):
             result.append(Change(target, ["new node"], is_new=True))
     return [change for change in result if change.reasons]
 
 
-def _change(target: Target, machine: Machine, node: NodeObject | None) -> Change:
+def _change(target: Target, machine: Machine, node: NodeObject | None, is_listed: bool) -> Change:
     if not machine["installed"]:
         return Change(target, ["new node"], is_new=True)
     # The Node may still have the release of a kubelet that has just been replaced or rolled back.
@@ -80,6 +84,7 @@ def _change(target: Target, machine: Machine, node: NodeObject | None) -> Change
     reasons = differing if present else ["set up by hand"]
     reasons = reasons or [f"{unit} does not run as installed" for unit in machine["stopped"]]
     reasons = reasons or ["an earlier change has not passed its gate"] * machine["unfinished"]
+    reasons = reasons or ["its Node is missing"] * (is_listed and not node)  # a kubelet registers only when it starts
     drains = any(minor(release) != minor(target.release) for release in releases)
     return Change(target, reasons, next(iter(releases), ""), drains=drains)
 
@@ -93,9 +98,8 @@ def batches(due: Sequence[Change], status: NodesStatus, size: int) -> list[list[
     """
 
     def position(change: Change) -> tuple[bool, bool, bool]:
-        machine, node = status.machines[change.name], (status.objects or {}).get(change.name)
-        was_begun = machine["unfinished"] or machine["failures"] or node and node["cordon"] == "formula"
-        return not was_begun, not (node and node["ready"]), change.target.node.is_controller
+        node = (status.objects or {}).get(change.name)
+        return not _was_begun(status.machines[change.name], node), not (node and node["ready"]), change.target.node.is_controller
 
     groups: list[list[Change]] = []
     for change in sorted((change for change in due if not change.is_new), key=position):
@@ -107,9 +111,19 @@ def batches(due: Sequence[Change], status: NodesStatus, size: int) -> list[list[
     return groups
 
 
-def must_be_ready(node: NodeObject | None) -> bool:
-    """Only a node that was Ready has been cordoned."""
-    return bool(node and (node["ready"] or node["cordon"] == "formula"))
+def must_be_ready(name: str, objects: Mapping[str, NodeObject], machine: Machine | None = None) -> bool:
+    """
+    Tell whether a node has to be Ready after a change or a reboot. Others may still lack a pod network.
+
+    One that an earlier run has touched may be NotReady because of that, unless the whole cluster is.
+    """
+    node = objects.get(name)
+    return bool(node and (node["ready"] or _was_begun(machine, node) and any(other["ready"] for other in objects.values())))
+
+
+def _was_begun(machine: Machine | None, node: NodeObject | None) -> bool:
+    is_changed = machine and (machine["unfinished"] and len(machine["releases"]) > 1 or machine["failures"])
+    return bool(is_changed or node and node["cordon"] == "formula")
 
 
 def preflight(config: Config, target: Target, machine: Machine, api_serves: bool = True) -> Iterator[str]:
@@ -129,6 +143,11 @@ def preflight(config: Config, target: Target, machine: Machine, api_serves: bool
         yield (
             "uses cgroup v1, so the kubelet would not start. Boot with systemd.unified_cgroup_hierarchy=1, or set "
             f"failCgroupV1: false in {SETTINGS}."
+        )
+    for interface in machine["advertised"]:
+        yield (
+            f"{interface} would lose its IPv6 default route, as pods need forwarding. Set the sysctl "
+            f"net.ipv6.conf.{interface}.accept_ra to 2 for good, or configure the route statically."
         )
     if machine["server_error"] and api_serves:
         yield (
@@ -168,7 +187,7 @@ def _skew(node: NodeObject, servers: Collection[str]) -> str:
 
 
 def _findings(node: NodeObject | None, servers: Collection[str]) -> Iterator[Finding]:
-    if not node:
+    if not node or nodes.STARTUP_TAINT in node["taints"] and node["ready"]:
         yield Finding(Cause.NODE_MISSING)
         return
     if nodes.lacks_only_network(node):

@@ -2,6 +2,7 @@
 
 import contextlib
 import logging
+import math
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
@@ -49,6 +50,7 @@ class Transport:
     pillarenv: str | None = None
     on_progress: Callable[[str, Mapping[str, Any]], None] = lambda node, event: None
     on_wait: Callable[[Sequence[str], str], None] = lambda nodes, activity: None
+    limit_s: float = math.inf  # for each job; a minion that exceeds it counts as silent
     silent: set[str] = field(default_factory=set)  # not waited for a second time
     alive: set[str] = field(default_factory=set)
     _listeners: dict[str, Callable[[Mapping[str, Any]], None]] = field(default_factory=dict)
@@ -95,6 +97,15 @@ class Transport:
         finally:
             del self._listeners[tag]
 
+    @contextlib.contextmanager
+    def limited(self, seconds: float) -> Iterator[None]:
+        """Do not wait longer for any job, even if its minion says that it still runs."""
+        previous, self.limit_s = self.limit_s, seconds
+        try:
+            yield
+        finally:
+            self.limit_s = previous
+
     def close(self) -> None:
         for connection in filter(None, (self._bus, self._client)):
             connection.destroy()
@@ -118,6 +129,7 @@ class Transport:
         waits, responses = {node: _Wait() for node in targets}, dict[str, Any]()
         jid = self._publish(targets, function, arguments, keywords)
         jids, probes, clock = dict.fromkeys(targets, jid), set[str](), time.monotonic()
+        total_s = 0.0
         while waits and not give_up():
             tag, data = self._next_event()
             node, job = str(data.get("id")), str(data.get("jid"))
@@ -138,11 +150,12 @@ class Transport:
                 continue
             # Time in which this process was suspended does not count against a minion.
             elapsed_s, clock = min(time.monotonic() - clock, 1.0), time.monotonic()
+            total_s += elapsed_s
             for node, wait in list(waits.items()):
                 wait.idle_s += elapsed_s
                 if repeatable and wait.denials == 2 and jids[node] == jid:  # it missed the job, as after a restart of the master
                     jids[node], waits[node] = self._publish([node], function, arguments, keywords), _Wait()
-                elif wait.idle_s > self._timeout_s(node, timeout_s):
+                elif wait.idle_s > self._timeout_s(node, timeout_s) or total_s > self.limit_s:
                     self.silent.add(node)
                     del waits[node]
             probes.update(self._probe(waits, jids))

@@ -185,7 +185,7 @@ TABLE = {
         "kubectl describe apiservice {subject}",
         "An aggregated API is unavailable",
     ),
-    Cause.NODE_MISSING: Advice("The node is declared, but not registered.", RUN + "deploy", NODE),
+    Cause.NODE_MISSING: Advice("The node is declared, but no rollout has finished its registration.", RUN + "deploy", NODE),
     Cause.NODE_NOT_READY: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u kubelet'", NODE),
     Cause.NODE_SKEW: Advice("", RUN + "deploy", NODE),
     Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", RUN + "deploy", NODE),

@@ -13,6 +13,7 @@ MAX_PODS = 10  # in a message
 
 class Blocker(TypedDict):
     pod: str  # NAMESPACE/NAME
+    uid: str
     reason: str
 
 
@@ -36,7 +37,7 @@ def by_node(pods: Iterable[tuple[Pod, str]]) -> dict[str, list[Blocker]]:
     blockers: dict[str, list[Blocker]] = {}
     for pod, reason in pods:
         name = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-        blockers.setdefault(pod["spec"]["nodeName"], []).append({"pod": name, "reason": reason})
+        blockers.setdefault(pod["spec"]["nodeName"], []).append({"pod": name, "uid": pod["metadata"]["uid"], "reason": reason})
     return blockers
 
 

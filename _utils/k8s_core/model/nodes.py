@@ -5,7 +5,7 @@ import json
 import re
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, TypedDict, get_args, get_origin, is_typeddict
 
 from k8s_core.model.status import file_fingerprint
 
@@ -18,6 +18,8 @@ CONTAINERD = "unix:///run/containerd/containerd.sock"
 SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
 NO_NETWORK = "NetworkReady=false"
 CORDON_MANAGER = "kubernetes-controller-drain"
+# A kubelet registers with it, and it goes when the Node gets its declared labels and taints. So no pod is scheduled before that.
+STARTUP_TAINT = "kubernetes-controller/uninitialized:NoSchedule"
 
 
 class Question(TypedDict):
@@ -43,6 +45,7 @@ class Machine(TypedDict):
     addresses: list[str]
     swap: list[str]
     cgroup_v1: bool
+    advertised: list[str]  # interfaces that would lose their IPv6 default route when forwarding is enabled
     runtime: Runtime
     server_error: str
     foreign: str  # the unit of a kubelet that has none of the formula's files
@@ -94,6 +97,20 @@ class NodesStatus:
     objects: dict[str, NodeObject] | None = None  # None if the API was not asked, or a test run could not
 
 
+def has_type(value: object, hint: Any) -> bool:
+    """Tell whether a response has one of the types above. A worker is not trusted, and must not be able to fail a run."""
+    origin, arguments = get_origin(hint), get_args(hint)
+    if is_typeddict(hint):
+        return isinstance(value, dict) and all(has_type(value.get(key), kind) for key, kind in hint.__annotations__.items())
+    if origin is list:
+        return isinstance(value, list) and all(has_type(item, arguments[0]) for item in value)
+    if origin is dict:
+        return isinstance(value, dict) and all(
+            isinstance(key, str) and has_type(item, arguments[1]) for key, item in value.items()
+        )
+    return value in arguments if origin is Literal else isinstance(value, (int, float) if hint is float else hint)
+
+
 def generation(fingerprints: Mapping[str, str]) -> str:
     return hashlib.sha256(json.dumps(fingerprints, sort_keys=True).encode()).hexdigest()[:16]
 
@@ -132,6 +149,11 @@ def lacks_only_network(node: NodeObject) -> bool:
     return node["reports"] and node["message"].startswith("container runtime network not ready") and NO_NETWORK in node["message"]
 
 
+def can_drain(node: NodeObject) -> bool:
+    """Tell whether its kubelet can terminate pods."""
+    return node["ready"] or lacks_only_network(node)
+
+
 def taint_text(taint: Mapping[str, Any]) -> str:
     return f"{taint['key']}{'=' + taint['value'] if taint.get('value') else ''}:{taint['effect']}"
 
@@ -144,7 +166,9 @@ def taint_object(text: str) -> dict[str, str]:
 
 def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks) -> dict[str, Any]:
     """Return the merge patch that gives a Node its declared labels and taints. Of the others, only the ``previous`` ones go."""
-    ours = {(taint["key"], taint["effect"]) for taint in map(taint_object, [*previous["taints"], *declared["taints"]])}
+    ours = {
+        (taint["key"], taint["effect"]) for taint in map(taint_object, [STARTUP_TAINT, *previous["taints"], *declared["taints"]])
+    }
     others = [taint for taint in node.get("spec", {}).get("taints") or () if (taint["key"], taint["effect"]) not in ours]
     labels = dict.fromkeys(previous["labels"]) | declared["labels"]
     return {
@@ -154,4 +178,5 @@ def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks) -> di
 
 
 def has_marks(node: NodeObject, marks: Marks) -> bool:
-    return marks["labels"].items() <= node["labels"].items() and {*marks["taints"]} <= {*node["taints"]}
+    has_all = marks["labels"].items() <= node["labels"].items() and {*marks["taints"]} <= {*node["taints"]}
+    return has_all and STARTUP_TAINT not in node["taints"]

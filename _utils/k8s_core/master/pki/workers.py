@@ -23,6 +23,7 @@ from k8s_core.system.pki import issue
 
 KEY = "kubernetes_worker"  # of the pillar that file_tree makes of the share
 MARKS = "marks.json"  # in the share of a declared node: the labels and taints that its Node last got
+UPDATING = "updating"  # there, from before a change until the node responds again: the generation that it was to run
 
 AGAIN = "rm -f /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"  # with a new CA
 
@@ -131,6 +132,19 @@ def marks(pki: Pki, worker: str) -> nodes.Marks:
     """They are noted here and not on the Node, where a kubelet could add a taint to the list in order to lose it."""
     noted = files.load(f"{share(pki, worker)}/{MARKS}")
     return {"labels": noted.get("labels", {}), "taints": noted.get("taints", [])}
+
+
+def updating(pki: Pki, worker: str) -> str:
+    return files.text(f"{share(pki, worker)}/{UPDATING}")
+
+
+def note_update(pki: Pki, worker: str, generation: str) -> None:
+    """An empty ``generation`` removes the note."""
+    path = f"{share(pki, worker)}/{UPDATING}"
+    if generation:
+        files.write(path, generation)
+    elif os.path.exists(path):
+        files.remove(path)
 
 
 def note_marks(pki: Pki, worker: str, given: nodes.Marks) -> None:

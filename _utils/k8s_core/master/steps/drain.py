@@ -9,12 +9,13 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.master import survey
 from k8s_core.master.step import Run, Step, error_of
 from k8s_core.model import drain as rules
-from k8s_core.model import messages
+from k8s_core.model import messages, nodes
 from k8s_core.model.nodes import NodeObject
 from k8s_core.model.result import Outcome, Result
 
 MAX_NAMES = 5
-REPEAT_S = 30  # until a wait is explained again
+REPEAT_S = 10  # until a wait is explained again, before the reporter says less
+RECOVERY_S = 30
 
 
 def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
@@ -59,34 +60,50 @@ def keep_cordoned(run: Run, but: Sequence[str] = ()) -> None:
 
 @dataclass(frozen=True)
 class Drain(Step):
-    """The pods of a node that is not Ready cannot terminate, so it is left as it is."""
+    """The pods of a node whose kubelet does not work cannot terminate, so it is left as it is."""
 
     names: Sequence[str]
     part, activity, changes_nodes = "drain", "evict pods", True
 
     def execute(self, run: Run) -> Result:
+        ignore, timeout_s = run.config["rollout"]["ignore"], run.config["worker"]["drain_timeout_s"]
+        if "drain" in ignore:
+            return Result("Left out, as requested.")
         if run.test:
             return Result("Its pods would be evicted.", Outcome.PLANNED)
-        ready = [name for name, node in listed(run, self.names).items() if node["ready"]]
-        if not ready:
-            return Result("It is not Ready, so no pod was evicted.")
-        keep_cordoned(run, but=ready)
-        timeout_s, force = run.config["worker"]["drain_timeout_s"], "unmanaged-pods" in run.config["rollout"]["ignore"]
-        give_up, explained = run.give_up_after(timeout_s), 0.0
-        while blockers := ask(run, "evict", ready, force):
-            lines = rules.describe(blockers)
+        give_up, explained, names = run.give_up_after(timeout_s), time.monotonic(), self._await_kubelets(run, timeout_s)
+        keep_cordoned(run, but=names)
+        uids: list[str] | None = None
+        while names and (blockers := ask(run, "evict", names, "unmanaged-pods" in ignore, uids)):
+            lines, uids = rules.describe(blockers), [pod["uid"] for pods in blockers.values() for pod in pods]
             if unmanaged := [line for line in lines if rules.UNMANAGED in line]:
-                ignore = {"ignore": [*run.config["rollout"]["ignore"], "unmanaged-pods"]}
-                raise FormulaError("\n".join([*unmanaged, f"Delete or move it, and run this again. {messages.override(ignore)}"]))
+                advice = f"Delete or move it, and run this again. {messages.override({'ignore': [*ignore, 'unmanaged-pods']})}"
+                raise FormulaError("\n".join([*unmanaged, advice]))
             if give_up():
                 run.stop_if_requested()
-                advice = "Make room for its replacement, or relax the budget. Then run this again."
-                limit = f"The drain did not end within {timeout_s:g} s (kubernetes_controller:worker:drain_timeout_s)."
-                raise FormulaError("\n".join([*lines, f"{limit} {advice}"]))
+                advice = (
+                    f"The drain did not end within {timeout_s:g} s (kubernetes_controller:worker:drain_timeout_s). Make room for "
+                    f"the pod elsewhere, or relax its budget, and run this again. "
+                    + messages.override({"ignore": [*ignore, "drain"]})
+                )
+                raise FormulaError("\n".join([*lines, advice]))
             if time.monotonic() - explained > REPEAT_S:
-                explained = time.monotonic()
+                explained, names = time.monotonic(), [name for name, node in listed(run, names).items() if node["reports"]]
                 run.say(f"Waiting for {lines[0]}" + " Other pods are left, too." * (len(lines) > 1))
+        if skipped := [name for name in self.names if name not in names]:
+            return Result("See the warning.", warnings=[f"{', '.join(skipped)}: not drained, as its Node is not Ready."])
         return Result("All pods are evicted.")
+
+    def _await_kubelets(self, run: Run, timeout_s: float) -> list[str]:
+        """Return the nodes that can be drained. One may be NotReady for a moment, as after the restart of its API server."""
+        give_up = run.give_up_after(min(RECOVERY_S, timeout_s))
+        while True:
+            objects = listed(run, self.names)
+            names = [name for name, node in objects.items() if nodes.can_drain(node)]
+            if objects.keys() <= {*names, *run.nodes.unavailable} or give_up():
+                run.stop_if_requested()
+                return names
+            time.sleep(2)
 
 
 @dataclass(frozen=True)
@@ -114,7 +131,7 @@ class UncordonLeftovers(Step):
 
     def execute(self, run: Run) -> Result:
         try:
-            names = [name for name, node in listed(run).items() if node["cordon"] == "formula" and node["ready"]]
+            names = [name for name, node in listed(run).items() if node["cordon"] == "formula" and nodes.can_drain(node)]
             return uncordon(names).execute(run) if names else Result()
         except FormulaError as exc:
             log_ignored(exc)  # the status names a node that is left cordoned

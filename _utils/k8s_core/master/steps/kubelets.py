@@ -1,4 +1,4 @@
-"""Steps on the nodes whose kubelets the formula manages. Each is a fixed number of jobs, however many nodes it has."""
+"""Steps on the nodes whose kubelets the formula manages."""
 
 import time
 from collections.abc import Mapping, Sequence
@@ -21,6 +21,7 @@ from k8s_core.model.result import Outcome, Result
 from k8s_core.system import pillar, synced
 
 MAX_NAMES = 10
+CHUNK = 50  # nodes in a job whose arguments have something for each: Salt repeats them in every response
 JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy'"
 
 
@@ -40,6 +41,22 @@ def by_reason(reasons: Mapping[str, str]) -> list[str]:
     return [f"{some(names)}: {reason}" for reason, names in groups.items()]
 
 
+def _change_s(run: Run) -> float:
+    """Return how long a node may take for a change and its rollback."""
+    return 2 * run.config["worker"]["ready_timeout_s"] + 120
+
+
+def _call(run: Run, function: str, expected: Mapping[str, Mapping[str, str]], **keywords: Any) -> dict[str, Any]:
+    """Let nodes take files from their pillars. ``expected`` has their fingerprints by node."""
+    names, responses = [*expected], dict[str, Any]()
+    pillar.forget(run.transport.opts, expected)
+    with run.transport.limited(_change_s(run)):
+        for start in range(0, len(names), CHUNK):
+            chunk = {name: expected[name] for name in names[start : start + CHUNK]}
+            responses |= run.transport.call(chunk, function, chunk, run.config["worker"]["ready_timeout_s"], **keywords)
+    return responses
+
+
 def _errors(names: Sequence[str], responses: Mapping[str, Any]) -> dict[str, str]:
     return {name: error_of(responses.get(name)) for name in names if responses.get(name) is not True}
 
@@ -55,24 +72,27 @@ class SurveyNodes(Step):
     part, activity = "nodes", "respond, or to finish a change"
 
     def execute(self, run: Run) -> Result:
-        responses = self._ask(run, self.names)
-        outdated = [name for name, response in responses.items() if not isinstance(response, dict)]
-        if outdated and not run.test:
-            run.warnings += run.declaration.formula.install(run.transport, outdated)
-            for attempt in range(survey.RETRIES):
-                time.sleep(survey.RETRY_S if attempt and outdated else 0)
-                responses |= self._ask(run, outdated)
-                outdated = [name for name in outdated if not isinstance(responses[name], dict)]
-        machines = {name: cast(Machine, response) for name, response in responses.items() if isinstance(response, dict)}
+        with run.transport.limited(_change_s(run)):  # a survey waits for a change that is under way
+            responses = self._ask(run, self.names)
+            outdated = [name for name, response in responses.items() if isinstance(response, str)]
+            if outdated and not run.test:
+                run.warnings += run.declaration.formula.install(run.transport, outdated)
+                for attempt in range(survey.RETRIES):
+                    time.sleep(survey.RETRY_S if attempt and outdated else 0)
+                    responses |= self._ask(run, outdated)
+                    outdated = [name for name in outdated if isinstance(responses[name], str)]
+        machines = {name: cast(Machine, response) for name, response in responses.items() if nodes.has_type(response, Machine)}
+        unsynced = outdated if run.test else []
+        unusable = sorted(responses.keys() - machines.keys() - {*unsynced})
         keys = minion_keys.known(run.transport.opts) if len(responses) < len(self.names) else {}
         accepted = {*keys.get("minions", self.names)}
-        unavailable = {name: f"Cannot be surveyed: {error_of(responses[name])}" for name in outdated if not run.test}
+        unavailable = {name: f"Cannot be surveyed: {error_of(responses[name])}" for name in unusable}
         for name in (name for name in self.names if name not in responses):
             unavailable[name] = (
                 "The minion does not respond." if name in accepted else "Its Salt key is not accepted (`salt-key -L`)."
             )
         objects = drain.listed_if_possible(run) if self.with_objects else None
-        run.nodes = NodesStatus(machines, outdated if run.test else [], unavailable, objects)
+        run.nodes = NodesStatus(machines, unsynced, unavailable, objects)
         warnings = [f"{line} This run leaves it as it is." for line in by_reason(unavailable)]
         return Result(f"{len(responses)} of {len(self.names)} responded.", warnings=warnings)
 
@@ -102,6 +122,7 @@ class IssueNodeFiles(PkiStep):
         for target in self.targets:  # the manifest first: with it, the SLS `worker` leaves a node alone
             share = workers.share(pki, target.node.name)
             texts |= {f"{share}/{name}": target.texts[name] for name in (nodes.MANIFEST, *target.texts)}
+            workers.note_update(pki, target.node.name, "")  # it has responded
         changes = material.for_nodes(pki, {target.node.name: target.node.address for target in self.targets}, texts)
         pillar.forget(run.transport.opts, {target.node.name for target in self.targets} if changes else ())
         return Result(changes={"files": len(changes)} if changes else {})
@@ -113,7 +134,7 @@ class RenewCredentials(Step):
 
     title: str = "Update the credentials of the nodes"
     required: bool = False
-    part = "nodes"
+    part, activity = "nodes", "restart the kubelet"
 
     def execute(self, run: Run) -> Result:
         pki, managed = run.config["pki"], {*workers.managed(run.config["pki"])}
@@ -123,9 +144,7 @@ class RenewCredentials(Step):
         due = [name for name in machines if machines[name]["credentials"] != expected[name] or name in planned]
         errors = {name: FORBIDDEN for name in due if is_forbidden(run, machines[name])}
         if (allowed := [name for name in due if name not in errors]) and not run.test:
-            pillar.forget(run.transport.opts, {*allowed})
-            arguments = {name: expected[name] for name in allowed}, run.config["worker"]["ready_timeout_s"]
-            errors |= _errors(allowed, run.transport.call(allowed, "k8s_node.renew", *arguments, activity="restart the kubelet"))
+            errors |= _errors(allowed, _call(run, "k8s_node.renew", {name: expected[name] for name in allowed}))
         if self.required:
             self._refuse_to_cut_off(run, errors | run.nodes.unavailable)
         warnings = [f"{line.rstrip('.')}. It still needs its new credentials." for line in by_reason(errors)]
@@ -161,13 +180,11 @@ class FetchBinaries(Step):
         if errors := _errors(self.names, run.transport.call(self.names, "k8s_node.fetch", rows)):
             raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
         used = [row for arch in {run.nodes.machines[name]["arch"] for name in self.names} for row in rows[arch]]
-        return Result("Their checksums are right.", warnings=downloads.unverified(used, self.release))
+        return Result("Their checksums are right.", warnings=downloads.unverified(used, run.config["release"]))
 
 
 @dataclass(frozen=True)
 class MarkNodes(Step):
-    """Creates the Nodes that are missing, too."""
-
     title: str = "Set the labels and taints"
     targets: Sequence[Target] = ()
     part = "nodes"
@@ -194,7 +211,7 @@ class UpdateNodes(Step):
             rows = [_row(change) | {"result": f"would {change.process}"} for change in self.changes]
             return Result("Would change.", Outcome.PLANNED, rows=rows)
         responses = self._update(run)
-        updates = {name: cast(Update, response) for name, response in responses.items() if isinstance(response, dict)}
+        updates = {name: cast(Update, response) for name, response in responses.items() if nodes.has_type(response, Update)}
         rows = [
             _row(change) | {"result": update["result"], "seconds": update["seconds"]}
             for change in self.changes
@@ -214,10 +231,14 @@ class UpdateNodes(Step):
             | workers.credentials(config["pki"], change.name)
             for change in self.changes
         }
-        ready = [name for name in expected if node_plan.must_be_ready((status.objects or {}).get(name))]
+        ready = [name for name in expected if node_plan.must_be_ready(name, status.objects or {}, status.machines[name])]
         keep = {"generations": config["rollout"]["keep_generations"], "releases": config["rollout"]["keep_releases"]}
-        pillar.forget(run.transport.opts, expected)
-        return run.transport.call(expected, "k8s_node.update", expected, ready, config["worker"]["ready_timeout_s"], keep)
+        for change in (change for change in self.changes if not change.is_new):
+            workers.note_update(config["pki"], change.name, change.target.digest)
+        responses = _call(run, "k8s_node.update", expected, ready=ready, keep=keep)
+        for name in responses:
+            workers.note_update(config["pki"], name, "")
+        return responses
 
 
 def _row(change: Change) -> dict[str, Any]:
@@ -225,12 +246,13 @@ def _row(change: Change) -> dict[str, Any]:
     return {"node": change.name, "component": nodes.KUBELET, "process": change.process, **releases}
 
 
-def _failure(response: object) -> str:
-    if not isinstance(response, dict):
+def _failure(response: Any) -> str:
+    if not nodes.has_type(response, Update):
         return f"{error_of(response).rstrip('.')}."
-    return f"{response['error'].rstrip('.')}.{' It was rolled back.' * (response['result'] == 'old serving')}" * bool(
-        response["error"]
-    )
+    if response["result"] == "new serving":
+        return ""
+    ending = " It was rolled back." if response["result"] == "old serving" else ""
+    return f"{response['error'].rstrip('.')}.{ending}"
 
 
 @dataclass(frozen=True)

@@ -9,7 +9,7 @@ from k8s_core.master import operations, survey
 from k8s_core.master.step import Run, Step
 from k8s_core.master.steps import drain
 from k8s_core.master.steps.nodes import Apply, options
-from k8s_core.model import clock, nodes, operation
+from k8s_core.model import clock, operation
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
 from k8s_core.model.result import Outcome, Result
@@ -196,9 +196,7 @@ class AwaitNode(Step):
         give_up = run.give_up_after(timeout_s)
         while True:
             node = drain.listed(run, [self.name]).get(self.name)
-            # Only a node that was Ready has been cordoned.
-            is_tolerated = node and node["cordon"] != "formula" and nodes.lacks_only_network(node)
-            if node and node["boot_id"] == boot_id and (node["ready"] or is_tolerated):
+            if node and node["boot_id"] == boot_id and node["ready"]:
                 return Result("It is back.")
             if give_up():
                 run.stop_if_requested()

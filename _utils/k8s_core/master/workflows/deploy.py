@@ -65,7 +65,7 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
             yield upgrade.reminder(run.request)
 
     yield survey
-    yield Plan("Check the change", lambda run: refusals(config, run.cluster, scheduled))
+    yield Plan("Check the change", lambda run: refusals(config, run.cluster, scheduled, nested))
     yield IssueCertificates(force=force, provisional=True)
     yield AwaitCertificates()
     yield Plan("Update the controllers", roll_out)
@@ -79,12 +79,12 @@ def pki(config: Config, request: Request) -> Iterator[Step]:
     yield from (Survey(), IssueCertificates(), AwaitCertificates())
 
 
-def refusals(config: Config, cluster: ClusterStatus, scheduled: bool) -> Iterator[Step]:
+def refusals(config: Config, cluster: ClusterStatus, scheduled: bool, nested: bool = False) -> Iterator[Step]:
     if message := planning.rollout(config, cluster, scheduled).membership.refusal:
         yield refusal("Check the workers' endpoint", message)
     if message := admin.unresolvable_endpoint_error(config):
         yield refusal("Resolve the endpoint", message)
-    if message := kubelets.declaration_error(config, cluster, scheduled):
+    if not nested and (message := kubelets.declaration_error(config, cluster, scheduled)):
         yield refusal("Check the nodes", message)
     if upgrade.changes_minor(config, cluster, scheduled):
         yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])

@@ -72,7 +72,9 @@ def _prepare(survey_nodes: SurveyNodes, run: Run) -> Iterator[Step]:
     machines = {name: machine for name, machine in run.nodes.machines.items() if name in targets}
     due, errors = node_plan.changes(targets, run.nodes), _preflight(run, targets)
     if not run.test:
-        yield kubelets.IssueNodeFiles(targets=[targets[name] for name in machines if name not in errors])
+        # A run that is refused takes on no node, so the pillar of before is still right.
+        accepted = machines.keys() & {*shares.managed(config["pki"])} - errors.keys() if errors else machines.keys()
+        yield kubelets.IssueNodeFiles(targets=[targets[name] for name in machines if name in accepted])
         if due and config["backups"]["schedule"] and config["backups"]["recipients"]:
             yield RefreshBackupKeys()
     yield RenewCredentials()
@@ -129,38 +131,52 @@ def _roll(targets: Mapping[str, Target], surveyed: Sequence[str], run: Run) -> I
         return
     status, due = run.nodes, node_plan.changes(targets, run.nodes)
     objects, new = status.objects or {}, [change for change in due if change.is_new]
-    cordoned = [name for name, node in objects.items() if node["cordon"] == "formula"]
-    if unmarked := _unmarked(run, targets, {change.name for change in new}):
+    cordoned, idle = (
+        {name for name, node in objects.items() if node["cordon"] == "formula"},
+        targets.keys() - {change.name for change in due},
+    )
+    # Before the next drain, whose pods need the room.
+    if left := [name for name in targets if name in cordoned and name in idle and nodes.can_drain(objects[name])]:
+        yield drain.uncordon(left)
+    if unmarked := [target for name, target in targets.items() if name in status.machines and _is_unmarked(run, target)]:
         yield kubelets.MarkNodes(targets=unmarked)
     if new:
-        yield kubelets.UpdateNodes(f"Start the kubelet on {_names(new)}", new)
-    for batch in node_plan.batches(due, status, run.config["worker"]["batch_size"]):
+        yield from _update(run, f"Start the kubelet on {_names(new)}", new)
+    batches = node_plan.batches(due, status, run.config["worker"]["batch_size"])
+    if batches and (lost := _lost(run, targets)):
+        advice = "No other node gets it. Bring that one back, or remove it from the pillar."
+        yield refusal("Check the last change", f"{some(lost)}: has not responded since it got this change. {advice}")
+        return
+    for batch in batches:
         draining = [change.name for change in batch if change.drains]
         if draining and not run.test:
             yield drain.drain(draining)
-        yield kubelets.UpdateNodes(f"Update the kubelet on {_names(batch)}", batch)
+        yield from _update(run, f"Update the kubelet on {_names(batch)}", batch)
         if not run.test and (draining or any(change.name in cordoned for change in batch)):
             yield drain.uncordon([change.name for change in batch])
-    idle = targets.keys() - {change.name for change in due}
-    if left := [name for name in cordoned if name in idle and objects[name]["ready"]]:
-        yield drain.uncordon(left)
     yield from _departures(run, [name for name in surveyed if name not in targets])
     if new and not run.test:
         yield Plan("Check the pod network", _check_network)
     yield from _gaps(run, targets, {change.name for change in due})
 
 
-def _unmarked(run: Run, targets: Mapping[str, Target], new: set[str]) -> list[Target]:
-    """Return the nodes whose labels and taints are to be set. A test run does not list those that are new anyway."""
-    objects = run.nodes.objects
-    return [
-        target
-        for name, target in targets.items()
-        if objects is not None and name in run.nodes.machines and not (run.test and name in new)
-        if name not in objects
-        or not nodes.has_marks(objects[name], target.node.marks)
-        or shares.marks(run.config["pki"], name) != target.node.marks
-    ]
+def _update(run: Run, title: str, batch: Sequence[Change]) -> Iterator[Step]:
+    yield kubelets.UpdateNodes(title, batch)
+    registered = [change.target for change in batch if change.name not in (run.nodes.objects or {})]
+    if registered and not run.test:
+        yield kubelets.MarkNodes(targets=registered)
+
+
+def _is_unmarked(run: Run, target: Target) -> bool:
+    name, marks = target.node.name, target.node.marks
+    node = (run.nodes.objects or {}).get(name)
+    return bool(node and (not nodes.has_marks(node, marks) or shares.marks(run.config["pki"], name) != marks))
+
+
+def _lost(run: Run, targets: Mapping[str, Target]) -> list[str]:
+    """Return the nodes that the declared change may have taken down."""
+    silent = [name for name in run.nodes.unavailable if name in targets]
+    return [name for name in silent if shares.updating(run.config["pki"], name) == targets[name].digest]
 
 
 def _names(batch: Sequence[Change]) -> str:

@@ -4,8 +4,9 @@ import functools
 import time
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import NamedTuple
 
-from k8s_core.master import operations
+from k8s_core.master import node_plan, operations
 from k8s_core.master.step import Plan, Report, Run, Step, question, refusal, warning
 from k8s_core.master.steps import drain
 from k8s_core.master.steps import reboot as steps
@@ -18,6 +19,12 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Request
 from k8s_core.model.result import Result
+
+
+class Kubelet(NamedTuple):
+    name: str  # of its Node
+    must_be_ready: bool  # after the reboot
+    is_left_cordoned: bool
 
 
 def reboot(config: Config, request: Request) -> Iterator[Step]:
@@ -83,9 +90,12 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
         yield refusal("Check the workers", "\n".join(silent))
         return
     rebooted, kubelets = dict(progress.boot_ids), _kubelets(run)
+    for node, kubelet in kubelets.items():  # before the next drain, whose pods need the room
+        if node in earlier.interrupted:
+            yield from _return(run, node, kubelet)
+        elif kubelet.is_left_cordoned and not run.test:
+            yield drain.uncordon([kubelet.name])
     for node in progress.remaining:
-        if node in rebooted:
-            yield from _return(run, node, kubelets.get(node))
         if (node in again or node not in rebooted) and node not in run.nodes.unavailable:
             if request.reboot.sls:
                 yield ApplyOwn(f"Apply {', '.join(request.reboot.sls)} on {node}", [node], request.reboot.sls)
@@ -95,29 +105,41 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     yield Finish("Finish the reboot", progress, rebooted)
 
 
-def _kubelets(run: Run) -> dict[str, str]:
-    """Return the name of each machine's Node, whoever has installed its kubelet. That of one which is gone does not count."""
-    objects, declared = drain.listed_if_possible(run) or {}, declaration.declared(run.config)
-    active = {name: node for name, node in objects.items() if node["reports"] or node["cordon"] == "formula" or name in declared}
-    by_address = {address: name for name, node in active.items() for address in node["addresses"]}
-    names = {node: node if node in active else by_address.get(address) for node, address in _machines(run.config).items()}
-    return {node: name for node, name in names.items() if name}
+def _kubelets(run: Run) -> dict[str, Kubelet]:
+    """Return the machines that have a Node, whoever has installed their kubelets. That of one which is gone does not count."""
+    objects = (drain.listed_if_possible(run) if run.config["apiserver"]["enabled"] else None) or {}
+    active = {name: node for name, node in objects.items() if node["reports"] or node["cordon"] == "formula"}
+    declared = declaration.declared(run.config)
+    names = {machine: machine for machine in _machines(run.config) if machine in (objects if machine in declared else active)}
+    for machine, address in run.config["controllers"].items():
+        # Any kubelet can claim an address, but it does not know another machine's boot id.
+        for name in (name for name, node in active.items() if machine not in names and address in node["addresses"]):
+            boot = run.transport.call([machine], "k8s_reboot.status").get(machine)
+            if active[name]["cordon"] == "formula" or isinstance(boot, dict) and boot["boot_id"] == active[name]["boot_id"]:
+                names[machine] = name
+    return {
+        machine: Kubelet(
+            name, node_plan.must_be_ready(name, objects), objects[name]["cordon"] == "formula" and objects[name]["ready"]
+        )
+        for machine, name in names.items()
+    }
 
 
-def _return(run: Run, node: str, kubelet: str | None) -> Iterator[Step]:
+def _return(run: Run, node: str, kubelet: Kubelet | None) -> Iterator[Step]:
     if kubelet and not run.test:
-        yield steps.AwaitNode(f"Wait until {kubelet} is Ready", node, kubelet)
-        yield drain.uncordon([kubelet])
+        if kubelet.must_be_ready:
+            yield steps.AwaitNode(f"Wait until {kubelet.name} is Ready", node, kubelet.name)
+        yield drain.uncordon([kubelet.name])
 
 
-def _reboot(node: str, kubelet: str | None, progress: Progress, run: Run) -> Iterator[Step]:
+def _reboot(node: str, kubelet: Kubelet | None, progress: Progress, run: Run) -> Iterator[Step]:
     is_known = node not in run.nodes.unsynced
     if run.request.reboot.if_required and is_known and not run.call(node, "k8s_reboot.required", bool):
         caveat = " The SLS may change that." if run.test and run.request.reboot.sls else ""
         yield Report(f"Skip {node}", Result(f"Its system requires no reboot.{caveat}"), prominent=True)
         return
     if kubelet:
-        yield drain.drain([kubelet])
+        yield drain.drain([kubelet.name])
     yield Reboot(f"Reboot {node}", node, progress)
     if not run.test and node in run.config["controllers"]:
         yield CheckHealth(f"Check the health of {node}", [node], options=options(run.config))

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from k8s_core.model import net, nodes, paths
 from k8s_core.model.config import election, placeholders, sections, values
-from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.config.schema import PILLAR, listed
 from k8s_core.model.config.sections import Shared
 from k8s_core.model.config.types import Config
 from k8s_core.model.formats import go_yaml, toml
@@ -72,9 +72,8 @@ def texts(cfg: Shared, name: str, address: str, url: str, files: Mapping[str, An
 def generation(cfg: Config, node: Node, release: str) -> dict[str, str]:
     """Return the files of a declared node. Its units name the binaries of the release, so a rollback of files covers those."""
     files = {name: content for name, content in cfg["worker"]["files"].items() if name not in nodes.CREDENTIALS}
-    if node.is_controller and node.name not in cfg["workers"] and isinstance(settings := files.get("kubelet.yaml"), dict):
-        # Also if somebody deletes the Node, and the kubelet registers it again.
-        taints = [{"key": CONTROL_PLANE, "effect": "NoSchedule"}, *settings.get("registerWithTaints", [])]
+    if settings := kubelet_settings(cfg):  # the kubelet reports a file that is not YAML
+        taints = [nodes.taint_object(nodes.STARTUP_TAINT), *listed(settings.get("registerWithTaints") or [])]
         files["kubelet.yaml"] = {**settings, "registerWithTaints": taints}
     result = texts(cfg, node.name, node.address, server(cfg, node.name), files)
     directory = f"{cfg['worker']['release_dir']}/{release}/bin"

@@ -29,17 +29,12 @@ def listed(api: Instance, names: Collection[str] | None = None, probe: bool = Fa
 
 
 def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]]) -> None:
-    """
-    Give Nodes their declared labels and taints in the place of the previous ones.
-
-    One that does not exist is created, so that no pod is scheduled there before it has its taints.
-    """
+    """Give Nodes their declared labels and taints in the place of the previous ones."""
     with Client(api, TRIES) as client:
         for name, (declared, previous) in marks.items():
             for retries in reversed(range(CONFLICT_TRIES)):
                 try:
-                    node = client.find(f"{NODES}/{name}") or client.call(NODES, "POST", _new(name, declared))
-                    _patch(client, name, nodes.marks_patch(node, declared, previous), FORMULA)
+                    _patch(client, name, nodes.marks_patch(client.call(f"{NODES}/{name}"), declared, previous), FORMULA)
                     break
                 except ApiError as exc:
                     if exc.status != CONFLICT or not retries:
@@ -47,23 +42,23 @@ def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]]) -> None:
                     log_ignored(exc)
 
 
-def evict(api: Instance, names: Collection[str], force: bool) -> dict[str, list[Blocker]]:
+def evict(api: Instance, names: Collection[str], force: bool, uids: Collection[str] | None) -> dict[str, list[Blocker]]:
     """
     Cordon nodes, and evict their pods for a few seconds. Returns the pods that are left, by node.
 
-    Nothing is touched if a pod has no controller that would recreate it, unless ``force``.
+    Nothing is touched if a pod has no controller that would recreate it, unless ``force``. Later calls name the ``uids`` of the
+    pods that were left: one that tolerates the cordon is replaced on the same node, and must not be evicted again and again.
     """
     with Client(api, TRIES) as client:
-        pods, deadline = _pods(client, names), time.monotonic() + ROUND_S
-        if unmanaged := [] if force else [pod for pod in pods if not drain.controller_of(pod)]:
-            return drain.by_node((pod, drain.UNMANAGED) for pod in unmanaged)
-        for name in names:
-            if (node := client.find(f"{NODES}/{name}")) and not nodes.summarize(node)["cordon"]:
-                _patch(client, name, {"spec": {"unschedulable": True}}, nodes.CORDON_MANAGER)
+        if uids is None:
+            if unmanaged := [] if force else [pod for pod in _pods(client, names) if not drain.controller_of(pod)]:
+                return drain.by_node((pod, drain.UNMANAGED) for pod in unmanaged)
+            for name in (name for name, node in listed(api, names).items() if not node["cordon"]):
+                _cordon(client, name)
+            uids = [pod["metadata"]["uid"] for pod in _pods(client, names)]
+        deadline = time.monotonic() + ROUND_S
         while True:
-            left = [
-                (pod, _evict(api, pod) if force or drain.controller_of(pod) else drain.UNMANAGED) for pod in _pods(client, names)
-            ]
+            left = [(pod, _evict(api, pod)) for pod in _pods(client, names) if pod["metadata"]["uid"] in uids]
             if not left or time.monotonic() > deadline:
                 return drain.by_node(left)
             observations.pause(1)
@@ -82,9 +77,11 @@ def delete(api: Instance, name: str) -> None:
     Client(api, TRIES).find(f"{NODES}/{name}", method="DELETE")
 
 
-def _new(name: str, marks: Marks) -> Object:
-    spec = {"taints": [*map(nodes.taint_object, marks["taints"])]}
-    return {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name, "labels": marks["labels"]}, "spec": spec}
+def _cordon(client: Client, name: str) -> None:
+    """Only server-side apply records its manager on an object that has no such records yet."""
+    node = {"apiVersion": "v1", "kind": "Node", "metadata": {"name": name}, "spec": {"unschedulable": True}}
+    path = f"{NODES}/{name}?fieldManager={nodes.CORDON_MANAGER}&force=true"
+    client.call(path, "PATCH", node, content_type="application/apply-patch+yaml")
 
 
 def _patch(client: Client, name: str, patch: Mapping[str, Any], manager: str) -> None:

@@ -82,4 +82,12 @@ def trust() -> str:
 
 
 def has_new_authorities() -> bool:
-    return files.text(TRUST) != trust()
+    return os.path.exists(TRUST) and files.text(TRUST) != trust()
+
+
+def put_credentials(texts: Mapping[str, str]) -> None:
+    """A kubelet that was set up by hand is taken to run with the CAs that are in place."""
+    if not os.path.exists(TRUST):
+        os.makedirs(HOME, exist_ok=True)
+        files.write(TRUST, trust())
+    put({name: texts[name] for name in nodes.CREDENTIALS})

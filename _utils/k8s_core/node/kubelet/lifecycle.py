@@ -48,28 +48,28 @@ def update(job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: fl
         store.promote(HOME, name, "good")
         store.promote(HOME, name)
     name, good = layout.keep(texts), disk.target(HOME, "good")
-    layout.put({file: share[file] for file in nodes.CREDENTIALS})
+    layout.put_credentials(share)
     if not (error := _run(job, name, expectation, timeout_s)):
         store.promote(HOME, name, "good")
         _tidy(layout.manifest(texts), keep)
         return {"result": "new serving", "error": "", "seconds": time.monotonic() - began}
     if not good or good == name:
         return {"result": "not serving", "error": error, "seconds": time.monotonic() - began}
+    if was_ready:  # also if the rollback fails or is killed, this node stays the first that gets this change
+        store.record_failure(HOME, name, error)
     if second := _run(job, good, expectation, timeout_s):
         error = f"{error.rstrip('.')}. The rollback failed, too: {second}"
-    else:
-        store.record_failure(HOME, name, error)
     return {"result": "not serving" if second else "old serving", "error": error, "seconds": time.monotonic() - began}
 
 
 def renew(job: Job, expected: Mapping[str, str], timeout_s: float) -> None:
     """Install the credentials. A kubelet reloads its certificate, but needs a restart for other CAs. Raises FormulaError."""
-    layout.put(_share(job, expected))
+    layout.put_credentials(_share(job, expected))
     if layout.has_new_authorities():
         units = layout.units(layout.read("live") or layout.in_place(STANDARD_UNITS))
         _restart(units)
         if error := registration.wait(job.minion, units, "", "connected", timeout_s):
-            files.remove(layout.TRUST)  # the next run tries again
+            files.write(layout.TRUST, "")  # the next run tries again
             raise FormulaError(error)
 
 
@@ -119,7 +119,9 @@ def _activate(name: str) -> dict[str, str]:
         _withdraw(former, [file for file in former if file not in texts and file != nodes.RUNTIME_CONFIG])
     changed = {*layout.put(texts), *(file for former in previous for file in texts if former.get(file) != texts[file])}
     processes.systemctl("daemon-reload")
-    if nodes.RUNTIME_CONFIG in changed:  # containers outlive containerd
+    may_be_stale = not disk.target(HOME, "good") or processes.of_unit("containerd").state != "active"
+    if nodes.RUNTIME_CONFIG in changed or nodes.RUNTIME_CONFIG in texts and may_be_stale:  # containers outlive containerd
+        processes.systemctl("enable", "containerd.service")
         processes.systemctl("reset-failed", "containerd.service", check=False)
         if run.program(["systemctl", "restart", "containerd.service"]).returncode:
             raise FormulaError(f"containerd does not start. Its log: {' '.join(_runtime_log())}")

@@ -21,6 +21,7 @@ HOST_FILES = ("/etc/modules-load.d/kubernetes.conf", "/etc/sysctl.d/90-kubernete
 SYSCTLS = ("net/ipv4/ip_forward", "net/bridge/bridge-nf-call-iptables")
 IPV6_SYSCTLS = ("net/ipv6/conf/all/forwarding", "net/bridge/bridge-nf-call-ip6tables")
 PLUGIN = "/opt/cni/bin/loopback"
+RTF_ADDRCONF = 0x40000
 
 
 def architecture(job: Job) -> str:
@@ -32,6 +33,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
     live, links, own = layout.read("live"), disk.links(layout.HOME), runtime(question["socket"])
     manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
+    units = [*["containerd"] * (nodes.RUNTIME_CONFIG in live), *layout.units(live)]
     installed = bool(live) or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     return {
@@ -41,6 +43,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "addresses": pillar.addresses(job),
         "swap": [line.split()[0] for line in files.text("/proc/swaps").splitlines()[1:]],
         "cgroup_v1": not os.path.exists(CGROUP_V2),
+        "advertised": _advertised() if question["ipv6"] else [],
         "runtime": own,
         "server_error": question["server"] and _server_error(question["server"]),
         "foreign": "" if installed else processes.of_unit(KUBELET).unit,
@@ -50,7 +53,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "installed": installed,
         "unfinished": links["live"] != links["good"],
         "files": nodes.fingerprints(layout.in_place(live), True),
-        "stopped": [unit for unit in layout.units(live) if not _runs(unit, manifests[0].get("directory"))],
+        "stopped": [unit for unit in units if not _runs(unit, manifests[0].get("directory"))],
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
     }
@@ -76,13 +79,20 @@ def runtime(socket: str) -> Runtime:
 def _unprepared(own: Runtime, ipv6: bool) -> list[str]:
     sysctls = [*SYSCTLS, *(IPV6_SYSCTLS if ipv6 else ())]
     checks = {
-        "containerd": not own["managed"] or bool(own["version"]) and processes.of_unit("containerd").state == "active",
+        "containerd": not own["managed"] or bool(own["version"]),
         "CNI plugins": not own["managed"] or os.path.exists(PLUGIN),
         "nftables": bool(shutil.which("nft")),
         "kernel settings": all(map(os.path.exists, HOST_FILES))
         and all(files.text(f"/proc/sys/{name}").strip() == "1" for name in sysctls),
     }
     return [name for name, is_done in checks.items() if not is_done]
+
+
+def _advertised() -> list[str]:
+    """A kernel that forwards drops the routes that it has learned from routers, unless ``accept_ra`` is 2."""
+    routes = [line.split() for line in files.text("/proc/net/ipv6_route").splitlines()]
+    interfaces = {route[9] for route in routes if route[1] == "00" and int(route[8], 16) & RTF_ADDRCONF}
+    return sorted(name for name in interfaces if files.text(f"/proc/sys/net/ipv6/conf/{name}/accept_ra").strip() == "1")
 
 
 def _runs(unit: str, directory: str | None) -> bool:
