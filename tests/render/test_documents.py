@@ -123,7 +123,7 @@ def values_without_effect(declared, resolved, path=()):
     for key, value in declared.items():
         if isinstance(value, dict):
             yield from values_without_effect(value, resolved.get(key) or {}, (*path, key))
-        elif resolved.get(key) != value:
+        elif resolved.get(key) not in (value, {"address": value}):  # the short form of a worker
             yield (*path, key)
 
 

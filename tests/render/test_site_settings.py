@@ -88,6 +88,9 @@ def compile_all(controller, machines):
         with configured(controller(), settings) as minion:
             minion.fake("file.file_exists", lambda path: path.startswith("/etc/systemd/"))
             states |= {f"plain {sls}": compiled(minion, sls) for sls in ("backups", "endpoint", "switch", "worker")}
+        with configured(controller(kubernetes_worker={"node.json": '{"socket": "", "ipv6": true}'}), settings) as minion:
+            minion.fake("k8s_node.manages_runtime", return_value=True)
+            states |= {f"declared {sls}": compiled(minion, sls) for sls in ("runtime", "worker")}
         with configured(controller({"release": "none"}), settings) as minion:
             states["invalid"] = compiled(minion, "init")
         with configured(machines["bare"], settings) as minion:
@@ -129,7 +132,7 @@ def test_every_sls_and_state_module_is_covered(compile_all):
     states = compile_all({})
     chunks = [chunk for chunks in states.values() for chunk in chunks]
     assert {chunk["__sls__"].partition(".")[2] or "init" for chunk in chunks} == {path.stem for path in FORMULA.glob("*.sls")}
-    masterless, of_workers = {"k8s_pki", "k8s_kubeconfig"}, {"cmd"}
+    masterless, of_workers = {"k8s_pki", "k8s_kubeconfig"}, {"cmd", "sysctl"}
     assert {chunk["state"] for chunk in chunks} - masterless - of_workers == {*salt_settings.SALT_STATES, *salt_settings.STATES}
     used = {key for chunk in chunks for key in chunk if key.startswith(("require", "watch", "on", "prereq", "listen"))}
     assert used == set(salt_settings.REQUISITES)

@@ -20,7 +20,7 @@ SLS = {
 }
 SLS = sorted(str(name).replace("/", ".").removesuffix(".init") for name in SLS)
 ORCHESTRATE = [f"kubernetes_controller.orchestrate.{workflow.value}" for workflow in Workflow if workflow not in RUNNER_ONLY]
-CONFIGURED = [*(sls for sls in SLS if not sls.endswith((".worker", ".flush"))), *ORCHESTRATE]  # these two read no configuration
+CONFIGURED = [*(sls for sls in SLS if not sls.endswith((".worker", ".runtime", ".flush"))), *ORCHESTRATE]  # they have no cfg
 RESERVED = {"include", "extend"}
 
 
