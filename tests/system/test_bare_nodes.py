@@ -142,7 +142,7 @@ def test_labels_and_taints_restart_nothing(cluster, service):
     )
     cluster.kubectl("label", "node", "worker-1", "own=kept")
     cluster.kubectl("taint", "node", "worker-1", "own=kept:PreferNoSchedule")
-    cluster.pillar({"workers": {"worker-1": marks}})
+    cluster.pillar({"workers": {"worker-1": {"address": "10.8.0.201", **marks}}})
     assert "worker-1 would get the declared labels" in run(cluster, "plan", status=2)
     assert "rack" not in objects(cluster)["worker-1"]["metadata"]["labels"]
     run(cluster, "deploy")
