@@ -219,7 +219,7 @@ def test_blocked_drain_names_pod_and_budget(cluster, service):
     cluster.kubectl("rollout", "status", "deployment/web", "--timeout=120s")
     cluster.pillar(older)
     output = run(cluster, "deploy", once(worker={"drain_timeout_s": 8}), status=1)
-    assert re.search(r"worker-\d: pod default/web-\S+: The disruption budget web needs 2 healthy pods", output)
+    assert re.search(r"worker-\d: pod default/web-[\w/, -]+: The disruption budget web needs 2 healthy pods", output)
     assert cordoned(cluster) == []
     assert "worker-2" not in restarted(cluster, before)
 
