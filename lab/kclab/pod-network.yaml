@@ -37,6 +37,7 @@ spec:
             - -c
             - |
               fields='{.metadata.name} {.spec.podCIDR} {.status.addresses[?(@.type=="InternalIP")].address}{"\n"}'
+              trap exit TERM
               while sleep 1; do
                 /programs/kubectl get nodes --watch -o "jsonpath=$fields" | while read name range address; do
                   if [ -z "$address" ]; then
@@ -52,7 +53,7 @@ spec:
                     mv /cni/new /cni/10-pods.conflist
                   fi
                 done
-              done
+              done & wait
       volumes:
         - {name: programs, hostPath: {path: /usr/lib/kubernetes}}
         - {name: cni, hostPath: {path: /etc/cni/net.d, type: DirectoryOrCreate}}

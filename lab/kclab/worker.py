@@ -50,7 +50,7 @@ class Worker(Node):
     def __init__(self, lab, name, address):
         cache = binaries.default_cache().absolute()
         programs = cache / f"mirror/v{master.RELEASE}/bin/linux/{binaries.ARCH}"
-        super().__init__(lab, name, address, [(programs, PROGRAMS), (cache / "pod-images/ready", IMAGES)])
+        super().__init__(lab, name, address, [(programs, PROGRAMS), (cache / "pods/images", IMAGES)])
         self.cgroup = Cgroup(self.unit, controllers=True)
         self.rights = ["--capability=all", "--system-call-filter=add_key keyctl bpf"]
         self.rights += [f"--bind={self.directory}/{name}:/var/lib/{name}" for name in STATE]
@@ -68,8 +68,8 @@ class Worker(Node):
 def ensure(base):
     """Fetch the packages that nodes with a kubelet install, and make the image of pods, once."""
     mirror = packages.fetch(base, [*PACKAGES, "busybox-static"])
-    (base.parent / "pod-images").mkdir(exist_ok=True)
-    image.once(base.parent / "pod-images/ready", functools.partial(_build, next(mirror.glob("busybox-static_*.deb"))))
+    (base.parent / "pods").mkdir(exist_ok=True)
+    image.once(base.parent / "pods/images", functools.partial(_build, next(mirror.glob("busybox-static_*.deb"))))
 
 
 def declare(lab, ipv6=False):
@@ -108,7 +108,9 @@ def _pack(busybox, target):
             link.type, link.linkname = tarfile.SYMTYPE, "busybox"
             if name != "busybox":
                 tar.addfile(link)
-    save(target, layer.getvalue(), {POD_IMAGE: {"Cmd": ["tail", "-f", "/dev/null"], "Env": ["PATH=/bin"]}})
+    # A process 1 without a handler ignores SIGTERM, and each shutdown of its node would wait 90 s for it.
+    command = ["sh", "-c", "trap exit TERM; tail -f /dev/null & wait"]
+    save(target, layer.getvalue(), {POD_IMAGE: {"Cmd": command, "Env": ["PATH=/bin"]}})
 
 
 def save(target, layer, images):

@@ -189,7 +189,7 @@ class AwaitNode(Step):
 
     machine: str
     name: str  # of its Node
-    part = "reboot"
+    part, activity = "reboot", "report that Node as Ready"
 
     def execute(self, run: Run) -> Result:
         boot_id, timeout_s = run.call(self.machine, "k8s_reboot.status", dict)["boot_id"], run.request.reboot.timeout_s
