@@ -12,7 +12,7 @@ import by_hand
 import pytest
 import webhook
 from kclab import binaries, packages, worker
-from kclab.master import RELEASE
+from kclab.master import RELEASE, wait_for_minions
 from prepare import PREVIOUS_RELEASE
 from signals import signalled
 from variants import SHORT_REHEARSAL, merge, variant
@@ -299,14 +299,19 @@ def test_dead_worker_blocks_nothing(cluster, service):
     assert len(cluster.renewed(control_plane)) == 2
     cluster.kubectl("wait", "--for=condition=Ready=Unknown", "node/worker-3", "--timeout=120s")
     assert f"Nodes: 4 of 5 ready ({RELEASE}); not ready: worker-3" in run(cluster, "status", status=1)
-    assert "must" not in run(cluster, "rotate_ca", "signer")
+    assert "signer CA: rotated" in run(cluster, "rotate_ca", "signer")
     assert "is declared" in run(cluster, "evict", "worker-3", status=1)
 
+
+def test_worker_that_missed_a_rotation_catches_up(cluster, service):
+    cluster.pillar({"scheduler": {"settings": {"v": 1}}})
     cluster.lab.power_on(["worker-3"])
-    cluster.wait_for("the minion", lambda: cluster.salt("test.ping", target="worker-3") == {"worker-3": True})
+    wait_for_minions(cluster.lab.master, cluster.lab.workers, 120)
     assert "worker-3 got new credentials" in run(cluster, "deploy")
     cluster.kubectl("wait", "--for=condition=Ready", "nodes", "--all", "--timeout=60s")
 
+
+def test_dead_worker_is_removed_once_its_kubelet_is_silent(cluster, service):
     cluster.lab.node("worker-3").kill()
     cluster.pillar({"scheduler": {"settings": {"v": 1}}, "workers": {"worker-3": None}})
     assert "Its kubelet runs, and would register again" in run(cluster, "deploy", "confirm=True", status=1)
