@@ -93,8 +93,7 @@ class SurveyNodes(Step):
             )
         objects = drain.listed_if_possible(run) if self.with_objects else None
         run.nodes = NodesStatus(machines, unsynced, unavailable, objects)
-        warnings = [f"{line} This run leaves it as it is." for line in by_reason(unavailable)]
-        return Result(f"{len(responses)} of {len(self.names)} responded.", warnings=warnings)
+        return Result(f"{len(responses)} of {len(self.names)} responded.", warnings=by_reason(unavailable))
 
     def _ask(self, run: Run, names: Sequence[str]) -> dict[str, Any]:
         first = next(iter(self.targets.values()), None)

@@ -198,7 +198,8 @@ def _departures(run: Run, leaving: Sequence[str]) -> Iterator[Step]:
         elif name in run.nodes.machines and kubelets.is_forbidden(run, run.nodes.machines[name]):
             yield refusal(title, f"{name}: {kubelets.FORBIDDEN}")
         else:
-            yield from (drain.drain([name]), kubelets.RemoveNode(f"Remove {name}", name))
+            yield from [] if name in run.nodes.unavailable else [drain.drain([name])]
+            yield kubelets.RemoveNode(f"Remove {name}", name)
 
 
 def _check_network(run: Run) -> Iterator[Step]:
