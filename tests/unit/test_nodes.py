@@ -10,12 +10,13 @@ from simulation import Cluster, Interruption, Machine, address
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.steps.backup import RefreshBackupKeys
 from k8s_core.master.steps.kubelets import UpdateNodes
 from k8s_core.model import drain, nodes
 from k8s_core.model.config import workers
 from k8s_core.model.formats import toml
 from k8s_core.model.request import Reboot, Worker
-from k8s_core.model.result import Outcome
+from k8s_core.model.result import Outcome, Result
 
 OLD, NEW = "1.36.3", "1.37.2"
 WORKERS = ["w1", "w2", "w3", "w4"]
@@ -218,6 +219,26 @@ def test_reboot_stops_at_a_worker_that_does_not_return(cluster, pause_s, boots):
     cluster.wait(pause_s)
     assert (cluster.run("reboot", confirm=True).errors, cluster.violations) == ([], [])
     assert ({machine.boots for machine in cluster.machines.values()}, {*of_kubelets(cluster, "cordon").values()}) == (boots, {""})
+
+
+def test_reboot_heeds_a_workers_test_mode(cluster):
+    cluster.machines["w2"].kubelet.facts = {"test": True}
+    assert "w2: Salt's setting `test: True`" in cluster.run("reboot", confirm=True).text
+    assert {machine.boots for machine in cluster.machines.values()} == {0}
+
+
+def test_backups_get_the_masters_files_after_their_last_change(cluster, monkeypatch):
+    snapshots = []
+
+    def files():
+        return {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()}
+
+    monkeypatch.setattr(RefreshBackupKeys, "execute", lambda self, run: snapshots.append(files()) or Result())
+    cluster.machines["w5"] = Machine()
+    backups = {"schedule": "hourly", "recipients": ["age1ql3z7hjy54pw3hyww5ayyfg7zqgvc7w3j2elw8zmrj2kg5sfn9aqmcac8p"]}
+    cluster.declare(backups=backups, workers={"w4": None, "w5": address("w5")})
+    assert cluster.run("deploy", confirm=True).errors == []
+    assert snapshots[-1] == files()
 
 
 def test_status_names_nodes(cluster):

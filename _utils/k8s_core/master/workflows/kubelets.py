@@ -70,13 +70,11 @@ def _prepare(survey_nodes: SurveyNodes, run: Run) -> Iterator[Step]:
     """All nodes pass the preflight and have their binaries before any kubelet restarts."""
     config, targets = run.config, survey_nodes.targets
     machines = {name: machine for name, machine in run.nodes.machines.items() if name in targets}
-    due, errors = node_plan.changes(targets, run.nodes), _preflight(run, targets)
+    errors = _preflight(run, targets)
     if not run.test:
         # A run that is refused takes on no node, so the pillar of before is still right.
         accepted = machines.keys() & {*shares.managed(config["pki"])} - errors.keys() if errors else machines.keys()
         yield kubelets.IssueNodeFiles(targets=[targets[name] for name in machines if name in accepted])
-        if due and config["backups"]["schedule"] and config["backups"]["recipients"]:
-            yield RefreshBackupKeys()
     yield RenewCredentials()
     if errors:
         yield _refusal(errors)
@@ -155,6 +153,8 @@ def _roll(targets: Mapping[str, Target], surveyed: Sequence[str], run: Run) -> I
         if not run.test and (draining or any(change.name in cordoned for change in batch)):
             yield drain.uncordon([change.name for change in batch])
     yield from _departures(run, [name for name in surveyed if name not in targets])
+    if not run.test and run.config["backups"]["schedule"] and run.config["backups"]["recipients"]:
+        yield RefreshBackupKeys()  # the nodes' shares are part of them
     if new and not run.test:
         yield Plan("Check the pod network", _check_network)
     yield from _gaps(run, targets, {change.name for change in due})

@@ -10,7 +10,7 @@ from k8s_core.master import node_plan, operations
 from k8s_core.master.step import Plan, Report, Run, Step, question, refusal, warning
 from k8s_core.master.steps import drain
 from k8s_core.master.steps import reboot as steps
-from k8s_core.master.steps.kubelets import SurveyNodes
+from k8s_core.master.steps.kubelets import FORBIDDEN, SurveyNodes, by_reason, is_forbidden
 from k8s_core.master.steps.nodes import CheckHealth, Survey, options
 from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
 from k8s_core.model import messages
@@ -86,8 +86,10 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     if not request.confirm:
         yield question("Confirm the reboot", _question(run, progress, again))
         return
-    if silent := [f"{node}: {run.nodes.unavailable[node]}" for node in request.reboot.nodes if node in run.nodes.unavailable]:
-        yield refusal("Check the workers", "\n".join(silent))
+    errors = {node: run.nodes.unavailable[node] for node in request.reboot.nodes if node in run.nodes.unavailable}
+    errors |= {node: FORBIDDEN for node, machine in run.nodes.machines.items() if is_forbidden(run, machine)}
+    if errors:
+        yield refusal("Check the workers", "\n".join(by_reason(errors)))
         return
     rebooted, kubelets = dict(progress.boot_ids), _kubelets(run)
     for node, kubelet in kubelets.items():  # before the next drain, whose pods need the room
