@@ -35,9 +35,8 @@ containerd and the CNI plugins are installed:
 The CNI plugins are where pod networks expect them:
   cmd.run:
     - name: >-
-        mkdir -p /opt/cni/bin && cd /usr/lib/cni && for name in $(ls | grep -vx loopback) loopback; do
-        [ -e /opt/cni/bin/$name ] || { cp $name /opt/cni/bin/.new && sync /opt/cni/bin/.new && mv /opt/cni/bin/.new /opt/cni/bin/$name; }
-        || exit; done
+        mkdir -p /opt/cni/bin && cd /opt/cni/bin && rm -rf .new && cp -rL /usr/lib/cni .new && sync --file-system . &&
+        find .new -type f ! -name loopback -exec mv -t . {} + && mv .new/loopback . && rm -r .new
     - shell: /bin/sh
     - creates: /opt/cni/bin/loopback
     - require:
