@@ -44,6 +44,8 @@ def cluster_with_worker(bare):
     cluster = variant(bare, SHORT_REHEARSAL, NO_SHUTDOWN_DELAY, controllers=2)
     assert cluster.orchestrate(sls=["k8s_rollout.deploy"]).returncode == 0
     worker.connect(bare.lab)
+    # Its pod would hold the rotation up, too. The node keeps its network.
+    cluster.kubectl("delete", "daemonset", "pod-network", "--namespace=kube-system")
     yield cluster
     bare.lab.boot(workers=0)
 
