@@ -39,7 +39,7 @@ def manages_runtime(socket: str) -> bool:
 def fetch(downloads: dict[str, list[Download]]) -> bool:
     """Internal. Download and verify kubelet and kube-proxy. ``downloads`` is by architecture."""
     with layout.locked():
-        lifecycle.fetch(JOB.bind(downloads[machine.architecture(JOB)]))
+        lifecycle.fetch(JOB.bind(downloads[pillar.architecture(JOB)]))
     return True
 
 

@@ -51,8 +51,11 @@ class Formula:
 
     def matches(self, digests: Mapping[str, str]) -> bool:
         """Tell whether a machine with these files has this code. What else it has does not count."""
-        wanted = {path: synced.digest(data) for path, data in self.node_code.items()}
-        return wanted.items() <= digests.items()
+        return self.node_digests.items() <= digests.items()
+
+    @property
+    def node_digests(self) -> dict[str, str]:
+        return {path: synced.digest(data) for path, data in self.node_code.items()}
 
     @property
     def sync_environments(self) -> list[str]:

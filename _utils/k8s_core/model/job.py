@@ -26,6 +26,11 @@ class Job:
         return bool(self.opts.get("test"))
 
     @property
+    def forbids_changes(self) -> bool:
+        """Salt also takes ``test: True`` from grains and pillar."""
+        return self.test or self.functions["config.get"]("test", omit_opts=True) is True
+
+    @property
     def has_master(self) -> bool:
         return self.opts.get("file_client") == "remote"
 

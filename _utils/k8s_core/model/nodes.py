@@ -10,6 +10,7 @@ from typing import Any, Literal, TypedDict, get_args, get_origin, is_typeddict
 from k8s_core.model.status import file_fingerprint
 
 KUBELET, PROXY = "kubelet", "kube-proxy"
+SHARE = "kubernetes_worker"  # the key of the pillar that has a node's files
 MANIFEST = "node.json"  # among a node's files. It has the release, and shows that rollouts manage this node
 RUNTIME_CONFIG = "containerd.toml"
 AUTHORITIES = ("ca.crt", "client-ca.crt")

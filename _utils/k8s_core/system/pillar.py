@@ -280,12 +280,17 @@ def _declared(pillar: Mapping[str, Any]) -> Any:
 
 def _node(job: Job) -> dict[str, Any]:
     """Return the facts of this minion, as ``resolve`` takes them."""
-    machine = job.grains.get("cpuarch", "x86_64")
     return {
         "id": job.minion,
-        "arch": ARCHITECTURES.get(machine, machine),
+        "arch": architecture(job),
         "interfaces": {name: _addresses(facts) for name, facts in job.functions["network.interfaces"]().items()},
     }
+
+
+def architecture(job: Job) -> str:
+    """Return it as the paths of dl.k8s.io have it."""
+    machine = job.grains.get("cpuarch", "x86_64")
+    return str(ARCHITECTURES.get(machine, machine))
 
 
 def addresses(job: Job) -> list[str]:

@@ -21,7 +21,7 @@ from k8s_core.model.pki import pem
 from k8s_core.system import files
 from k8s_core.system.pki import issue
 
-KEY = "kubernetes_worker"  # of the pillar that file_tree makes of the share
+KEY = nodes.SHARE  # of the pillar that file_tree makes of the share
 MARKS = "marks.json"  # in the share of a declared node: the labels and taints that its Node last got
 UPDATING = "updating"  # there, from before a change until the node responds again: the generation that it was to run
 
@@ -83,7 +83,7 @@ def texts(cfg: Config, worker: str, address: str, server: str) -> dict[str, str]
         raise FormulaError(
             f"Rollouts manage the node {worker} (kubernetes_controller:workers).\n  Next: salt-run k8s_rollout.plan"
         )
-    declared = declaration.texts(cfg, worker, address, server or cfg["worker"]["server"] or cfg["admin"]["server"])
+    declared = declaration.texts(cfg, worker, address, server or declaration.default_server(cfg))
     return {f"{share(cfg['pki'], worker)}/{name}": text for name, text in declared.items()}
 
 

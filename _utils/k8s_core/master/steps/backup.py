@@ -13,6 +13,7 @@ from k8s_core.master.pki import material
 from k8s_core.master.report import backups as listing
 from k8s_core.master.step import Run, Step
 from k8s_core.model import backup, messages
+from k8s_core.model.config.types import Config
 from k8s_core.model.encryption import configuration
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import age
@@ -84,6 +85,11 @@ class BackUpFirst(Step):
             made.warnings.append(f"{made.path} was not uploaded: {exc}")
         message = " ".join([f"The backup from before this change is {made.path}{copy}.{_caution(made.path)}", *pruned])
         return Result(message, changes={made.path: "made"}, warnings=[*made.warnings, message], fields={"backup": made.path})
+
+
+def controllers_keep_keys(config: Config) -> bool:
+    """Tell whether scheduled backups include the master's part, which ``RefreshBackupKeys`` delivers."""
+    return bool(config["backups"]["schedule"] and config["backups"]["recipients"])
 
 
 @dataclass(frozen=True)

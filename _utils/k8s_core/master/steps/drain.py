@@ -5,7 +5,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from k8s_core.errors import FormulaError, log_ignored
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.master import survey
 from k8s_core.master.step import Run, Step, error_of
 from k8s_core.model import drain as rules
@@ -76,9 +76,9 @@ class Drain(Step):
         uids: list[str] | None = None
         while names and (blockers := ask(run, "evict", names, "unmanaged-pods" in ignore, uids)):
             lines, uids = rules.describe(blockers), [pod["uid"] for pods in blockers.values() for pod in pods]
-            if unmanaged := [line for line in lines if rules.UNMANAGED in line]:
+            if any(pod["reason"] == rules.UNMANAGED for pods in blockers.values() for pod in pods):  # then no other is listed
                 advice = f"Delete or move it, and run this again. {messages.override({'ignore': [*ignore, 'unmanaged-pods']})}"
-                raise FormulaError("\n".join([*unmanaged, advice]))
+                raise FormulaError("\n".join([*lines, advice]))
             if give_up():
                 run.stop_if_requested()
                 advice = (
@@ -130,9 +130,7 @@ class UncordonLeftovers(Step):
     listed = False
 
     def execute(self, run: Run) -> Result:
-        try:
-            names = [name for name, node in listed(run).items() if node["cordon"] == "formula" and nodes.can_drain(node)]
-            return uncordon(names).execute(run) if names else Result()
-        except FormulaError as exc:
-            log_ignored(exc)  # the status names a node that is left cordoned
-            return Result()
+        with suppress(FormulaError):  # the status names a node that is left cordoned
+            if names := [name for name, node in listed(run).items() if node["cordon"] == "formula" and nodes.can_drain(node)]:
+                return uncordon(names).execute(run)
+        return Result()

@@ -18,7 +18,7 @@ from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Config, Download
 from k8s_core.model.nodes import Machine, NodesStatus, Question, Update
 from k8s_core.model.result import Outcome, Result
-from k8s_core.system import pillar, synced
+from k8s_core.system import pillar
 
 MAX_NAMES = 10
 CHUNK = 50  # nodes in a job whose arguments have something for each: Salt repeats them in every response
@@ -101,7 +101,7 @@ class SurveyNodes(Step):
         question = first.question if first else default
         urls = {name: target.question["server"] for name, target in self.targets.items()}
         servers = {name: url for name, url in urls.items() if url != question["server"]}
-        code = {path: synced.digest(data) for path, data in run.declaration.formula.node_code.items()}
+        code = run.declaration.formula.node_digests
         rows = downloads_of(run.config, first.release) if first else {}
         responses = run.transport.call(names, "k8s_node.survey", code, question, servers, rows, give_up=run.stop_requested)
         run.stop_if_requested()

@@ -11,6 +11,7 @@ from k8s_core.master import minion_keys
 from k8s_core.master.pki import material, rotation, workers
 from k8s_core.master.step import Run, Step
 from k8s_core.model import messages
+from k8s_core.model.config.workers import default_server
 from k8s_core.model.request import Worker
 from k8s_core.model.result import Result
 from k8s_core.model.status import certificate_identity
@@ -51,9 +52,7 @@ class PrepareWorker(WorkerStep):
             return Result(message, summary=guide or message)
         message = f"The files of {name} {'would be' if run.test else 'were'} made."
         changes = {path: {"old": change.why, "new": "as declared"} for path, change in made.items()}
-        warnings = kubeconfig.unknown_server(
-            f"The kubeconfig of {name}", server or run.config["worker"]["server"] or run.config["admin"]["server"]
-        )
+        warnings = kubeconfig.unknown_server(f"The kubeconfig of {name}", server or default_server(run.config))
         return Result(message, run.changed, changes, warnings.get("warnings", []), summary=guide or message)
 
 

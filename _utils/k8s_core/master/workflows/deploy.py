@@ -9,7 +9,7 @@ from k8s_core.master import plan as planning
 from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
 from k8s_core.master.step import Plan, Report, Run, Step, answer, refusal
-from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys
+from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
@@ -47,7 +47,7 @@ def rollout(config: Config) -> Iterator[Step]:
 
 
 def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Step]:
-    if config["backups"]["schedule"] and config["backups"]["recipients"]:
+    if controllers_keep_keys(config):
         yield RefreshBackupKeys(keys_only=keys_only)
 
 

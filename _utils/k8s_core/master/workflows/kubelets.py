@@ -9,7 +9,7 @@ from k8s_core.master.node_plan import Change, Target
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.step import Plan, Report, Run, Step, refusal, warning
 from k8s_core.master.steps import drain, kubelets
-from k8s_core.master.steps.backup import RefreshBackupKeys
+from k8s_core.master.steps.backup import RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.steps.kubelets import RenewCredentials, SurveyNodes, some
 from k8s_core.master.steps.nodes import Apply
 from k8s_core.model import messages, nodes, upgrade
@@ -129,12 +129,10 @@ def _roll(targets: Mapping[str, Target], surveyed: Sequence[str], run: Run) -> I
         return
     status, due = run.nodes, node_plan.changes(targets, run.nodes)
     objects, new = status.objects or {}, [change for change in due if change.is_new]
-    cordoned, idle = (
-        {name for name, node in objects.items() if node["cordon"] == "formula"},
-        targets.keys() - {change.name for change in due},
-    )
+    cordoned = {name for name, node in objects.items() if node["cordon"] == "formula"}
+    changing = {change.name for change in due}
     # Before the next drain, whose pods need the room.
-    if left := [name for name in targets if name in cordoned and name in idle and nodes.can_drain(objects[name])]:
+    if left := [name for name in targets if name in cordoned and name not in changing and nodes.can_drain(objects[name])]:
         yield drain.uncordon(left)
     if unmarked := [target for name, target in targets.items() if name in status.machines and _is_unmarked(run, target)]:
         yield kubelets.MarkNodes(targets=unmarked)
@@ -153,11 +151,11 @@ def _roll(targets: Mapping[str, Target], surveyed: Sequence[str], run: Run) -> I
         if not run.test and (draining or any(change.name in cordoned for change in batch)):
             yield drain.uncordon([change.name for change in batch])
     yield from _departures(run, [name for name in surveyed if name not in targets])
-    if not run.test and run.config["backups"]["schedule"] and run.config["backups"]["recipients"]:
+    if not run.test and controllers_keep_keys(run.config):
         yield RefreshBackupKeys()  # the nodes' shares are part of them
     if new and not run.test:
         yield Plan("Check the pod network", _check_network)
-    yield from _gaps(run, targets, {change.name for change in due})
+    yield from _gaps(run, targets, changing)
 
 
 def _update(run: Run, title: str, batch: Sequence[Change]) -> Iterator[Step]:
@@ -198,7 +196,8 @@ def _departures(run: Run, leaving: Sequence[str]) -> Iterator[Step]:
         elif name in run.nodes.machines and kubelets.is_forbidden(run, run.nodes.machines[name]):
             yield refusal(title, f"{name}: {kubelets.FORBIDDEN}")
         else:
-            yield from [] if name in run.nodes.unavailable else [drain.drain([name])]
+            if name not in run.nodes.unavailable:
+                yield drain.drain([name])
             yield kubelets.RemoveNode(f"Remove {name}", name)
 
 

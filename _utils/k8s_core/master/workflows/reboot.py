@@ -37,9 +37,8 @@ def reboot(config: Config, request: Request) -> Iterator[Step]:
         yield Plan("Look for an unfinished reboot", _begin)
 
 
-def _machines(config: Config) -> dict[str, str]:
-    """Return their addresses."""
-    return config["controllers"] | {name: entry["address"] for name, entry in config["workers"].items()}
+def _machines(config: Config) -> list[str]:
+    return [*dict.fromkeys([*config["controllers"], *config["workers"]])]
 
 
 def _begin(run: Run) -> Iterator[Step]:
@@ -68,7 +67,7 @@ def _check(run: Run, nodes: list[str]) -> Iterator[Step]:
 
 def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
     request, selection = run.request, steps.selection(run.request)
-    controllers, selected = run.config["controllers"], request.reboot.nodes or [*_machines(run.config)]
+    controllers, selected = run.config["controllers"], request.reboot.nodes or _machines(run.config)
     is_stale = earlier.is_stale(time.time())
     if earlier.selection == selection and not is_stale and {*earlier.nodes} == {*selected}:
         # Only the system knows whether a reboot is required, and it may have changed its mind.

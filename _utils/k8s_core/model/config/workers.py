@@ -57,6 +57,10 @@ def server(cfg: Config, name: str) -> str:
     if name in cfg["controllers"]:
         host, port = cfg["endpoint"]["host"], cfg["endpoint"]["port"]
         return net.url(host, port) if host else net.url(cfg["controllers"][name], cfg["apiserver"]["port"])
+    return default_server(cfg)
+
+
+def default_server(cfg: Config) -> str:
     return cfg["worker"]["server"] or cfg["admin"]["server"]
 
 
@@ -84,7 +88,7 @@ def generation(cfg: Config, node: Node, release: str) -> dict[str, str]:
         "release": release,
         "directory": directory,
         "server": next(iter(nodes.SERVER.findall(result["bootstrap.kubeconfig"])), server(cfg, node.name)),
-        "socket": str(kubelet_settings(cfg).get("containerRuntimeEndpoint") or nodes.CONTAINERD),
+        "socket": str(settings.get("containerRuntimeEndpoint") or nodes.CONTAINERD),
         "ipv6": ":" in cfg["cluster"]["pod_cidr"],
     }
     return {
@@ -117,7 +121,8 @@ def errors(cfg: Shared) -> Iterator[str]:
         if repeated := next((taint for taint in taints if taints.count(taint) > 1), ""):
             yield f"{key}:taints: has {repeated} twice, with different values. Keep one."
     yield from _file_errors(cfg)
-    yield from _collisions(cfg, any(node.is_controller for node in members.values()))
+    if any(node.is_controller for node in members.values()):
+        yield from _collisions(cfg)
 
 
 def _file_errors(cfg: Shared) -> Iterator[str]:
@@ -132,10 +137,8 @@ def _file_errors(cfg: Shared) -> Iterator[str]:
             yield f"{key}:{program}.service: needs a line that begins with `ExecStart={program}`, where the release's path goes."
 
 
-def _collisions(cfg: Shared, on_controllers: bool) -> Iterator[str]:
+def _collisions(cfg: Shared) -> Iterator[str]:
     """`clean` and the pruning of releases must not touch a kubelet's files, nor these a control plane's."""
-    if not on_controllers:
-        return
     for key, directory in (("release_dir", cfg["release_dir"]), ("etcd:release_dir", cfg["etcd"]["release_dir"])):
         if directory == cfg["worker"]["release_dir"]:
             yield f"{PILLAR}:worker:release_dir: {directory} is {PILLAR}:{key} already; each needs its own."

@@ -24,8 +24,8 @@ ROUND_S = 5
 def listed(api: Instance, names: Collection[str] | None = None, probe: bool = False) -> dict[str, NodeObject]:
     """Return these Nodes, as far as they exist, or all. Raises FormulaError."""
     with Client(api, TRIES) as client:
-        found = client.items(NODES, probe=probe) if names is None else (client.find(f"{NODES}/{name}") for name in names)
-        return {node["metadata"]["name"]: nodes.summarize(node) for node in found if node}
+        objects = client.items(NODES, probe=probe) if names is None else (client.find(f"{NODES}/{name}") for name in names)
+        return {node["metadata"]["name"]: nodes.summarize(node) for node in objects if node}
 
 
 def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]]) -> None:

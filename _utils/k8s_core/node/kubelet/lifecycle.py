@@ -9,13 +9,12 @@ from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.model import nodes
 from k8s_core.model.config.types import Download
 from k8s_core.model.job import Job
-from k8s_core.model.nodes import KUBELET, PROXY, Update
+from k8s_core.model.nodes import KUBELET, PROXY, SHARE, Update
 from k8s_core.node.generation import binaries, disk, store
 from k8s_core.node.kubelet import layout, registration
 from k8s_core.node.kubelet.layout import HOME
 from k8s_core.system import files, mirror, pillar, processes, run
 
-SHARE = "kubernetes_worker"
 KUBECONFIG, CLIENT_CERTIFICATE = f"{layout.STATE}/kubeconfig", f"{layout.STATE}/pki/kubelet-client-current.pem"
 STANDARD_UNITS = (f"{KUBELET}.service", f"{PROXY}.service")  # of a worker that was set up by hand
 UNDELIVERED = (

@@ -7,7 +7,6 @@ from collections.abc import Mapping
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import net, nodes
-from k8s_core.model.config.schema import ARCHITECTURES
 from k8s_core.model.config.types import Download
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
@@ -24,21 +23,17 @@ PLUGIN = "/opt/cni/bin/loopback"
 RTF_ADDRCONF = 0x40000
 
 
-def architecture(job: Job) -> str:
-    machine = job.grains.get("cpuarch", "x86_64")
-    return str(ARCHITECTURES.get(machine, machine))
-
-
 def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]) -> Machine:
     """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
     live, links, own = layout.read("live"), disk.links(layout.HOME), runtime(question["socket"])
+    arch = pillar.architecture(job)
     manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
     units = [*["containerd"] * (nodes.RUNTIME_CONFIG in live), *layout.units(live)]
     installed = bool(live) or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     return {
-        "test": job.test or job.functions["config.get"]("test", omit_opts=True) is True,
-        "arch": architecture(job),
+        "test": job.forbids_changes,
+        "arch": arch,
         "is_debian": job.grains.get("os_family") == "Debian",
         "addresses": pillar.addresses(job),
         "swap": [line.split()[0] for line in files.text("/proc/swaps").splitlines()[1:]],
@@ -48,7 +43,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "server_error": question["server"] and _server_error(question["server"]),
         "foreign": "" if installed else processes.of_unit(KUBELET).unit,
         "unprepared": _unprepared(own, question["ipv6"]),
-        "downloads": [row["name"] for row in downloads.get(architecture(job), []) if binaries.missing(row, False)],
+        "downloads": [row["name"] for row in downloads.get(arch, []) if binaries.missing(row, False)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
         "installed": installed,
         "unfinished": links["live"] != links["good"],

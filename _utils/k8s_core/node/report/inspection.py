@@ -62,7 +62,7 @@ def survey(
     share = present.get(config["pki"]["pillar"])
     files = share.items() if isinstance(share, dict) else ()
     status["files"] = {name: file_fingerprint(text) for name, text in files if isinstance(text, (str, bytes))}
-    status["test"] = job.test or job.functions["config.get"]("test", omit_opts=True) is True
+    status["test"] = job.forbids_changes
     if not (test or status["test"] or status["errors"]):
         housekeeping.run(job, config["components"])
     return {**status, **_observe(job, config, status, known, lost, compare, pending)}
