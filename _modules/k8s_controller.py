@@ -21,7 +21,7 @@ from k8s_core.system.loader import JOB, __salt__
 
 # What ``call`` calls: those that the master needs, and no other, as a site may restrict who calls what.
 CALLABLE = (
-    *("k8s_controller.", "k8s_csr.", "k8s_node.", "k8s_reboot.", "k8s_repair.", "k8s_support.", "k8s_upgrade."),
+    *("k8s_adoption.", "k8s_controller.", "k8s_csr.", "k8s_node.", "k8s_reboot.", "k8s_repair.", "k8s_support.", "k8s_upgrade."),
     *("k8s_backup.step", "k8s_component.start", "k8s_encryption.live", "k8s_review.listed"),
 )
 

@@ -2,7 +2,7 @@
 
 import os
 import sys
-from typing import Annotated, Any
+from typing import Annotated, Any, cast
 
 BESIDE = os.path.join(os.path.dirname(os.path.dirname(os.path.realpath(__file__))), "_utils")
 if BESIDE not in sys.path:  # Salt tells nobody of it, and a master that was never synced has the core there only
@@ -11,7 +11,7 @@ if BESIDE not in sys.path:  # Salt tells nobody of it, and a master that was nev
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.errors import log_ignored
+from k8s_core.errors import ConfigError, log_ignored
 from k8s_core.master import commands
 from k8s_core.master.backup import catalog
 from k8s_core.master.declaration import RECORD_DIR, Declaration
@@ -19,6 +19,7 @@ from k8s_core.master.pki import admin
 from k8s_core.master.report import page, store, summary
 from k8s_core.master.report import plan as planned
 from k8s_core.master.runner import Runner
+from k8s_core.master.workflows import adopt as adoption
 from k8s_core.master.workflows import fleet as several
 from k8s_core.master.workflows import scheduled as unattended
 from k8s_core.model import arguments, extraction, request
@@ -666,13 +667,72 @@ def reboot(
 
 
 @RUNNER.command()
+def adopt(
+    nodes: OptionalNames = None,
+    confirm: Switch = False,
+    path: OutputFile = None,
+    until: OptionalName = None,
+    finish: Switch = False,
+    **common: Any,
+) -> Record:
+    """
+    Take over a control plane that kubeadm or another installer runs, one controller at a time (docs/adopt.md).
+
+    nodes
+        Minion IDs of all controllers (list or comma-separated). Without ``confirm``: print a pillar for them and what it would
+        change. This needs no pillar, and only sends them the formula's modules.
+    confirm
+        True: import the keys, take a backup, rehearse, and take over. Otherwise the command compares the pillar with what runs,
+        changes nothing, and exits with 1.
+    path
+        With ``nodes``: write the pillar to this new file.
+    until
+        ``rehearsal``, or a controller: pause after it.
+    finish
+        True: end the way back, and move the old manifests and the CA keys off the controllers.
+    cluster, pillar, test, saltenv, pillarenv
+        See ``deploy``. The output and the record are the same, too.
+
+    Run the same command to resume. Until it is finished, ``k8s_rollout.abandon adoption`` goes back.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-run k8s_rollout.adopt controller-1,controller-2,controller-3 path=/srv/pillar/kubernetes_controller.sls
+        salt-run k8s_rollout.adopt confirm=True
+        salt-run k8s_rollout.adopt finish=True confirm=True
+    """
+    generates = bool(nodes) and not (confirm or finish or until)
+    if path and not generates:
+        raise ConfigError(["path: is for the pillar. Name the controllers, and leave out confirm, until and finish."])
+    if finish and until:
+        raise ConfigError(["until: finishing cannot pause. Leave it out."])
+    if not generates:
+        return _run(Workflow.ADOPT, confirm=confirm, nodes=tuple(nodes or ()), until=until, finish=finish, **common)
+    if path and os.path.lexists(path):
+        raise ConfigError([f"path: {path} exists. Name a new file."])
+    declaration = RUNNER.declaration(common.get("saltenv"), common.get("pillarenv"))
+    result = adoption.generate(declaration, [*dict.fromkeys(nodes or ())])
+    RUNNER.show(result.pop("report"), aside=not path)
+    text, is_written = result.pop("file"), path and not common.get("test")
+    if is_written:
+        files.write(os.path.abspath(str(path)), text, mode="0644")
+    elif not __opts__.get("output"):
+        print(text, end="", flush=True)  # noqa: T201 (a terminal's width must not wrap it)
+    advice = f"give {path if is_written else 'this pillar'} to the controllers and to the master's own id in top.sls"
+    RUNNER.show(f"\nNothing has changed yet. Now {advice}.\n  Next: salt-run k8s_rollout.adopt", aside=not is_written)
+    return RUNNER.answer(cast(Record, {**result, "retcode": 0}))
+
+
+@RUNNER.command()
 def abandon(operation: Annotated[str | None, _one_of(*Kind)] = None, confirm: Switch = False, **common: Any) -> Record:
     """
     Give up an unfinished operation safely (docs/operations.md).
 
     operation
-        ``restore``, ``eviction``, ``repair``, ``members``, ``reboot``, ``rotation``, ``encryption`` or ``issuer``. Required only
-        if several are unfinished.
+        ``restore``, ``eviction``, ``repair``, ``members``, ``reboot``, ``adoption``, ``rotation``, ``encryption`` or
+        ``issuer``. Required only if several are unfinished.
     confirm
         True: abandon it. Otherwise the command shows what would happen, changes nothing, and exits with 1.
     cluster, pillar, test, saltenv, pillarenv

@@ -118,6 +118,29 @@ def linked(name: str, row: Download) -> Outcome:
 
 
 @state()
+def unlinked(name: str, rows: list[Download]) -> Outcome:
+    """
+    Ensure that no link leads to the formula's releases, and that the files which an adoption moved aside for them are back.
+
+    name
+        The ID of the state; not used.
+    rows
+        The configuration's ``downloads``.
+
+    .. code-block:: yaml
+
+        The programs of before the adoption are in their places:
+          k8s_binary.unlinked:
+            - rows: {{ cfg.downloads | json }}
+    """
+    if not (paths := [path for row in rows for path in binaries.adopted_links(row)]):
+        return {"comment": "No link leads to the formula's releases."}
+    for path in () if JOB.test else paths:
+        binaries.unlink(path)
+    return _removal(paths)
+
+
+@state()
 def pruned(name: str, row: Releases) -> Outcome:
     """
     Remove the oldest releases beyond the number that the pillar keeps, and the remains of killed downloads.

@@ -7,7 +7,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component
 from k8s_core.node.generation import difference
-from k8s_core.node.operations import departure
+from k8s_core.node.operations import adoption, departure
 from k8s_core.node.rollout import promotion, together
 from k8s_core.system.loader import JOB, Outcome, state
 
@@ -92,3 +92,27 @@ def removed(name: str, component: Component) -> Outcome:
         return {"changes": changes, "comment": f"{name} would be stopped and removed."}
     kept = f" Its files are in {', '.join(moved)}." if (moved := departure.remove(component)) else ""
     return {"changes": changes, "comment": f"{name} was stopped and removed.{kept}"}
+
+
+@state("{name}")
+def reverted(name: str, component: Component) -> Outcome:
+    """
+    Ensure that a component runs from the static pod or unit that it had before an unfinished adoption.
+
+    name
+        The component, for instance ``kube-scheduler``.
+    component
+        Its entry in the configuration's ``components``.
+
+    It changes under the restart lock. If the static pod or unit does not serve, the formula's generation is started again.
+
+    .. code-block:: yaml
+
+        kube-scheduler runs as before the adoption:
+          k8s_component.reverted:
+            - name: kube-scheduler
+            - component: {{ cfg.components["kube-scheduler"] | json }}
+    """
+    if not (changes := adoption.revert(component, JOB.test)):
+        return {"comment": f"{name} has nothing to go back to."}
+    return {"changes": changes, "comment": f"{name} {'would run' if JOB.test else 'runs'} as before the adoption."}

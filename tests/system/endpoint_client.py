@@ -1,7 +1,8 @@
 """
 A client of the API: asks ``/api`` at one address, on new connections and on one that it keeps, until its input ends.
 
-Runs inside the lab's network: ``endpoint_client.py ADDRESS TIMEOUT_S CA CERTIFICATE KEY``. Prints, as JSON, how many requests
+Runs inside the lab's network: ``endpoint_client.py ADDRESS TIMEOUT_S CA CERTIFICATE KEY [OBJECT]``. With the path of an object,
+it changes that instead, so that each request needs etcd. Prints, as JSON, how many requests
 were answered, what each other one met and when (seconds since the epoch), and the longest time without an answer.
 """
 
@@ -21,7 +22,11 @@ CLOSED = (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError)
 def ask(connection):
     """Return None for an answer, or what went wrong."""
     try:
-        connection.request("GET", "/api")
+        if len(sys.argv) > 6:
+            patch = json.dumps({"metadata": {"annotations": {"at": str(time.time())}}})
+            connection.request("PATCH", sys.argv[6], patch, {"Content-Type": "application/merge-patch+json"})
+        else:
+            connection.request("GET", "/api")
         answer = connection.getresponse()
         answer.read()
         if answer.status != 200:
@@ -51,7 +56,7 @@ def client(keeps, address, timeout_s, context, found, stop):
 
 
 def main():
-    address, timeout_s, authority, certificate, key = sys.argv[1:]
+    address, timeout_s, authority, certificate, key = sys.argv[1:6]
     context = ssl.create_default_context(cafile=authority)
     context.load_cert_chain(certificate, key)
     found, stop = {"answered": 0, "failed": [], "longest_s": 0}, threading.Event()

@@ -1,33 +1,45 @@
 """A cluster that the real kubeadm makes on nodes of the lab, whose kubelets run etcd and the control plane as static pods."""
 
+import base64
 import io
 import shlex
 import tarfile
 
-import by_hand
+import foreign
+import yaml
 from kclab import binaries, master, worker
-from kclab.lab import Lab
 from kclab.shell import run
+from prepare import PREVIOUS_RELEASE
 
-RELEASE, ENDPOINT = f"v{master.RELEASE}", "k8s.example.com"
+PKI = "/etc/kubernetes/pki"
+SHARED = ["ca.crt", "ca.key", "sa.key", "sa.pub", "front-proxy-ca.crt", "front-proxy-ca.key", "etcd/ca.crt", "etcd/ca.key"]
 # What the Debian packages of Kubernetes bring.
-UNIT = """\
+UNITS = {
+    "kubelet.service": foreign.KUBELET.format(""),
+    "kubelet.service.d/10-kubeadm.conf": """\
 [Service]
 Environment="FILES=--bootstrap-kubeconfig=/etc/kubernetes/bootstrap-kubelet.conf --kubeconfig=/etc/kubernetes/kubelet.conf"
 EnvironmentFile=-/var/lib/kubelet/kubeadm-flags.env
+ExecStart=
 ExecStart=/usr/bin/kubelet $FILES --config=/var/lib/kubelet/config.yaml $KUBELET_KUBEADM_ARGS
-Restart=always
-RestartSec=2
-
-[Install]
-WantedBy=multi-user.target
-"""
+""",
+}
 CONFIG = f"""\
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
-kubernetesVersion: {RELEASE}
-controlPlaneEndpoint: {ENDPOINT}:6443
+kubernetesVersion: v{PREVIOUS_RELEASE}
+controlPlaneEndpoint: {foreign.ENDPOINT}:6443
 networking: {{podSubnet: 10.244.0.0/16}}
+apiServer:
+  certSANs: [{master.ADDRESS}]
+  extraArgs:
+    - {{name: encryption-provider-config, value: /config/encryption.yaml}}
+    - {{name: admission-control-config-file, value: /config/admission.yaml}}
+    - {{name: audit-policy-file, value: /config/audit.yaml}}
+    - {{name: audit-log-path, value: /var/log/audit/audit.log}}
+  extraVolumes:
+    - {{name: config, hostPath: /etc/kubernetes/config, mountPath: /config, readOnly: true}}
+    - {{name: audit, hostPath: /var/log/kube-audit, mountPath: /var/log/audit, pathType: DirectoryOrCreate}}
 ---
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
@@ -35,59 +47,76 @@ cgroupDriver: cgroupfs # as containerd has it here; the host's kernel and swap a
 failCgroupV1: false
 failSwapOn: false
 """
-NETWORK = """{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "isGateway": true, "ipMasq": true, "ipam":
-  {"type": "host-local", "ranges": [[{"subnet": "10.250.NUMBER.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}"""
+FILES = {
+    "encryption.yaml": foreign.ENCRYPTION,
+    "audit.yaml": "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata, resources: [{resources: [secrets]}]}]}",
+    "admission.yaml": """\
+apiVersion: apiserver.config.k8s.io/v1
+kind: AdmissionConfiguration
+plugins: [{name: PodSecurity, path: pod-security.yaml}]
+""",
+    "pod-security.yaml": """\
+apiVersion: pod-security.admission.config.k8s.io/v1
+kind: PodSecurityConfiguration
+defaults: {enforce: baseline}
+exemptions: {namespaces: [kube-system]}
+""",
+}
 ANYWAY = "--ignore-preflight-errors=all"
 
 
-class KubeadmLab(Lab):
-    """A lab whose controllers can run pods, too."""
+def build(cluster, directory):
+    """Make a cluster without kube-proxy and CoreDNS of all controllers and the first worker."""
+    lab, programs = cluster.lab, foreign.programs(master.ETCD_RELEASE)
+    _pack(programs, directory / "images.tar")
+    foreign.balance(lab)
+    foreign.at_once(lambda node: _furnish(node, programs["kubelet"], directory / "images.tar"), lab.minions)
+    first, *others = lab.nodes
+    first.write("/root/kubeadm.yaml", CONFIG)
+    first.exec(["kubeadm", "init", "--config=/root/kubeadm.yaml", "--skip-phases=addon", ANYWAY])
+    for node in others:
+        for name in SHARED:
+            node.write(f"{PKI}/{name}", read(first, f"{PKI}/{name}"), 0o600)
+        join(node, "--control-plane")
+    join(lab.workers[0])
+    (user,) = yaml.safe_load(read(first, "/etc/kubernetes/admin.conf"))["users"]
+    pair = {
+        name: base64.b64decode(user["user"][f"client-{key}-data"]).decode()
+        for name, key in {"crt": "certificate", "key": "key"}.items()
+    }
+    return foreign.Foreign(cluster, directory, {"ca": read(first, f"{PKI}/ca.crt"), **pair})
 
-    controller = worker.Worker
+
+def read(node, path):
+    return (node.root / path.lstrip("/")).read_text()
 
 
-def pack(target):
+def join(node, *options):
+    admin = ["env", "KUBECONFIG=/etc/kubernetes/admin.conf", "kubeadm", "token", "create", "--print-join-command"]
+    node.exec([*shlex.split(node.lab.nodes[0].exec(admin).stdout), ANYWAY, *options])
+
+
+def _pack(programs, target):
     """Make the images that kubeadm asks for: all of them have the same programs."""
-    mirror = binaries.ensure([RELEASE], [master.ETCD_RELEASE], workers=[RELEASE], kubeadm=[RELEASE])
-    programs = mirror / f"{RELEASE}/bin/linux/{binaries.ARCH}"
     layer = io.BytesIO()
-    with tarfile.open(fileobj=layer, mode="w") as tar:
-        for name in ("kube-apiserver", "kube-controller-manager", "kube-scheduler"):
-            tar.add(programs / name, f"usr/local/bin/{name}")
-        with tarfile.open(*mirror.glob(f"etcd/v{master.ETCD_RELEASE}/*.tar.gz")) as release:
-            (etcd,) = [entry for entry in release if entry.name.endswith("/etcd")]
-            data, etcd.name = release.extractfile(etcd), "usr/local/bin/etcd"
-            tar.addfile(etcd, data)
-    names = run([programs / "kubeadm", "config", "images", "list", f"--kubernetes-version={RELEASE}"]).stdout.split()
+    with tarfile.open(fileobj=layer, mode="w") as archive:
+        for name in foreign.COMPONENTS:
+            entry = tarfile.TarInfo(f"usr/local/bin/{name}")
+            entry.size, entry.mode = len(programs[name]), 0o755
+            archive.addfile(entry, io.BytesIO(programs[name]))
+    kubeadm = binaries.ensure(kubeadm=[master.RELEASE]) / f"v{master.RELEASE}/bin/linux/{binaries.ARCH}/kubeadm"
+    names = run([kubeadm, "config", "images", "list", f"--kubernetes-version=v{PREVIOUS_RELEASE}"]).stdout.split()
     worker.save(target, layer.getvalue(), dict.fromkeys(names, {"Env": ["PATH=/usr/local/bin"]}))
 
 
-def furnish(node, images):
-    """Give a node the kubelet of the packages, kubeadm, the images of the control plane, and a way out."""
-    by_hand.install(node)
-    node.write("/etc/cni/net.d/10-pods.conflist", NETWORK.replace("NUMBER", node.address.rpartition(".")[2]))
+def _furnish(node, kubelet, images):
+    foreign.furnish(node, kubelet)
     (node.root / "usr/bin/kubeadm").symlink_to(f"{worker.PROGRAMS}/kubeadm")
-    node.write("/usr/lib/systemd/system/kubelet.service", UNIT)
-    node.write("/etc/hosts", f"{(node.root / 'etc/hosts').read_text()}{node.lab.nodes[0].address} {ENDPOINT}\n")
+    for name, text in UNITS.items():
+        node.write(f"/usr/lib/systemd/system/{name}", text)
     node.exec(["systemctl", "enable", "kubelet"])
-    with open(images, "rb") as file:
-        node.exec(["ctr", "--namespace=k8s.io", "images", "import", "--digests=false", "-"], stdin=file)
-
-
-def init(node):
-    """Make the cluster on its first controller, without kube-proxy and CoreDNS."""
-    node.write("/root/kubeadm.yaml", CONFIG)
-    node.exec(["kubeadm", "init", "--config=/root/kubeadm.yaml", "--skip-phases=addon", ANYWAY])
-
-
-def join(node):
-    """Let a worker join, also one that had joined before."""
-    kubectl(node.lab, "delete", "node", node.name, "--ignore-not-found")
-    node.exec(["kubeadm", "reset", "--force"])
-    admin = ["env", "KUBECONFIG=/etc/kubernetes/admin.conf", "kubeadm", "token", "create", "--print-join-command"]
-    node.exec([*shlex.split(node.lab.nodes[0].exec(admin).stdout), ANYWAY])
-
-
-def kubectl(lab, *words):
-    """Run kubectl on the first controller with kubeadm's own kubeconfig; return what it said."""
-    return lab.nodes[0].exec(["kubectl", "--kubeconfig=/etc/kubernetes/admin.conf", *words]).stdout
+    if node.name.startswith("controller-"):
+        for name, text in FILES.items():
+            node.write(f"/etc/kubernetes/config/{name}", text, 0o600)
+        with open(images, "rb") as file:
+            node.exec(["ctr", "--namespace=k8s.io", "images", "import", "--digests=false", "-"], stdin=file)

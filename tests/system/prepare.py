@@ -24,8 +24,9 @@ def main() -> None:
         images = pool.submit(lambda: worker.ensure(image.ensure()))
         for release in (master.RELEASE, PREVIOUS_RELEASE):  # both parts of a release share most of their build
             binaries.ensure(kubernetes=[release], etcd=[master.ETCD_RELEASE], workers=[release])
+        binaries.ensure(kubeadm=[master.RELEASE])
         if "--long" in sys.argv[1:]:
-            binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD], kubeadm=[master.RELEASE])
+            binaries.ensure(kubernetes=[OLDEST_RELEASE], etcd=[OLDEST_ETCD])
         s3.ensure()
         images.result()
 

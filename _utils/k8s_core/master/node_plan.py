@@ -5,9 +5,9 @@ import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple, cast
 
-from k8s_core.model import nodes, upgrade
+from k8s_core.model import messages, nodes, upgrade
 from k8s_core.model.causes import Cause, Finding
-from k8s_core.model.config import workers
+from k8s_core.model.config import election, workers
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
@@ -71,6 +71,8 @@ def changes(wanted: Mapping[str, Target], status: NodesStatus) -> list[Change]:
 
 
 def _change(target: Target, machine: Machine, node: NodeObject | None, is_listed: bool) -> Change:
+    if machine["foreign"] and node:
+        return Change(target, ["adopted"], node["release"], drains=minor(node["release"]) != minor(target.release))
     if not machine["installed"]:
         return Change(target, ["new node"], is_new=True)
     # The Node may still have the release of a kubelet that has just been replaced or rolled back.
@@ -126,11 +128,34 @@ def _was_begun(machine: Machine | None, node: NodeObject | None) -> bool:
     return bool(is_changed or node and node["cordon"] == "formula")
 
 
-def preflight(config: Config, target: Target, machine: Machine, api_serves: bool = True) -> Iterator[str]:
+def _foreign(config: Config, target: Target, machine: Machine, has_node: bool) -> Iterator[str]:
+    subject, declared = (
+        f"has a kubelet that the formula did not install ({machine['foreign']})",
+        election.parsed(target.texts["kubelet.yaml"]),
+    )
+    if not has_node:
+        yield f"{subject}, and no Node is named as this minion. Drain the node, and remove that kubelet."
+    elif not config["rollout"]["adopt"]:
+        others = {
+            key: value
+            for key, value in machine["foreign_settings"].items()
+            if json.dumps(declared.get(key), sort_keys=True) != value
+        }
+        listing = "; ".join(f"{key}: {value}" for key, value in others.items())
+        yield (
+            f"{subject}. "
+            + f"These settings differ from {SETTINGS}, where you can keep them: {listing}. " * bool(others)
+            + f"To replace it while its pods keep running, add {messages.once({'adopt': True})}."
+        )
+    elif machine["static_pods"] and not declared.get("staticPodPath"):
+        yield f"its kubelet runs {', '.join(machine['static_pods'])}, which would stop. Set staticPodPath in {SETTINGS}."
+
+
+def preflight(config: Config, target: Target, machine: Machine, api_serves: bool = True, has_node: bool = False) -> Iterator[str]:
     """Yield what keeps a kubelet from working on a machine."""
     settings, runtime = workers.kubelet_settings(config), machine["runtime"]
     if machine["foreign"]:
-        yield f"has a kubelet that the formula did not install ({machine['foreign']}). Drain the node, and remove that kubelet."
+        yield from _foreign(config, target, machine, has_node)
     if target.node.address not in machine["addresses"]:
         own = ", ".join(address for address in machine["addresses"] if not re.match(r"127\.|::1$|fe80:", address))
         yield f"{PILLAR}:workers: {target.node.address} is not an address of this machine, which has {own or 'none'}."

@@ -38,6 +38,7 @@ def unfinished(run: Run, notes: Mapping[str, restore.Note] | None = None) -> lis
         *(operation for operation in recorded if operation.kind not in (Kind.RESTORE, Kind.ROTATION, Kind.KEY_REPLACEMENT)),
         *_restores(run, by_kind.get(Kind.RESTORE), _notes(run) if notes is None else notes),
         *_rotations(run, by_kind),
+        *(_adoptions(run) if notes is None and Kind.ADOPTION not in by_kind else ()),
     ]
     if any(operation.kind is Kind.KEY_REPLACEMENT for operation in operations):
         evictions = {
@@ -65,6 +66,7 @@ def blocked(operation: Operation, operations: Sequence[Operation], request: Requ
     """Return why an operation cannot be abandoned yet: that would start or roll out what a more urgent one has stopped."""
     first = operations[0]
     is_blocked = operation.kind in (Kind.REBOOT, Kind.ROTATION) and table.blocks_rollouts(first.kind)
+    is_blocked = is_blocked or operation.kind is Kind.ADOPTION is not first.kind
     return f"Another operation has to end first. {advice(first, request)}" if is_blocked else ""
 
 
@@ -115,7 +117,8 @@ def conclude(run: Run, succeeded: bool) -> list[str]:
         if not request.scheduled or run.config["rollout"]["mode"] == "automatic":
             ended += [operation for operation in _load(run) if _is_ended_by(operation, request)]
         for operation in ended:
-            end(run, operation)
+            if operation.kind is not Kind.ADOPTION:  # its last step ends it
+                end(run, operation)
     operations = [operation for operation in unfinished(run, notes={}) if not operation.paused]  # the survey's are outdated
     is_question = request.is_preview and all(_relation(operation, request) is Relation.RESUMES for operation in operations)
     return [] if is_question else [advice(operation, request) for operation in operations[:1]]
@@ -169,6 +172,8 @@ def _is_same(first: Operation, second: Operation) -> bool:
 def _relation(operation: Operation, request: Request) -> Relation:
     """The table knows workflows. Some can begin several operations, and resume only the one that their arguments name."""
     relation = table.relation(operation.kind, request.workflow)
+    if operation.kind is Kind.ADOPTION and operation.paused and request.workflow in table.WHILE_REVERSIBLE:
+        return Relation.BESIDE
     if relation is not Relation.RESUMES:
         return relation
     if operation.kind is Kind.RESTORE and (operation.subject != request.token or not operation.data.get("resumable")):
@@ -218,6 +223,14 @@ def _orphans(run: Run, notes: Mapping[str, restore.Note]) -> Iterator[Operation]
         nodes = ", ".join(node for node, note in notes.items() if note.get("name") == name and restore.is_held(note))
         resume = abandon_command(run.request, Kind.RESTORE)
         yield Operation(Kind.RESTORE, f"restore {name} on {nodes}", resume, name, data={"resumable": False})
+
+
+def _adoptions(run: Run) -> Iterator[Operation]:
+    if stages := {stage for status in run.cluster.nodes.values() for stage in status.get("adoption", {}).values()}:
+        resume = command(run.request, "adopt", finish="pending" not in stages or None)
+        yield Operation(
+            Kind.ADOPTION, "adoption", resume, data={"must_finish": "finishing" in stages}, paused=stages == {"adopted"}
+        )
 
 
 def _evictions(run: Run) -> Iterator[Operation]:

@@ -50,6 +50,8 @@ class Machine(TypedDict):
     runtime: Runtime
     server_error: str
     foreign: str  # the unit of a kubelet that has none of the formula's files
+    foreign_settings: dict[str, str]  # its flags, and what its configuration sets, as JSON
+    static_pods: list[str]  # the manifests that it runs
     unprepared: list[str]  # what ``runtime.sls`` would change
     downloads: list[str]  # programs that are to be fetched
     releases: list[str]  # of the live and the good generation

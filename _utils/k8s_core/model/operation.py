@@ -19,6 +19,7 @@ class Kind(str, enum.Enum):
     REPAIR = "repair"
     MEMBERS = "members"
     REBOOT = "reboot"
+    ADOPTION = "adoption"  # paused once all controllers are adopted, until the operator finishes it
     ENCRYPTION = "encryption"
     ISSUER = "issuer"
     ROTATION = "rotation"  # of CAs or the service-account key, with overlap. Last: it refuses nothing, and the others refuse it
@@ -50,7 +51,7 @@ class Operation:
         return self.command + " confirm=True" * (self.kind in CONFIRMED and is_fresh(self.updated, now))
 
 
-CONFIRMED = (Kind.EVICTION, Kind.KEY_REPLACEMENT, Kind.REPAIR, Kind.REBOOT)  # by confirm=True
+CONFIRMED = (Kind.EVICTION, Kind.KEY_REPLACEMENT, Kind.REPAIR, Kind.REBOOT, Kind.ADOPTION)  # by confirm=True
 
 # These change no controller and no key, so nothing refuses them. A workflow in no list of a row is refused.
 HARMLESS = {
@@ -61,6 +62,8 @@ ROLLOUTS = (Workflow.DEPLOY, Workflow.RENEW)
 ROTATIONS = (Workflow.ROTATE_CA, Workflow.ROTATE_SERVICE_ACCOUNT)
 RESCUES = (Workflow.BACKUP, Workflow.RESTORE, Workflow.REPAIR, Workflow.EVICT)
 UPKEEP = (*RESCUES, *ROLLOUTS, Workflow.PKI, Workflow.DEFRAGMENT)  # what keeps a cluster healthy must not wait for a routine task
+# Beside an adoption that only waits to be finished. Keys stay as they are, so that there is a way back.
+WHILE_REVERSIBLE = tuple(workflow for workflow in (*UPKEEP, Workflow.REBOOT) if workflow is not Workflow.EVICT)
 R = Relation
 TABLE: Mapping[Kind, Mapping[Relation, tuple[Workflow, ...]]] = {
     Kind.RESTORE: {R.RESUMES: (Workflow.RESTORE,)},
@@ -69,6 +72,7 @@ TABLE: Mapping[Kind, Mapping[Relation, tuple[Workflow, ...]]] = {
     Kind.REPAIR: {R.RESUMES: (Workflow.REPAIR,), R.ENDS: (*ROLLOUTS, Workflow.RESTORE), R.BESIDE: UPKEEP},
     Kind.MEMBERS: {R.RESUMES: ROLLOUTS, R.ENDS: (Workflow.RESTORE, Workflow.EVICT), R.BESIDE: UPKEEP},
     Kind.REBOOT: {R.RESUMES: (Workflow.REBOOT,), R.BESIDE: UPKEEP},
+    Kind.ADOPTION: {R.RESUMES: (Workflow.ADOPT,), R.BESIDE: (Workflow.BACKUP,)},
     Kind.ROTATION: {R.RESUMES: ROTATIONS, R.BESIDE: tuple(Workflow)},  # each stage is safe for as long as it lasts
     Kind.ENCRYPTION: {R.RESUMES: (Workflow.ROTATE_ENCRYPTION,), R.BESIDE: (*UPKEEP, Workflow.REBOOT)},
     Kind.ISSUER: {R.RESUMES: (Workflow.ROTATE_ISSUER,), R.ENDS: ROLLOUTS, R.BESIDE: (*UPKEEP, Workflow.REBOOT)},

@@ -57,10 +57,12 @@ class Workflow(str, enum.Enum):
     KUBECONFIG = "kubeconfig"
     EXTRACT = "extract"
     ABANDON = "abandon"
+    ADOPT = "adopt"
 
 
 READ_ONLY = (Workflow.BACKUPS, Workflow.STATUS, Workflow.SUPPORT)  # these wait for no other run, and leave no record
-RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON)
+ASKING = (Workflow.EVICT, Workflow.REPAIR, Workflow.REBOOT, Workflow.ABANDON, Workflow.ADOPT)  # for confirm=True
+RUNNER_ONLY = (*READ_ONLY, Workflow.KUBECONFIG, Workflow.EXTRACT, Workflow.ABANDON, Workflow.ADOPT)
 
 
 @dataclass(frozen=True)
@@ -129,11 +131,13 @@ class Request:
     path: str = ""  # of the file that the command writes
     timeout_s: int = STATUS_S  # for the controllers to report their status
     operation: str = ""  # the kind that is to be abandoned
+    nodes: tuple[str, ...] = ()  # that are to be adopted, as the operator expects
+    finish: bool = False  # an adoption
 
     @property
     def is_preview(self) -> bool:
         """Whether this only shows what the command would do."""
-        asks = self.workflow in (Workflow.EVICT, Workflow.REPAIR, Workflow.REBOOT, Workflow.ABANDON) or not self.overlap
+        asks = self.workflow in ASKING or not self.overlap
         return self.test or (asks and not self.confirm) or (self.workflow is Workflow.RESTORE and not self.token)
 
 

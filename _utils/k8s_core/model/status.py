@@ -63,6 +63,8 @@ class NodeStatus(TypedDict, total=False):
     converged: bool  # no other SLS has anything to do either; missing if that was not asked
     health: Health
     restore: Note  # of the last restore
+    adoption: dict[str, str]  # by component that has a predecessor: pending, adopted or finishing
+    foreign: list[str]  # an error for each component that runs and is not the formula's
     pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS
 
 

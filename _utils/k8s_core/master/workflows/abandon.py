@@ -9,7 +9,7 @@ from k8s_core.master.steps import drain
 from k8s_core.master.steps.nodes import Survey
 from k8s_core.master.steps.reboot import Progress, Restart
 from k8s_core.master.steps.rotation import CancelRotation
-from k8s_core.master.workflows import deploy, pending, restore
+from k8s_core.master.workflows import adopt, deploy, pending, restore
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.request import Request, command
@@ -22,6 +22,7 @@ CONSEQUENCES = {
     Kind.REPAIR: "A member whose data were moved aside stays broken.",
     Kind.MEMBERS: "The members of etcd stay as they are now, until a deploy brings them to the declared controllers.",
     Kind.REBOOT: "A machine that was drained and not rebooted is started and uncordoned. The others are not rebooted.",
+    Kind.ADOPTION: "The components run from their static pods or units again. The master keeps the keys.",
     Kind.ROTATION: "The current CA or key stays. The new one is archived, and a rollout stops trusting it.",
     Kind.ENCRYPTION: "The API servers keep every key that they have now, and read all stored objects.",
     Kind.ISSUER: "The API servers keep the issuers that they have now.",
@@ -51,16 +52,19 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
         yield from restore.abandon(run, operation.subject)
     elif operation.data.get("must_finish"):
         reason = "Its new keys are in use already, so going back would cut clients off or trust replaced keys again."
+        reason = "The CA keys may have left the controllers already." if operation.kind is Kind.ADOPTION else reason
         yield refusal(TITLE, f"{reason} It can only be finished. {operations.advice(operation, request)}")
     elif error := operations.blocked(operation, unfinished, request):
         yield refusal(TITLE, error)
     else:
         if operation.kind is Kind.ROTATION:
             yield from (Survey(pending=True), pending.check(config, is_rotation=True))
+        way_back = [*adopt.give_back(run)] if operation.kind is Kind.ADOPTION else []
         if request.is_preview:
             story = [operations.describe(operation), operations.history(operation)]
             yield question(TITLE, "\n".join(filter(None, [*story, CONSEQUENCES[operation.kind]])))
             return
+        yield from way_back
         if operation.kind is Kind.REBOOT:
             yield from (Restart(f"Start the components on {node}", node) for node in Progress.of(operation).interrupted)
             yield drain.UncordonLeftovers()
@@ -78,5 +82,8 @@ class Forget(Step):
     def execute(self, run: Run) -> Result:
         operations.end(run, self.operation)
         message = f"The {self.operation.title} is abandoned. {CONSEQUENCES[self.operation.kind]}"
-        message += f"\n  Check the result: {command(run.request, 'status')}"
+        if self.operation.kind is Kind.ADOPTION:
+            message += "\nTake the pillar away from the controllers, or scheduled runs will keep refusing to touch them."
+        else:
+            message += f"\n  Check the result: {command(run.request, 'status')}"
         return Result(message, changes={self.operation.kind.value: "abandoned"}, summary=message)

@@ -6,6 +6,7 @@ from k8s_core.master.engine import Steps
 from k8s_core.master.workflows import (
     abandon,
     access,
+    adopt,
     apiserver,
     deploy,
     evict,
@@ -46,6 +47,7 @@ WORKFLOWS = {
     Workflow.STATUS: Entry(repair.status, "status"),
     Workflow.REPAIR: Entry(repair.repair, "repair"),
     Workflow.ABANDON: Entry(abandon.abandon, "abandonment"),
+    Workflow.ADOPT: Entry(adopt.adopt, "adoption"),
     Workflow.REBOOT: Entry(reboot.reboot, "reboot"),
     Workflow.MIGRATE: Entry(upgrade.migrate, "migration"),
     Workflow.SUPPORT: Entry(support.support, "support archive"),

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from k8s_core.master import cluster as cluster_state
-from k8s_core.master import eviction, operations
+from k8s_core.master import eviction, operations, survey
 from k8s_core.master import plan as planning
-from k8s_core.master.pki import admin
+from k8s_core.master.pki import admin, material
 from k8s_core.master.plan import RolloutPlan
 from k8s_core.master.step import Plan, Report, Run, Step, answer, refusal
 from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
@@ -14,7 +14,8 @@ from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertifica
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
 from k8s_core.master.workflows import kubelets, upgrade
-from k8s_core.model.config.schema import API
+from k8s_core.model.bootstrap import Mark
+from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import RESTART_LOCK, Options, Request, command
@@ -51,7 +52,7 @@ def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Ste
         yield RefreshBackupKeys(keys_only=keys_only)
 
 
-def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested: bool = False) -> Iterator[Step]:
+def _deploy(config: Config, first: Survey, scheduled: bool, force: bool, nested: bool = False) -> Iterator[Step]:
     def roll_out(run: Run) -> Iterator[Step]:
         cluster = run.cluster
         # The other workflow has its own backup, if it replaces a member itself, and its own record.
@@ -64,7 +65,7 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):  # others have their own answer
             yield upgrade.reminder(run.request)
 
-    yield survey
+    yield first
     yield Plan("Check the change", lambda run: refusals(config, run.cluster, scheduled, nested))
     yield IssueCertificates(force=force, provisional=True)
     yield AwaitCertificates()
@@ -80,6 +81,13 @@ def pki(config: Config, request: Request) -> Iterator[Step]:
 
 
 def refusals(config: Config, cluster: ClusterStatus, scheduled: bool, nested: bool = False) -> Iterator[Step]:
+    foreign = {node: status.get("foreign", []) for node, status in cluster.nodes.items()}
+    if any(foreign.values()) and not config["rollout"]["adopt"] and not material.begun(config["pki"]):
+        # The preflight would refuse it, too, but only after the master has made CAs that are not the cluster's.
+        yield refusal("Check for another control plane", "\n".join([*survey.grouped(foreign), "Nothing was changed."]))
+    is_reversible = any("adopted" in status.get("adoption", {}).values() for status in cluster.nodes.values())
+    if is_reversible and (errors := adoption_errors(config, cluster.state)):
+        yield refusal("Check the adoption", "\n".join(errors))
     if message := planning.rollout(config, cluster, scheduled).membership.refusal:
         yield refusal("Check the workers' endpoint", message)
     if message := admin.unresolvable_endpoint_error(config):
@@ -88,6 +96,18 @@ def refusals(config: Config, cluster: ClusterStatus, scheduled: bool, nested: bo
         yield refusal("Check the nodes", message)
     if upgrade.changes_minor(config, cluster, scheduled):
         yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
+
+
+def adoption_errors(config: Config, state: Mark) -> list[str]:
+    """Return what the pillar declares that the installer of before could not take back. Each node checks its components."""
+    keys = {
+        "controllers": eviction.changed_controllers(state, config["controllers"]),
+        "endpoint:managed": config["endpoint"]["managed"],
+        "workers": config["workers"],
+        "worker:on_controllers": config["worker"]["on_controllers"],
+    }
+    advice = "Change it after you have finished the adoption with `salt-run k8s_rollout.adopt finish=True`."
+    return [f"{PILLAR}:{key}: there would be no way back from this. {advice}" for key, value in keys.items() if value]
 
 
 def node_steps(

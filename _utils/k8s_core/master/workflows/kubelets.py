@@ -109,7 +109,7 @@ def _preflight(run: Run, targets: Mapping[str, Target]) -> dict[str, list[str]]:
                 row for row in downloads.of_nodes(config, machine["arch"], target.release) if row["name"] in machine["downloads"]
             ]
             errors[name] = [
-                *node_plan.preflight(config, target, machine, api_serves),
+                *node_plan.preflight(config, target, machine, api_serves, name in (status.objects or {})),
                 *filter(None, (row["unsupported"] or mirror.untrusted(row) for row in rows)),
                 *[kubelets.FORBIDDEN] * kubelets.is_forbidden(run, machine),
             ]

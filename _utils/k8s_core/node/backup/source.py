@@ -11,7 +11,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import identity
 from k8s_core.node.etcd import snapshot
-from k8s_core.node.generation import disk
+from k8s_core.node.generation import adoption
 from k8s_core.system import files, observations
 
 QUORUM_S = 5  # longer than an election
@@ -49,7 +49,7 @@ def _probe(component: Component, access: etcdctl.Access) -> Member | str:
     (url,) = etcdctl.servers(access)
     if reason := etcdctl.closed(url):
         return f"{url}: {reason}"
-    prefix = schema.prefix(disk.flags((component["api"] or component)["home"]))
+    prefix = schema.prefix(adoption.flags(component["api"] or component))
     for consistency in "ls":
         try:
             data = identity.read_namespace(component, access, prefix, consistency, timeout_s=QUORUM_S)

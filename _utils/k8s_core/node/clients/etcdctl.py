@@ -20,7 +20,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.etcd.space import NO_SPACE
 from k8s_core.model.etcd.types import Answer, State
 from k8s_core.model.pki import pem
-from k8s_core.node.generation import cluster_mark, disk, live
+from k8s_core.node.generation import adoption, cluster_mark, disk, live
 from k8s_core.system import files, https, observations, run
 
 TIMEOUT_S, MOMENT_S, AGAIN_S = 3, 0.3, 60
@@ -56,14 +56,15 @@ def environment(component: Component, directory: str | None = None) -> Access:
     """
     Return the access of this node's API server, or for etcd that of its member. Raises FormulaError if there is none.
 
-    ``directory`` has the component's drafted or prepared generation. Without it, and for other components, the live one counts.
+    ``directory`` has the component's drafted or prepared generation. Without it, and for other components, the live one
+    counts, or during an adoption the predecessor.
     """
     etcd = component["name"] == "etcd"
     if directory and (etcd or component["name"] == "kube-apiserver"):
         flags = disk.staged_flags(component, directory)
     else:
         of = component if etcd else component["api"]
-        flags = disk.flags(of["home"]) if of else {}
+        flags = adoption.flags(of) if of else {}
     access = [flags.get(name, "") for name in (MEMBER if etcd else CLIENT)]
     if not all(access):
         raise FormulaError(f"no generation of {'etcd' if etcd else 'kube-apiserver'} with access to etcd is live here")

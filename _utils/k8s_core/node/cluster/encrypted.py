@@ -16,7 +16,7 @@ from k8s_core.model.resources import Resource
 from k8s_core.node.clients import apiserver, etcdctl, readiness
 from k8s_core.node.clients.apiserver import ApiError, Client
 from k8s_core.node.cluster import inventory, kms
-from k8s_core.node.generation import disk
+from k8s_core.node.generation import adoption, disk
 from k8s_core.system import pillar
 
 FLAG = "encryption-provider-config"
@@ -165,7 +165,7 @@ def _api(components: Components) -> Component:
 
 def configured(api: Component) -> list[configuration.Entry]:
     """Return the resources of the live EncryptionConfiguration, with names of keys only."""
-    path = disk.flags(api["home"]).get(FLAG)
+    path = adoption.flags(api).get(FLAG)
     if not path:
         return []
     try:

@@ -11,12 +11,14 @@ from collections.abc import Iterator
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.types import Download, Releases
+from k8s_core.model.paths import holds
 from k8s_core.node.generation import disk, owners
 from k8s_core.system import checksums, files, mirror
 from k8s_core.system.checksums import Installed
 
 FETCH = ".fetch-"
 MODE = 0o755
+BEFORE_ADOPTION = ".before-adoption"
 
 
 def missing(download: Download, update_record: bool = True) -> dict[str, str]:
@@ -82,8 +84,8 @@ def link(download: Download) -> list[str]:
         raise FormulaError(conflict)
     moved = links(download)
     for path, present in moved.items():
-        if present and not os.path.islink(path):
-            os.rename(path, f"{path}.before-adoption")
+        if present and (not os.path.islink(path) or download["adopt"] and not holds(download["release_dir"], present)):
+            os.rename(path, f"{path}{BEFORE_ADOPTION}")
         owners.make(os.path.dirname(path))
         scratch = f"{path}.new"
         if os.path.lexists(scratch):
@@ -91,6 +93,24 @@ def link(download: Download) -> list[str]:
         os.symlink(download["links"][path], scratch)
         os.rename(scratch, path)
     return sorted(moved)
+
+
+def adopted_links(download: Download) -> list[str]:
+    """Return the links that ``link`` has made, or has begun to make."""
+    targets = {path: _leads_to(path) for path in download["links"]}
+    return [
+        path
+        for path, target in targets.items()
+        if (holds(download["release_dir"], target) if target else os.path.lexists(f"{path}{BEFORE_ADOPTION}"))
+    ]
+
+
+def unlink(path: str) -> None:
+    """Undo ``link`` for one path."""
+    if os.path.lexists(f"{path}{BEFORE_ADOPTION}"):
+        os.replace(f"{path}{BEFORE_ADOPTION}", path)
+    else:
+        os.unlink(path)
 
 
 def stale(releases: Releases) -> list[str]:

@@ -24,7 +24,7 @@ from k8s_core.model.encryption import configuration
 from k8s_core.model.formats import go_yaml
 from k8s_core.model.pki import pem
 from k8s_core.model.pki.contents import public_part, repaired
-from k8s_core.node.generation import disk, forecast, script
+from k8s_core.node.generation import adoption, disk, forecast, script
 from k8s_core.node.generation.disk import File, Files
 from k8s_core.system import checksums, files, run
 from k8s_core.system.pki import kubeconfig
@@ -132,6 +132,8 @@ def _file(component: Component, name: str, file: sections.File) -> Files:
     references = _made_of(file)
     if replaced := forecast.texts(component, name, references):
         return {part: _entry(component, text, mode) for part, text in replaced.items()}
+    if name in adoption.SIGNER and (signer := adoption.signer(component)):
+        return {name: _entry(component, signer[name], mode)}
     if "pki" in file:
         text = "".join(_material(component, reference) for reference in file["pki"])
         if "fits" in file:

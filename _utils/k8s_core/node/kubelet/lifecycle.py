@@ -42,6 +42,8 @@ def update(job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: fl
     began, share = time.monotonic(), _share(job, expected)
     texts = {name: text for name, text in share.items() if name not in nodes.CREDENTIALS}
     expectation: registration.Expectation = "ready" if was_ready else "registered"
+    if not layout.read("live"):
+        _flatten_unit()
     if not layout.read("live") and layout.units(present := layout.in_place(texts)):  # a worker that was set up by hand
         name = layout.keep(present)
         store.promote(HOME, name, "good")
@@ -90,6 +92,23 @@ def remove() -> None:
         files.remove(f"{HOME}/{name}")
     shutil.rmtree(f"{HOME}/generations", ignore_errors=True)
     files.flush([layout.CONFIG, layout.STATE])
+
+
+def _flatten_unit() -> None:
+    """
+    Put the unit of another installer's kubelet into the formula's place, with its drop-ins appended, so that a rollback can
+    restore it as one file. The drop-ins are masked: that of kubeadm's package would replace the command of any unit.
+    """
+    unit = processes.of_unit(KUBELET)
+    drop_ins = [path for path in unit.drop_ins if os.path.dirname(path).endswith(f"/{KUBELET}.service.d") and files.text(path)]
+    if not unit.unit or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2:
+        return
+    layout.put({f"{KUBELET}.service": "\n".join(map(files.text, [unit.unit, *drop_ins]))})
+    os.makedirs(directory := f"{layout.UNITS}/{KUBELET}.service.d", exist_ok=True)
+    for path in (f"{directory}/{os.path.basename(path)}" for path in drop_ins):
+        files.remove(path)
+        os.symlink(os.devnull, path)
+    processes.systemctl("daemon-reload")
 
 
 def _share(job: Job, expected: Mapping[str, str]) -> dict[str, str]:

@@ -1,9 +1,12 @@
 """What a node reports of itself. The master decides what speaks against a change."""
 
+import glob
+import json
 import os
 import re
 import shutil
 from collections.abc import Mapping
+from typing import cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import net, nodes
@@ -12,6 +15,7 @@ from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
 from k8s_core.node.generation import binaries, disk, store
 from k8s_core.node.kubelet import layout
+from k8s_core.node.probe import predecessors
 from k8s_core.system import files, https, pillar, processes, run
 
 CGROUP_V2 = "/sys/fs/cgroup/cgroup.controllers"
@@ -20,6 +24,7 @@ HOST_FILES = ("/etc/modules-load.d/kubernetes.conf", "/etc/sysctl.d/90-kubernete
 SYSCTLS = ("net/ipv4/ip_forward", "net/bridge/bridge-nf-call-iptables")
 IPV6_SYSCTLS = ("net/ipv6/conf/all/forwarding", "net/bridge/bridge-nf-call-ip6tables")
 PLUGIN = "/opt/cni/bin/loopback"
+OWN_FLAGS = ("bootstrap-kubeconfig", "config", "kubeconfig", "hostname-override", "node-ip", "pod-infra-container-image")
 RTF_ADDRCONF = 0x40000
 
 
@@ -30,6 +35,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
     units = [*["containerd"] * (nodes.RUNTIME_CONFIG in live), *layout.units(live)]
     installed = bool(live) or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2
+    foreign = "" if installed else processes.of_unit(KUBELET).unit
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     return {
         "test": job.forbids_changes,
@@ -41,7 +47,9 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "advertised": _advertised() if question["ipv6"] else [],
         "runtime": own,
         "server_error": question["server"] and _server_error(question["server"]),
-        "foreign": "" if installed else processes.of_unit(KUBELET).unit,
+        "foreign": foreign,
+        "foreign_settings": _foreign_settings() if foreign else {},
+        "static_pods": sorted(glob.glob(f"{predecessors.manifests()}/*")) if foreign else [],
         "unprepared": _unprepared(own, question["ipv6"]),
         "downloads": [row["name"] for row in downloads.get(arch, []) if binaries.missing(row, False)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
@@ -51,6 +59,23 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "stopped": [unit for unit in units if not _runs(unit, manifests[0].get("directory"))],
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
+    }
+
+
+def _foreign_settings() -> dict[str, str]:
+    """kubeadm writes every field, most of them with a zero value."""
+
+    def without_zeros(value: object) -> object:
+        if not isinstance(value, dict):
+            return value
+        parts = {key: without_zeros(part) for key, part in value.items()}
+        return {key: part for key, part in parts.items() if part is False or part not in (None, 0, "", "0", "0s", {}, [])}
+
+    flags = {f"--{flag}": value for flag, value in predecessors.kubelet_flags().items() if flag not in OWN_FLAGS}
+    settings = {key: without_zeros(value) for key, value in predecessors.kubelet_settings().items()}
+    return {
+        key: json.dumps(value, sort_keys=True, default=str)
+        for key, value in cast(dict[str, object], without_zeros(flags | settings)).items()
     }
 
 

@@ -42,6 +42,13 @@ def publish(components: Components, force: bool = False) -> bool:
     return True
 
 
+def withdraw(component: Component) -> None:
+    """Delete what this node has published, before its API server is no longer the formula's."""
+    if component["name"] == "kube-apiserver":
+        files.remove(os.path.join(component["home"], PUBLISHED))
+        etcdctl.ask(component, ["del", _record(component, component["minion"])], etcdctl.whole(component))
+
+
 def not_accepted(components: Components, others: dict[str, Neighbour], drafts: dict[str, str], test: bool = False) -> list[str]:
     """
     Return what the generations in ``drafts`` would encrypt or sign with that the other controllers do not accept yet.

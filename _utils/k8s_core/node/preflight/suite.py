@@ -26,6 +26,7 @@ from k8s_core.node.preflight import (
     trust,
     units,
     versions,
+    way_back,
 )
 from k8s_core.node.probe import clocks, foreign, host, ports
 from k8s_core.node.rehearsal import outside, stamps
@@ -80,7 +81,14 @@ def check(changing: Components, components: Components, test: bool = False) -> l
 def problems(component: Component, directory: str) -> list[Finding]:
     """Return what does not fit in a generation that is drafted in ``directory``: certificates, keys, unit and flags."""
     findings = _run(etcd_safety.moved_ports, component) + _run(units.unwritable, component)
-    for refusals in (certificates.unfit_pairs, trust.lost_keys, clients.refusals, units.misread, outside.unreached):
+    for refusals in (
+        certificates.unfit_pairs,
+        trust.lost_keys,
+        clients.refusals,
+        units.misread,
+        outside.unreached,
+        way_back.refusals,
+    ):
         findings += _run(refusals, component, directory)
     for warnings in (certificates.unrooted, certificates.passes_as_apiserver, clients.bind_address_warnings):
         findings += [Finding(Cause.RISKY, warning) for warning in warnings(component, directory)]

@@ -30,6 +30,7 @@ PRESENTS = {
     "etcd": {"cert-file": "etcd-ca", "peer-cert-file": "etcd-ca"},
 }
 TRUSTS_ETCD = {"kube-apiserver": ("etcd-cafile",), "etcd": ("trusted-ca-file", "peer-trusted-ca-file")}
+PREDECESSOR = "predecessor"  # in the place of a draft's directory
 SHARED = ("encryption", "issuers", "service-account")  # what clients meet at each API server, whoever wrote or signed it
 
 
@@ -110,10 +111,19 @@ def before_adoption(component: Component) -> dict[str, list[str]]:
 
     Controllers that are not adopted yet are assumed to accept the same.
     """
-    flags = adoption.adopted(component)
-    if not flags:
-        return {}
-    known = accepts({component["name"]: component})
+    return _shared(component, None) if adoption.adopted(component) else {}
+
+
+def of_predecessor(component: Component) -> dict[str, list[str]]:
+    """Like ``before_adoption``, for the recorded API server, which may have stopped."""
+    return _shared(component, PREDECESSOR)
+
+
+def _shared(component: Component, directory: str | None) -> dict[str, list[str]]:
+    known, flags = (
+        accepts({component["name"]: component}, {component["name"]: directory} if directory else {}),
+        _flags(component, directory),
+    )
     return {kind: known[kind] for kind in SHARED if known[kind] or kind == "encryption" and encrypted.FLAG not in flags}
 
 
@@ -143,6 +153,8 @@ def encryption(component: Component, directory: str | None = None) -> dict[str, 
 
 
 def _flags(component: Component, directory: str | None) -> Settings:
+    if directory == PREDECESSOR and (record := adoption.predecessor(component)):
+        return record["flags"]
     if directory:
         return disk.staged_flags(component, directory)
     return disk.flags(component["home"]) or adoption.adopted(component)

@@ -7,7 +7,7 @@ from k8s_core.errors import log_ignored
 from k8s_core.model import messages
 from k8s_core.model.config import predictions
 from k8s_core.model.config.types import Component, Components
-from k8s_core.node.generation import script
+from k8s_core.node.generation import adoption, script
 from k8s_core.system import processes, run
 
 FOR_ALL = "service.d"  # drop-ins of every service: a rehearsal's has them, too
@@ -18,7 +18,8 @@ def refusals(components: Components) -> list[str]:
     errors = []
     for component in components.values():
         drop_ins = processes.of_unit(component["name"]).drop_ins
-        added = [path for path in drop_ins if os.path.basename(os.path.dirname(path)) != FOR_ALL]
+        replaced = record["sources"] if (record := adoption.pending(component)) else {}
+        added = [path for path in drop_ins if os.path.basename(os.path.dirname(path)) != FOR_ALL and path not in replaced]
         if added and "drop-ins" not in component["ignore"]:
             errors.append(
                 f"{component['name']}: {', '.join(added)} changes its unit, and a rehearsal does not know that. Write it as "

@@ -3,7 +3,7 @@
 from k8s_core.model import messages
 from k8s_core.model.config.types import Component
 from k8s_core.node.etcd import datadir
-from k8s_core.node.generation import disk
+from k8s_core.node.generation import adoption, disk
 from k8s_core.system import processes
 
 
@@ -12,6 +12,8 @@ def process(component: Component) -> str | None:
     name, port, settings = component["name"], component["port"], component["settings"]
     if component["adopt"] or disk.is_installed(component):
         return None
+    if adoption.predecessor(component):
+        return f"{name}: its adoption is unfinished; it was not touched. Next: `salt-run k8s_rollout.adopt`"
     unit = processes.of_unit(name)
     if unit.pid:
         pid, other = unit.pid, f"unit {name} runs with process {unit.pid} ({unit.binary}, from {unit.unit or 'no file'})"
@@ -26,6 +28,7 @@ def process(component: Component) -> str | None:
             f"be bootstrapped in its place. Declare kubernetes_controller:etcd:data_dir: {place} first, and run this again."
         )
     return (
-        f"{name}: {other}, but not from this formula; it was not touched. To hand it over, stop it yourself, or, "
-        f"if it is the unit {name}, let the formula replace it once with {messages.once({'adopt': True})}."
+        f"{name}: {other}, but not from this formula; it was not touched. `salt-run k8s_rollout.adopt` takes over a "
+        f"running cluster (docs/adopt.md). To hand over this process alone, stop it yourself, or, if it is the unit {name}, let "
+        f"the formula replace it once with {messages.once({'adopt': True})}."
     )

@@ -10,7 +10,7 @@ from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import net
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.types import Component, Settings
-from k8s_core.node.generation import disk, live
+from k8s_core.node.generation import adoption, disk, live
 from k8s_core.system import processes
 
 
@@ -27,7 +27,8 @@ def conflicts(component: Component) -> Iterator[Finding]:
             yield Finding(Cause.REFUSED, detail)
             continue
         listener = processes.listener(port, address or None) or processes.Listener()
-        if not listener.pid or not processes.is_of_unit(listener.pid, name):
+        is_predecessor = adoption.pending(component) and os.path.basename(listener.binary or "").startswith(name)
+        if not is_predecessor and (not listener.pid or not processes.is_of_unit(listener.pid, name)):
             detail = (
                 f"{key}:settings:{flag}: port {port} of {address or 'all addresses'} is held by process {listener.pid} "
                 f"({listener.binary}), so {name} could not start. Stop that process, or choose another port"

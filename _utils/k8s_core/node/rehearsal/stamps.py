@@ -12,7 +12,7 @@ from k8s_core.model import clock
 from k8s_core.model.config.schema import API, API_CLIENTS
 from k8s_core.model.config.types import Component, Components, Instance
 from k8s_core.node.clients import readiness
-from k8s_core.node.generation import build, difference, disk, store
+from k8s_core.node.generation import adoption, build, difference, disk, store
 from k8s_core.system import files, pillar
 
 STAMPS = "rehearsed.json"
@@ -27,7 +27,7 @@ def due(components: Components) -> dict[str, str]:
     One that failed its gate is not tried again, so it takes no part. Nothing is due on a node where nothing of it runs yet,
     nor a controller if there is no API server for it.
     """
-    if not any(disk.is_installed(component) for component in components.values()):
+    if not any(disk.is_installed(component) or adoption.pending(component) for component in components.values()):
         return {}
     pending = {}
     for name, component in components.items():
@@ -62,11 +62,11 @@ def with_neighbours(component: Component) -> Components:
 def sources(components: Components) -> list[Component]:
     """Return the components through which the real data can be copied: the API server, and etcd if it is managed."""
     staged = [components[name] for name in (API, "etcd") if name in components]
-    return [component for component in staged if disk.is_installed(component)]
+    return [component for component in staged if disk.is_installed(component) or adoption.pending(component)]
 
 
 def data_serves(components: Components) -> bool:
-    return any(readiness.serves(component) for component in sources(components))
+    return any(adoption.pending(component) or readiness.serves(component) for component in sources(components))
 
 
 def live_name(component: Component | Instance) -> str:

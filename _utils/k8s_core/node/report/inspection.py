@@ -22,8 +22,9 @@ from k8s_core.node.clients import readiness
 from k8s_core.node.cluster import identity
 from k8s_core.node.etcd import datadir, hold, leader, members, quota
 from k8s_core.node.etcd import survey as etcd_survey
-from k8s_core.node.generation import cluster_mark, disk, keys
+from k8s_core.node.generation import adoption, cluster_mark, disk, keys
 from k8s_core.node.operations import housekeeping
+from k8s_core.node.probe import foreign
 from k8s_core.node.report import drift
 from k8s_core.node.report.health import risks
 from k8s_core.node.rollout import decision
@@ -118,11 +119,11 @@ def wait_for_state_runs(job: Job) -> None:
 
 def _components(config: NodeConfig) -> NodeStatus:
     components, homes = config["components"], {API: config["conf_dir"], "etcd": config["etcd"]["conf_dir"]}
-    links = {name: disk.links(home) for name, home in homes.items()}
+    links, stages = {name: disk.links(home) for name, home in homes.items()}, adoption.stages(components)
     return {
         "notes": config.get("notes", []),
         "controllers": config["controllers"],
-        "runs": [name for name in homes if _is_active(name)],
+        "runs": [name for name in homes if _is_active(name) or stages.get(name) == "pending"],
         "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
         "good": [name for name in homes if links[name]["good"]],
         "data": "etcd" in components and datadir.has_data(components["etcd"]),
@@ -131,7 +132,15 @@ def _components(config: NodeConfig) -> NodeStatus:
         "due": decision.due(components),
         "health": health(components),
         "restore": hold.last_note(components),
+        "adoption": dict(stages),
+        "foreign": _foreign(components),
     }
+
+
+def _foreign(components: Components) -> list[str]:
+    with suppress(FormulaError):  # as below
+        return [error for error in map(foreign.process, components.values()) if error]
+    return []
 
 
 def _is_active(name: str) -> bool:

@@ -9,7 +9,7 @@ from k8s_core.model import change
 from k8s_core.model.config.types import Component, Components
 from k8s_core.node.cluster import identity
 from k8s_core.node.etcd import quota
-from k8s_core.node.generation import difference, disk, owners, service
+from k8s_core.node.generation import adoption, difference, disk, owners, service
 from k8s_core.node.probe import foreign, gate
 from k8s_core.system import processes
 from k8s_core.system.pki import expiry
@@ -97,6 +97,8 @@ def _to_another(
     component: Component, links: dict[disk.Link, str | None], changes: change.Changes, process: Process
 ) -> change.Plan:
     """Return what it takes to bring a process to a generation with these ``changes``."""
+    if links["live"] is None and adoption.predecessor(component):  # which the promotion stops
+        return change.Plan("start", adopted=True)
     if links["live"] is None:
         return change.Plan("restart", adopted=True) if process.pid else change.Plan("start")
     plan = change.for_changes(component, changes)

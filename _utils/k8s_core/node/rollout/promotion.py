@@ -15,6 +15,7 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, NotYetAvailable, describe, log_ignored, suppress
 from k8s_core.model import causes, messages, restore
+from k8s_core.model.adoption.inspection import origin
 from k8s_core.model.causes import Cause, Check, Finding, failed
 from k8s_core.model.change import Changes, Plan
 from k8s_core.model.config.types import Component
@@ -22,11 +23,11 @@ from k8s_core.model.job import Job
 from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
 from k8s_core.node.cluster import admission, identity
 from k8s_core.node.etcd import hold, leader, members, quota, restart_lock, snapshot
-from k8s_core.node.generation import disk, owners, service, store
+from k8s_core.node.generation import adoption, disk, owners, service, store
 from k8s_core.node.preflight import published, versions
 from k8s_core.node.probe import foreign, gate, redundancy, vip
 from k8s_core.node.rehearsal import stamps, steps
-from k8s_core.node.rollout import decision
+from k8s_core.node.rollout import decision, predecessor
 from k8s_core.system import observations, pillar, processes
 
 CATCH_UP_S = 75  # a client that lost its API server asks it again after at most 60 s (client-go), then reads what it missed
@@ -95,6 +96,30 @@ def restart(component: Component) -> str:
     return check.message
 
 
+def revert(component: Component, record: adoption.Record) -> None:
+    """Give a component back to its predecessor, as a rollout would restart it. Raises FormulaError if that does not serve."""
+    plan, before = Plan("restart", f"back to its {origin(record)}"), _facts(component)
+    generation = disk.links(component["home"])["live"] or ""
+    with _lock(component, plan, generation) as lock:
+        _begin(component, Step.ACTIVATE, str(plan))
+        with suppress(CommandExecutionError):
+            published.withdraw(component)
+        check = predecessor.restore(component, record)
+        if not check.ok:
+            recovery = _promote_and_gate(component, Plan("start", adopted=True), generation, lock)
+            if recovery.ok:
+                _mark_good(component, generation)
+            message = (
+                f"its {origin(record)} does not serve: {check.message}. Generation {generation} was started again, and "
+                f"{'serves' if recovery.ok else 'does not serve either'}: {recovery.message}"
+            )
+            _report(component, plan, check, before, "old serving" if recovery.ok else "not serving", message)
+            raise FormulaError(message)
+        _settle(component, plan, lock)
+    predecessor.release(component)
+    _report(component, plan, check, before, "new serving", check.message)
+
+
 def _fix_owners(component: Component, test: bool) -> tuple[Changes, str]:
     """
     Give the live generation's files the declared owners and modes, even if the change is refused. No restart is needed.
@@ -160,7 +185,7 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
 def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: Lock | None) -> Check:
     """Run the process from the generation, and return the gate's result. An error on the way counts as a failed gate."""
     try:
-        since = _promote(component, generation)
+        since = _promote(component, generation, lock)
         _activate(component, plan, since, lock)
         check = _gate(component, plan, since)
         if check.ok and component["name"] == "etcd":
@@ -242,6 +267,8 @@ def _begin(component: Component, step: Step, message: str = "") -> None:
 
 
 def _facts(component: Component) -> dict[str, str | None]:
+    if not disk.is_installed(component) and (record := adoption.predecessor(component)):
+        return {"generation": "previous", "release": record["release"]}
     return {"generation": disk.links(component["home"])["live"], "release": disk.release(component["home"])}
 
 
@@ -342,7 +369,7 @@ def _serves(component: Component, staged: str | None) -> bool:
     return readiness.serves(component, timeout_s=SILENCE_S)
 
 
-def _promote(component: Component, generation: str) -> float:
+def _promote(component: Component, generation: str, lock: Lock | None = None) -> float:
     """Point ``live`` to the generation. Returns the monotonic time after which the new process must have started."""
     _begin(component, Step.PROMOTE, generation)
     home = component["home"]
@@ -350,6 +377,10 @@ def _promote(component: Component, generation: str) -> float:
     if disk.links(home)["live"] != generation or since is None:
         since = time.monotonic()
         store.promote(home, generation)
+    if record := adoption.pending(component):  # after the link has moved, so that any run completes this
+        if lock and lock.holder:
+            lock.holder.confirm()
+        predecessor.stop(component, record)
     if service.unit_differs(component):  # whatever runs was started by another unit
         since = time.monotonic()
     service.install_unit(component)
@@ -401,25 +432,25 @@ def _rollback(
     _begin(component, Step.ROLLBACK, check.message)
     good = disk.links(home)["good"]
     failure = f"generation {generation} ({plan}) did not pass its gate in {check.seconds} s: {check.message}"
-    if good in (None, generation):
+    record = adoption.pending(component)
+    if good in (None, generation) and not record:
         _publish(component["job"])  # it may serve later, and the next run of the others has to know what it accepts
         return f"{failure}. There is no previous generation to roll back to."
-    since = None if plan.action == "reload" else time.monotonic()
+    target = f"its {origin(record)}" if record else f"generation {good}"
     try:
-        _restore_good(component, good, since)
+        recovery = _restore_predecessor(component, record) if record else _restore_good(component, str(good), plan)
     except (CommandExecutionError, OSError) as exc:
-        message = f"{failure}. Cannot roll back to generation {good}: {describe(exc)}. Fix that, and run this again to roll back"
+        message = f"{failure}. Cannot roll back to {target}: {describe(exc)}. Fix that, and run this again to roll back"
         _report(component, plan, check, before, "not serving", message)
         return message
-    recovery = gate.wait(component, since=since)
     total = recovery._replace(
         seconds=round(check.seconds + recovery.seconds, 1), downtime_s=round(check.downtime_s + recovery.downtime_s, 1)
     )
     if not recovery.ok:
-        message = f"{failure}. Rolled back to generation {good}, which does not serve either: {recovery.message}"
+        message = f"{failure}. Rolled back to {target}, which does not serve either: {recovery.message}"
         _report(component, plan, total, before, "not serving", message)
         return message
-    message = f"{failure}. Rolled back to generation {good}, which serves: {recovery.message}"
+    message = f"{failure}. Rolled back to {target}, which serves: {recovery.message}"
     if not check.blames_generation:
         message += ". It was not the generation's own fault, so the next run tries it again"
     elif lock and lock.holder and not lock.holder.runs():
@@ -435,8 +466,15 @@ def _rollback(
     return message
 
 
-def _restore_good(component: Component, good: str, since: float | None) -> None:
-    """Run the process from the good generation; without ``since``, it only has to reload its files."""
+def _restore_predecessor(component: Component, record: adoption.Record) -> Check:
+    check = predecessor.restore(component, record)
+    predecessor.release(component)
+    return check
+
+
+def _restore_good(component: Component, good: str, plan: Plan) -> Check:
+    """Run the process from the good generation, and gate it. After a reload, it only has to reload its files."""
+    since = None if plan.action == "reload" else time.monotonic()
     store.promote(component["home"], good)
     service.install_unit(component)
     try:
@@ -448,6 +486,7 @@ def _restore_good(component: Component, good: str, since: float | None) -> None:
             if component["name"] == "etcd":
                 leader.hand_over(component)
             processes.restart(component["name"])
+    return gate.wait(component, since=since)
 
 
 def _mark_good(component: Component, generation: str) -> None:

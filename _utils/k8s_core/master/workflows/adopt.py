@@ -1,0 +1,180 @@
+"""Take over a control plane that another installer runs, give it back, or finish the adoption."""
+
+import contextlib
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master import adoption, operations, survey
+from k8s_core.master.declaration import Declaration
+from k8s_core.master.report import adoption as report
+from k8s_core.master.step import Plan, Report, Run, Step, answer, question, refusal, warning
+from k8s_core.master.steps import adoption as steps
+from k8s_core.master.steps.backup import BackUpFirst
+from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.steps.nodes import Apply, Survey, options
+from k8s_core.master.transport import Transport
+from k8s_core.master.workflows import deploy
+from k8s_core.model import messages
+from k8s_core.model.adoption import proposal
+from k8s_core.model.adoption.proposal import Proposal
+from k8s_core.model.adoption.settings import Entries
+from k8s_core.model.config import sections
+from k8s_core.model.config.schema import API, API_CLIENTS, PILLAR
+from k8s_core.model.config.types import Config
+from k8s_core.model.operation import Kind
+from k8s_core.model.request import Request, command
+from k8s_core.model.result import Result
+from k8s_core.model.status import ClusterStatus
+
+TITLE = "Check the adoption"
+REHEARSAL = "rehearsal"  # for ``until``
+# etcd goes last: kubeadm's API server uses only the member beside it, and the formula's uses all.
+PHASES = [
+    ("the API server", [API], ["apiserver", "objects"]),
+    ("the controller manager and the scheduler", API_CLIENTS, ["controller_manager", "scheduler"]),
+    ("etcd", ["etcd"], ["etcd"]),
+]
+FINISH = (
+    "Finishing ends the way back. The master keeps the static pods or units, and the CA keys that it has are deleted from the "
+    "controllers. The controller managers restart, and sign with a CA of their own from then on."
+)
+
+
+def generate(declaration: Declaration, nodes: Sequence[str]) -> dict[str, Any]:
+    """Return ``pillar``, its ``file`` and the ``report`` for controllers that have no pillar yet. Raises FormulaError."""
+    formula = declaration.formula
+    with contextlib.closing(Transport(declaration.opts, declaration.saltenv, declaration.pillarenv)) as transport:
+        if errors := formula.install(transport, nodes):
+            raise FormulaError("\n".join(errors))
+        inspections = adoption.inspect(transport, nodes)
+    proposed = proposal.propose(inspections, formula.defaults)
+    if proposed.errors:
+        raise FormulaError("\n".join([*proposed.errors, "No pillar was written."]))
+    findings = report.findings(inspections, proposed, formula.defaults, proposed.pillar)
+    texts = {"file": report.pillar_file(proposed.pillar), "report": report.text(inspections, findings)}
+    return {"pillar": {PILLAR: proposed.pillar}, **findings, **texts}
+
+
+def adopt(config: Config, request: Request) -> Iterator[Step]:
+    if error := _argument_error(config, request):
+        yield refusal(TITLE, error)
+        return
+    yield Survey(members=False)
+    yield Plan(
+        "Inspect the controllers", lambda run: () if run.cluster.unsynced else (_finish if request.finish else _adopt)(run)
+    )
+
+
+def _argument_error(config: Config, request: Request) -> str:
+    controllers = config["controllers"]
+    if request.nodes and {*request.nodes} != {*controllers}:
+        return f"nodes: {PILLAR}:controllers has {', '.join(controllers)}. Name these, or none."
+    if request.until and request.until not in (REHEARSAL, *controllers):
+        return f"until: expected {REHEARSAL} or a controller{messages.nearest(request.until, [REHEARSAL, *controllers])}."
+    return ""
+
+
+def _stages(cluster: ClusterStatus) -> dict[str, Mapping[str, str]]:
+    return {node: status["adoption"] for node, status in cluster.nodes.items() if status.get("adoption")}
+
+
+def _adopt(run: Run) -> Iterator[Step]:
+    config, request, stages = run.config, run.request, _stages(run.cluster)
+    if any("finishing" in own.values() for own in stages.values()):
+        yield refusal(TITLE, f"The adoption is being finished.\n  Next: {command(request, 'adopt', finish=True)}")
+        return
+    inspections, defaults = adoption.inspect(run.transport, list(config["controllers"])), run.declaration.formula.defaults
+    if all(API in inspection["installed"] for inspection in inspections.values()):
+        yield answer(TITLE, "The formula runs this control plane, so there is nothing to adopt.")
+        return
+    places: Entries = {
+        ("conf_dir",) if key == "apiserver" else (key, "conf_dir"): home for key, home in sections.homes(config).items()
+    }
+    proposed = proposal.propose(inspections, defaults, places)
+    if errors := proposed.errors or [*_mismatches(config, proposed), *deploy.adoption_errors(config, {})]:
+        yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
+        return
+    texts, warnings = adoption.imports(config["pki"], proposed.material)
+    yield from [warning("Compare the files of the master", *warnings)] * bool(warnings)
+    if request.is_preview:
+        declared = run.declaration.declared(request.cluster, request.pillar)
+        changes = report.text(inspections, report.findings(inspections, proposed, defaults, declared))
+        plan = f"The master imports the keys and takes a backup. After a rehearsal, {', '.join(inspections)} are adopted in turn."
+        yield question(TITLE, f"{changes}\n\n{plan}")
+        return
+    yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt"))
+    yield steps.ImportKeys("Import the cluster's keys", texts)
+    yield from (IssueCertificates(), AwaitCertificates())
+    yield from _take_over(config, request, stages)
+
+
+def _mismatches(config: Config, proposed: Proposal) -> Iterator[str]:
+    for node, address in proposed.pillar["controllers"].items():
+        if address != config["controllers"][node]:
+            yield f"{PILLAR}:controllers:{node}: its API server advertises {address}. Declare that address."
+    if config["etcd"]["managed"] and proposed.external:
+        yield f"{PILLAR}:etcd:managed: etcd cannot be adopted: {proposed.external} Declare its servers instead."
+
+
+def _take_over(config: Config, request: Request, stages: Mapping[str, Mapping[str, str]]) -> Iterator[Step]:
+    """The links in ``bin_dir`` wait for the last rollout, because the units of before may start the files in their places."""
+    adopting: Config = {**config, "rollout": {**config["rollout"], "adopt": True}}
+    common, nodes = options(adopting, mode="automatic"), list(config["controllers"])
+    updates = {
+        node: [
+            Apply(f"Adopt {noun} on {node}", [node], sls, common)
+            for noun, names, sls in PHASES
+            if any(stages.get(node, {}).get(name) != "adopted" for name in names)
+            and (sls != ["etcd"] or config["etcd"]["managed"])
+        ]
+        for node in nodes
+    }
+    if pending := [node for node in nodes if updates[node]]:
+        yield Apply("Download the binaries", pending, ["binaries"], common)
+        yield steps.RecordPredecessors("Record the static pods and units", pending)
+        yield from (Survey(members=False), BackUpFirst())
+        yield Apply("Run preflight and rehearsal", pending, ["rehearsal"], common)
+    for stop in (REHEARSAL, *nodes):
+        yield from updates.get(stop, ())
+        if stop == request.until != nodes[-1]:
+            yield Report(
+                "Pause the adoption", Result("As requested.", pending=f"has paused after {'the ' * (stop == REHEARSAL)}{stop}")
+            )
+            return
+    yield from deploy.rollout(adopting)
+    yield steps.AwaitFinish("Keep the way back")
+
+
+def _finish(run: Run) -> Iterator[Step]:
+    config, request, stages = run.config, run.request, _stages(run.cluster)
+    if not stages and not operations.find(run, Kind.ADOPTION):
+        yield answer(TITLE, "No adoption is unfinished.")
+    elif left := [
+        node for node, status in run.cluster.nodes.items() if status["foreign"] or "pending" in stages.get(node, {}).values()
+    ]:
+        yield refusal(TITLE, f"Not adopted yet: {', '.join(left)}.\n  Next: {command(request, 'adopt')}")
+    elif request.is_preview:
+        yield question(TITLE, FINISH)
+    else:
+        sources = {
+            node: {path: source["text"] for own in inspection["components"].values() for path, source in own["sources"].items()}
+            for node, inspection in adoption.inspect(run.transport, [*stages]).items()
+        }
+        yield BackUpFirst()  # with the CA keys, of which the master has the only copy afterwards
+        yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), must_finish=True)
+        yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
+        yield from deploy.rollout(config)
+        yield steps.EndAdoption("Delete the generations that had a CA key", [*stages])
+
+
+def give_back(run: Run) -> Iterator[Step]:
+    """Return the steps of ``abandon``. Raises FormulaError before anything is touched if a controller cannot go back."""
+    stages = _stages(run.cluster)
+    if run.cluster.errors:
+        raise FormulaError("\n".join([*run.cluster.errors, "If a controller is gone for good, remove it from the pillar first."]))
+    if errors := survey.grouped(steps.ask(run, [*stages], "obstacles")):
+        raise FormulaError("\n".join([*errors, "Nothing was changed."]))
+    yield operations.begin(Kind.ADOPTION, "adoption", operations.abandon_command(run.request, Kind.ADOPTION))
+    for node in reversed([*stages]):
+        yield Apply(f"Give {node} back", [node], ["revert"], options(run.config))

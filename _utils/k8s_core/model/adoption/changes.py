@@ -1,0 +1,83 @@
+"""How the flags of a declared component differ from those of its predecessor, and why."""
+
+from collections.abc import Collection, Iterator
+
+from k8s_core.model.adoption import settings
+from k8s_core.model.config import flags
+from k8s_core.model.config.components import FIRST_START
+from k8s_core.model.config.schema import SCHEDULER
+from k8s_core.model.config.types import Component, Settings
+
+MOVED = "The file is part of each generation."
+DECLARED, MAJORITY, DEFAULT = "The pillar says so.", "Other controllers have it that way.", "It is the formula's default."
+MAX_VALUE = 60  # characters, in a list of flags
+# By the beginning of a flag's name. The first match counts.
+REASONS = {
+    ("audit-log-path",): "The audit log needs a directory of its own.",
+    ("audit-",): "The formula keeps an audit log.",
+    ("cluster-signing-",): "When the adoption is finished, a CA of its own signs requests, so the cluster's CA key can leave.",
+    ("encryption-provider-config",): "The formula manages encryption at rest, with the same providers as now.",
+    ("etcd-servers",): "An API server that knows all members outlasts a restart of one.",
+    ("goaway-chance", "shutdown-"): "A load balancer can then spread clients, and a restart fails no request.",
+    ("profiling", "tls-cipher-suites", "cipher-suites", "tls-min-version", "use-service-account-credentials"): (
+        "Hardening (docs/cis.md)."
+    ),
+    ("client-cert-auth", "peer-client-cert-auth"): "Only clients and members with a certificate may connect.",
+    ("proxy-client-", "requestheader-"): "The formula and aggregated APIs authenticate through the front proxy.",
+    ("tls-", "cert-dir", "client-ca-file"): "The formula provides the serving certificate and the CAs of clients.",
+    ("authentication-kubeconfig", "authorization-kubeconfig", "master"): "It uses the API server of its own controller.",
+    ("advertise-address", "secure-port", "service-cluster-ip-range", "cluster-name", "terminated-pod-gc-threshold"): (
+        "The formula states what was implied."
+    ),
+}
+OF_COMPONENT: dict[str, dict[tuple[str, ...], str]] = {
+    "etcd": {
+        (*FIRST_START, "discovery-srv", "force-new-cluster"): "Only a member without data reads it.",
+        ("name",): "A member is named after its minion. Its ID stays.",
+        settings.OBSOLETE: "etcd has no such flag any more.",
+    },
+    SCHEDULER: {("config", "kubeconfig", "leader-elect", "kube-api-"): "It is in scheduler:config."},
+}
+
+
+def of_flags(old: Settings, component: Component, proposed: Component, differing: Collection[str]) -> Iterator[str]:
+    """
+    Yield a line for each reason, with its flags. ``proposed`` is the component of the generated pillar, and ``differing`` are the
+    flags in which the controllers differ.
+    """
+    new, live, groups = component["settings"], f"{component['home']}/live/", dict[str, list[str]]()
+    for flag in sorted({*old, *new}):
+        before, after = old.get(flag), new.get(flag)
+        if _is_same(flag, before, after):
+            continue
+        is_file = live in flags.as_text(after)
+        if after != proposed["settings"].get(flag):
+            reason = DECLARED
+        elif before and is_file and not flag.startswith("cluster-signing-"):
+            reason = MOVED
+        else:
+            reason = MAJORITY if flag in differing else _reason(component["name"], flag)
+        change = flag if reason == MOVED else _change(flag, before, after, is_file)
+        groups.setdefault(reason, []).append(settings.generalised(change, component["address"]))
+    for reason, changes in sorted(groups.items(), key=lambda group: group[0] == MOVED):
+        yield f"{component['name']}: {', '.join(changes)}. {reason}"
+
+
+def _is_same(flag: str, before: str | list[str] | None, after: str | list[str] | None) -> bool:
+    if flag == "bind-address":
+        before = before or "0.0.0.0"  # noqa: S104 (what a component does without the flag)
+    if flag.endswith("-urls") and before and after:
+        return {*str(before).split(",")} == {*str(after).split(",")}
+    return (before or None) == (after or None)
+
+
+def _reason(name: str, flag: str) -> str:
+    reasons = {**OF_COMPONENT.get(name, {}), **REASONS}
+    return next((reason for beginnings, reason in reasons.items() if flag.startswith(beginnings)), DEFAULT)
+
+
+def _change(flag: str, before: object, after: object, is_file: bool) -> str:
+    if not after:
+        return f"-{flag}"
+    value = "" if is_file or len(flags.as_text(after)) > MAX_VALUE else f"={flags.as_text(after)}"
+    return f"{flag}{value} (now {flags.as_text(before)})" if before and not is_file else f"{'' if before else '+'}{flag}{value}"

@@ -1,0 +1,126 @@
+"""What a controller reports of a control plane that another installer runs, and how its flags name files."""
+
+import posixpath
+import re
+from collections.abc import Callable, Iterable, Mapping
+from typing import Any, TypedDict
+
+import yaml
+
+from k8s_core.errors import suppress
+from k8s_core.model.config import flags as flag_kinds
+from k8s_core.model.config.predictions import WRITTEN
+from k8s_core.model.config.schema import listed
+from k8s_core.model.config.types import Settings
+from k8s_core.model.paths import holds
+
+PATH = re.compile(r'(?<![\w.-])/(?!/)[^\s,:="]*')
+# Keys of kubeconfigs and of the API server's configurations whose values are files.
+FILE_KEY = re.compile(
+    r"path|kubeconfig|\w+File|certificate-authority|client-(certificate|key)|caBundle|client(Key|Cert)",
+)
+ETCD_SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
+
+
+class Source(TypedDict):
+    text: str
+    mode: str
+
+
+class Predecessor(TypedDict):
+    """A component that runs from a static pod or from a unit that is not the formula's."""
+
+    unit: str  # without .service; "" for a static pod
+    enabled: bool
+    sources: dict[str, Source]  # its manifests, or its unit and drop-ins in /etc, by path
+    flags: Settings  # with the paths of the host
+    mounts: dict[str, str]  # of a static pod: the paths of the host by those in the container
+    environment: dict[str, str]  # what its manifest or unit declares, except etcd's flags
+    release: str
+    members: list[list[str]]  # of etcd: the peer URLs of each member
+    remarks: list[str]  # on what only its manifest or unit has
+
+
+class Inspection(TypedDict):
+    """It has private keys, so it travels sealed and is never stored."""
+
+    components: dict[str, Predecessor]
+    installed: list[str]  # components of the formula that have no predecessor
+    files: dict[str, str]  # that the components read, and the keys of their CAs, by path
+    server: str  # in kubeadm's admin.conf
+    errors: list[str]
+
+
+def origin(predecessor: Predecessor) -> str:
+    return f"unit {predecessor['unit']}" if predecessor["unit"] else "static pod"
+
+
+def parse_flags(arguments: Iterable[str]) -> Settings:
+    """Read a command line as the components do. Only a flag that Kubernetes repeats gets a list."""
+    words, values = [argument for argument in arguments if argument], dict[str, list[str]]()
+    for word, following in zip(words, [*words[1:], "-"], strict=False):
+        if word.startswith("-"):
+            name, equals, value = word.lstrip("-").partition("=")
+            bare = "true" if following.startswith("-") else following
+            values.setdefault(name.replace("_", "-"), []).append(value if equals else bare)
+    return {name: _combined(name, parts) for name, parts in values.items()}
+
+
+def _combined(name: str, parts: list[str]) -> str | list[str]:
+    if name in flag_kinds.REPEATED and len(parts) > 1:
+        return parts
+    return ",".join(parts) if name in (*flag_kinds.LISTS, *flag_kinds.MAPS) else parts[-1]
+
+
+def etcd_flags(flags: Settings, environment: Mapping[str, str], read: Callable[[str], str]) -> Settings:
+    """etcd also takes its flags from variables. With a configuration file, it ignores both."""
+    variables = {name[5:].lower().replace("_", "-"): value for name, value in environment.items() if name.startswith("ETCD_")}
+    if not (path := {**variables, **flags}.get("config-file")):
+        return {**variables, **flags}
+    settings = dict(document(read(path)))
+    for section, prefix in ETCD_SECTIONS.items():
+        settings |= {prefix + name: value for name, value in (settings.pop(section, None) or {}).items()}
+    return {name: flag_kinds.as_text(value) for name, value in settings.items() if value is not None}
+
+
+def on_host(mounts: Mapping[str, str], value: Any) -> Any:
+    """Replace the paths of a container in a text, or in a list of texts, by those of the host."""
+
+    def translate(match: re.Match[str]) -> str:
+        mount = max((path for path in mounts if holds(path, match[0])), key=len, default=None)
+        return match[0] if mount is None else mounts[mount] + match[0].removeprefix(mount)
+
+    return [on_host(mounts, part) for part in value] if isinstance(value, list) else PATH.sub(translate, value)
+
+
+def named_paths(flag: str, value: str | list[str]) -> list[str]:
+    """Return what may be files that a flag has the component read."""
+    return [] if flag in (*WRITTEN, "log-file") else [path for part in listed(value) for path in PATH.findall(part)]
+
+
+def document(text: str) -> dict[str, Any]:
+    """Return the content of a YAML or JSON file; {} for any other."""
+    with suppress(yaml.YAMLError, RecursionError, ValueError):
+        content = None if text.lstrip().startswith("-----BEGIN") else next(yaml.safe_load_all(text), None)
+        return content if isinstance(content, dict) else {}
+    return {}
+
+
+def with_files(content: Any, path: str, mounts: Mapping[str, str], replace: Callable[[str], str | None]) -> Any:
+    """
+    Return the document at ``path`` with other names of the files that it refers to.
+
+    ``replace`` gets a path of the host, and returns None for one that is no file, such as the path of a URL.
+    """
+
+    def visit(key: object, value: Any) -> Any:
+        if isinstance(value, dict):
+            return {name: visit(name, part) for name, part in value.items()}
+        if isinstance(value, list):
+            return [visit(key, part) for part in value]
+        if isinstance(value, str) and value and FILE_KEY.fullmatch(str(key)):
+            target = posixpath.join(posixpath.dirname(path), on_host(mounts, value))
+            return replace(posixpath.normpath(target)) or value
+        return value
+
+    return visit("", content)

@@ -1,0 +1,298 @@
+"""One pillar for the predecessors on all controllers, with the keys and files that it needs on the master."""
+
+import collections
+import json
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from k8s_core.errors import ConfigError, FormulaError
+from k8s_core.model import guarantees, messages, net
+from k8s_core.model.adoption import keys
+from k8s_core.model.adoption.inspection import Inspection
+from k8s_core.model.adoption.keys import Files, Material
+from k8s_core.model.adoption.settings import Entries, Section
+from k8s_core.model.config import flags, placeholders, releases, resolve
+from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
+from k8s_core.model.config.types import NodeConfig
+from k8s_core.model.pki import pem
+
+SERVICE_CIDR = "10.0.0.0/24"  # without the flag
+SERVICE_NAME = re.compile(r"(?:DNS:|https://)kubernetes\.default\.svc\.([^/]+)")
+LOCAL = ("localhost", "127.0.0.1", "::1")
+KEYS = {name: key for key, name in CONTROL_PLANE.items()}
+# With differences in these, the controllers are not of one cluster, or one pillar cannot describe them.
+MUST_AGREE = {
+    *(("release",), ("cluster", "service_cidr"), ("cluster", "pod_cidr"), ("encryption",), ("apiserver", "port")),
+    *(("etcd", key) for key in ("release", "data_dir", "client_port", "peer_port")),
+    *(("apiserver", "settings", flag) for flag in ("etcd-prefix", "service-account-issuer", "api-audiences")),
+    ("etcd", "settings", "wal-dir"),
+}
+UNSET = object()
+
+
+@dataclass(repr=False)
+class Proposal:
+    """With ``errors``, the rest is incomplete."""
+
+    pillar: dict[str, Any] = field(default_factory=dict)
+    material: dict[str, Material] = field(default_factory=dict)  # by node
+    external: str = ""  # why etcd cannot be adopted
+    differences: dict[tuple[str, ...], str] = field(default_factory=dict)  # between the controllers, by path in the pillar
+    notes: list[str] = field(default_factory=list)  # on what is not carried over
+    errors: list[str] = field(default_factory=list)
+
+
+def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], places: Entries | None = None) -> Proposal:
+    """``places`` has each ``conf_dir`` that the operator declares, as brought files may name files of their generation."""
+    proposal, files = Proposal(), {node: Files(inspection) for node, inspection in inspections.items()}
+    errors = {node: [*_unfit(files[node])] for node in files}
+    for node in (node for node in files if not errors[node]):
+        try:
+            proposal.material[node] = keys.material(files[node])
+        except FormulaError as exc:
+            errors[node].append(str(exc))
+    if not any(errors.values()):
+        secrets = sorted({name for own in files.values() for name in keys.encryption(own)[1]})
+        proposal.errors += keys.disagreements(proposal.material, secrets)
+    if proposal.errors or any(errors.values()):
+        proposal.errors += grouped(errors)
+        return proposal
+    addresses = {node: address(files[node]) for node in files}
+    proposal.external = _why_external(files, addresses)
+    common = {("controllers",): addresses, **_etcd(files, proposal), **_authorities(proposal)}
+    declarations, notes = {}, {node: list[str]() for node in files}
+    for node in files:
+        try:
+            declarations[node] = _declare(node, files[node], proposal, defaults, {**common, **(places or {})}, notes[node])
+        except FormulaError as exc:
+            errors[node] += exc.errors if isinstance(exc, ConfigError) else [str(exc)]
+    proposal.errors += grouped(errors)
+    proposal.notes += grouped(notes, everywhere=False)
+    if not proposal.errors:
+        proposal.pillar = nested(_agree(declarations, proposal))
+        for name in sorted({name for texts in proposal.material.values() for name in texts if name.startswith("adopted-")}):
+            if len({texts[name] for texts in proposal.material.values() if name in texts}) > 1:
+                proposal.differences[name,] = f"The file {name} is not the same on all. Each keeps its own."
+    return proposal
+
+
+def address(files: Files) -> str:
+    """Return the address of a controller; "" if its flags do not tell."""
+    candidates = [files.flag(API, "advertise-address"), files.flag(API, "bind-address")]
+    candidates += map(net.host, files.flag("etcd", "initial-advertise-peer-urls").split(","))
+    return next((str(ip) for ip in map(net.parse_ip, candidates) if ip and not ip.is_unspecified and not ip.is_loopback), "")
+
+
+def configuration(defaults: dict[str, Any], pillar: Mapping[str, Any], node: str, own_address: str) -> NodeConfig:
+    """Return what a pillar means on a controller, without asking it. Raises ConfigError."""
+    pins = pillar.get("binaries", {}).get("checksums", {}).values()
+    arch = next((arch for pin in pins if isinstance(pin, dict) for arch in pin), "amd64")
+    return resolve.resolve(
+        defaults, pillar, {"id": node, "arch": arch, "interfaces": {pillar.get("interface", ""): [own_address]}}
+    )
+
+
+def grouped(texts: Mapping[str, list[str]], everywhere: bool = True) -> list[str]:
+    """Return each text once, after its nodes. Without ``everywhere``, a text of all nodes names none."""
+    return [
+        f"{', '.join(nodes)}: {text}" if everywhere or len(nodes) < len(texts) else text
+        for nodes, text in dict.fromkeys(messages.by_nodes(texts))
+    ]
+
+
+def nested(entries: Entries) -> dict[str, Any]:
+    pillar: dict[str, Any] = {}
+    for (*parents, key), value in entries.items():
+        section = pillar
+        for parent in parents:
+            section = section.setdefault(parent, {})
+        section[key] = value
+    return pillar
+
+
+def _unfit(files: Files) -> Iterator[str]:
+    inspection = files.inspection
+    yield from inspection["errors"]
+    absent = [name for name in (API, *API_CLIENTS) if name not in inspection["components"]]
+    if installed := [name for name in absent if name in inspection["installed"]]:
+        yield f"the formula runs {', '.join(installed)} already, so there is nothing to adopt."
+    elif absent and not inspection["errors"]:
+        yield f"{', '.join(absent)} does not run there. Name only controllers, and start all their components."
+    elif not absent and not address(files):
+        yield f"{API} has no --advertise-address. Give it one with its installer first."
+    elif not absent and (reason := _unsupported("release", inspection["components"][API]["release"])):
+        yield f"{reason} Upgrade it with its installer first."
+
+
+def _unsupported(key: str, release: str) -> str:
+    name, (oldest, newest) = "Kubernetes" if key == "release" else "etcd", releases.SUPPORTED[key]
+    return f"{name} {release} runs, and the formula supports {oldest} to {newest}." if releases.unsupported(key, release) else ""
+
+
+def _why_external(files: Mapping[str, Files], addresses: Mapping[str, str]) -> str:
+    if without := [node for node in files if "etcd" not in files[node].inspection["components"]]:
+        return "it runs elsewhere." if len(without) == len(files) else f"{', '.join(without)} has no member."
+    for node, own in files.items():
+        member = own.inspection["components"]["etcd"]
+        if reason := _unsupported("etcd:release", member["release"]):
+            return reason
+        if sorted([*map(net.host, urls)] for urls in member["members"]) != sorted([ip] for ip in addresses.values()):
+            urls = ", ".join(sorted(url for urls in member["members"] for url in urls)) or "unknown"
+            return f"its members ({urls}) are not exactly the named controllers at their addresses."
+        if addresses[node] not in map(net.host, own.flag("etcd", "advertise-client-urls").split(",")):
+            return f"{node} does not offer it to clients at {addresses[node]}."
+        bundles = [own.text(API, "etcd-cafile"), *(own.text("etcd", f"{prefix}trusted-ca-file") for prefix in ("", "peer-"))]
+        if len({*map(keys.identity, bundles)}) > 1:
+            return "its clients and members do not all use TLS with the same CA."
+    return ""
+
+
+def _etcd(files: Mapping[str, Files], proposal: Proposal) -> Entries:
+    if not proposal.external:
+        return {("etcd", "managed"): True}
+    proposal.notes.append(f"etcd stays external: {proposal.external} See docs/external-etcd.md.")
+    servers = []
+    for own in files.values():
+        for url in guarantees.split(own.flag(API, "etcd-servers")):
+            servers += guarantees.split(own.flag("etcd", "advertise-client-urls") or url) if net.host(url) in LOCAL else [url]
+    return {("etcd", "servers"): [*dict.fromkeys(servers)]}
+
+
+def _authorities(proposal: Proposal) -> Entries:
+    """Without its key, the certificates of a CA are brought."""
+    present, entries = {name for texts in proposal.material.values() for name in texts}, Entries()
+    for name in keys.AUTHORITIES:
+        if f"{name}-ca.crt" in present and f"{name}-ca.key" not in present and (name != "etcd" or not proposal.external):
+            entries["pki", "authorities", name, "managed"] = False
+            proposal.notes.append(
+                f"No controller has the key of the {name} CA, so the formula uses its certificates and cannot renew them. If you "
+                f"have the key, put it at authorities/{name}-ca.key in pki:directory, and remove pki:authorities:{name}."
+            )
+    if ("pki", "authorities", "kubernetes", "managed") in entries:
+        entries["admin", "kubeconfig"] = ""
+        for key in (KEYS[name] for name in API_CLIENTS):  # they make their own serving certificates
+            entries |= {(key, "settings", flag): None for flag in ("tls-cert-file", "tls-private-key-file")}
+            entries |= {(key, "files", name): None for name in ("tls.crt", "tls.key")}
+    return entries
+
+
+def _declare(node: str, files: Files, proposal: Proposal, defaults: dict[str, Any], common: Entries, notes: list[str]) -> Entries:
+    """Return the pillar that one controller alone would have. Raises FormulaError."""
+    own_address, material = common["controllers",][node], proposal.material[node]
+    cluster = {path: value for path, value in _cluster(files, material, not proposal.external) if value != _at(defaults, path)}
+    entries = {("release",): files.inspection["components"][API]["release"], **common, **cluster}
+    entries |= {} if proposal.external else {("etcd", "release"): files.inspection["components"]["etcd"]["release"]}
+    entries |= _endpoint(files, [*common["controllers",], *common["controllers",].values()])
+    base = {path: value for path, value in entries.items() if value is not None}  # a null would hide that a flag is replaced
+    config = configuration(defaults, nested(base), node, own_address)
+    for name, default in config["components"].items():
+        predecessor = files.inspection["components"][name]
+        section = Section(predecessor, default, defaults[default["key"]], files.inspection["files"])
+        section.carry()
+        entries |= {(default["key"], *path): value for path, value in section.entries.items()}
+        material |= section.brought
+        notes += [*section.notes, *(f"{name}: {remark}" for remark in predecessor["remarks"])]
+        if name in API_CLIENTS and predecessor["release"] not in ("", entries["release",]):
+            notes.append(f"{name} {predecessor['release']} gets the release of {API}.")
+    entries |= _trust(files, material, defaults) | _certificates(node, files, material, config)
+    if not files.inspection["components"][API]["unit"]:  # kubeadm runs kube-proxy as a DaemonSet
+        entries |= {("objects", "kube-proxy-binding"): None, ("worker", "files", "kube-proxy.service"): None}
+    return entries
+
+
+def _cluster(files: Files, material: Material, has_etcd: bool) -> Iterator[tuple[tuple[str, ...], Any]]:
+    names = [*pem.valid_for(material["apiserver.crt"]), *guarantees.split(files.flag(API, "service-account-issuer"))]
+    values = {
+        "name": files.flag(MANAGER, "cluster-name"),
+        "domain": next((match[1] for match in map(SERVICE_NAME.fullmatch, names) if match), ""),
+        "pod_cidr": files.flag(MANAGER, "cluster-cidr"),
+        "service_cidr": files.flag(API, "service-cluster-ip-range") or SERVICE_CIDR,
+    }
+    yield from ((("cluster", key), value) for key, value in values.items() if value)
+    for name in (name for name in (API, *API_CLIENTS) if int(files.flag(name, "secure-port") or 0)):
+        yield (KEYS[name], "port"), int(files.flag(name, "secure-port"))
+    if has_etcd:
+        yield ("etcd", "data_dir"), files.flag("etcd", "data-dir")
+        yield ("etcd", "client_port"), net.place(files.flag("etcd", "advertise-client-urls").split(",")[0])[1]
+        yield ("etcd", "peer_port"), net.place(files.inspection["components"]["etcd"]["members"][0][0])[1]
+    yield ("encryption",), keys.encryption(files)[0]
+
+
+def _endpoint(files: Files, controllers: list[str]) -> Entries:
+    for server in (files.inspection["server"], files.kubeconfig(MANAGER).get("server", "")):
+        host, port = net.place(server)
+        if host and host not in (*LOCAL, *controllers):
+            return {("endpoint", "host"): host} | ({} if port == 6443 else {("endpoint", "port"): port or 443})
+    return {}
+
+
+def _trust(files: Files, material: Material, defaults: Mapping[str, Any]) -> Entries:
+    entries: Entries = {}
+    for reference, (name, _, file, _) in keys.BUNDLES.items():
+        if reference in material:
+            entries[KEYS[name], "files", file, "pki"] = [*defaults[KEYS[name]]["files"][file]["pki"], reference]
+    if not files.flag(MANAGER, "cluster-signing-cert-file"):
+        entries["pki", "authorities", "signer", "enabled"] = False
+    return entries
+
+
+def _certificates(node: str, files: Files, material: Material, config: NodeConfig) -> Entries:
+    """New certificates keep the names that clients verify, and the users that kubelets and etcd know."""
+    entries, rows, words = Entries(), config["pki"]["certificates"], placeholders.values(config, node)
+    is_made = {name: config["pki"]["authorities"][row["authority"]]["managed"] for name, row in rows.items()}
+    members = [*config["controllers"], *config["controllers"].values(), *LOCAL]
+    for name, known in (("apiserver", []), ("etcd-server", members)):
+        if is_made[name]:
+            names = [san.partition(":")[2] for san in pem.valid_for(material[f"{name}.crt"])]
+            extra = {*names} - {*placeholders.fill(rows[name]["sans"], words), *known}
+            entries |= {("pki", "certificates", name, "extra_sans"): sorted(extra)} if extra else {}
+    clients = [
+        "apiserver-kubelet-client",
+        "front-proxy-client",
+        *["etcd-peer"] * bool(files.flag("etcd", "peer-cert-allowed-cn")),
+    ]
+    for name in (name for name in clients if f"{name}.crt" in material):
+        subject = keys.subject(material[f"{name}.crt"])
+        changes = {key: value for key, value in subject.items() if value != rows[name].get(key)}
+        entries |= {("pki", "certificates", name, key): value for key, value in changes.items() if is_made[name]}
+        if name == "apiserver-kubelet-client" and "common_name" in changes:
+            user = {"apiGroup": "rbac.authorization.k8s.io", "kind": "User", "name": subject["common_name"]}
+            entries["objects", "kubelet-client-binding", "subjects"] = [user]
+    return entries
+
+
+def _agree(declarations: Mapping[str, Entries], proposal: Proposal) -> Entries:
+    """Where controllers differ, the value of most of them counts, and in a tie that of the first."""
+    entries: Entries = {}
+    for path in dict.fromkeys(path for own in declarations.values() for path in own):
+        values = {node: own.get(path, UNSET) for node, own in declarations.items()}
+        if path[-1] == "extra_sans":
+            entries[path] = sorted({name for names in values.values() if names is not UNSET for name in names})
+            continue
+        groups = collections.defaultdict[str, list[str]](list)
+        for node, value in values.items():
+            groups["" if value is UNSET else json.dumps(value, sort_keys=True, default=str)].append(node)
+        majority = max(groups.values(), key=len)
+        if values[majority[0]] is not UNSET:
+            entries[path] = values[majority[0]]
+        if len(groups) > 1:
+            listing = "; ".join(f"{_shown(values[nodes[0]])} on {', '.join(nodes)}" for nodes in groups.values())
+            if path in MUST_AGREE:
+                proposal.errors.append(f"The controllers must agree on {':'.join(path)}: {listing}. Fix it with their installer.")
+            else:
+                proposal.differences[path] = f"{':'.join(path)}: {listing}. The pillar follows {majority[0]}."
+    # A null for a whole file would conflict with the content that other controllers have for it.
+    return {path: value for path, value in entries.items() if not any(path[:length] in entries for length in range(1, len(path)))}
+
+
+def _shown(value: object) -> str:
+    if value is UNSET:
+        return "the default"
+    is_document = isinstance(value, dict) or isinstance(value, list) and any(isinstance(part, dict) for part in value)
+    return "not set" if value is None else "one content" if is_document else flags.as_text(value)
+
+
+def _at(defaults: Mapping[str, Any], path: tuple[str, ...]) -> Any:
+    return defaults[path[0]] if len(path) == 1 else _at(defaults[path[0]], path[1:])

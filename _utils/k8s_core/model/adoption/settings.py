@@ -1,0 +1,220 @@
+"""The section of the pillar with which a component keeps the flags, files and variables of its predecessor."""
+
+import posixpath
+import re
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import masking
+from k8s_core.model.adoption import inspection
+from k8s_core.model.adoption.inspection import Predecessor
+from k8s_core.model.config import consistency, flags, placeholders
+from k8s_core.model.config.components import FIRST_START
+from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
+from k8s_core.model.config.types import Component
+from k8s_core.model.formats import go_yaml
+from k8s_core.model.paths import holds
+
+Entries = dict[tuple[str, ...], Any]  # values of the pillar by their paths
+# Flags whose files replace a default one. The formula makes all its other files itself.
+DOCUMENTS = {"audit-policy-file": "audit-policy.yaml", "authentication-config": "authentication.yaml"}
+# Defaults that would change what clients or workloads may do, so they are left out unless the predecessor has the flag.
+OPTIONAL = {
+    API: (
+        *("allow-privileged", "authentication-config", "authorization-mode", "enable-admission-plugins"),
+        *("kubelet-certificate-authority", "kubelet-preferred-address-types", "service-account-extend-token-expiration"),
+        "service-account-max-token-expiration",
+    ),
+    MANAGER: ("allocate-node-cidrs", "cluster-cidr"),
+}
+# Flags that the formula sets or leaves out, whatever the predecessor has.
+REPLACED = {
+    API: ("etcd-servers", "cert-dir"),
+    MANAGER: ("cert-dir", "master"),
+    SCHEDULER: ("cert-dir", "master", "kubeconfig"),
+    "etcd": ("name", *FIRST_START, "force-new-cluster", "discovery-srv"),
+}
+OBSOLETE = ("proxy", "enable-v2", "unsupported-arch")  # etcd 3.6 ignores them as variables, and rejects them as flags
+CONNECTION = {"kube-api-qps": "qps", "kube-api-burst": "burst", "kube-api-content-type": "contentType"}
+VARIABLES = re.compile(r"(?i)(https?|no)_proxy|GO[A-Z0-9]+|KUBE_\w+|TZ")  # others may be credentials
+# Documents that have no secrets, and so go into the pillar.
+PUBLIC = re.compile(
+    r"Policy|Configuration|(Admission|Authentication|Authorization|EgressSelector|PodSecurity|ResourceQuota|Tracing)Configuration"
+    r"|WebhookAdmissionConfiguration"
+)
+SECRET_KEY = re.compile(r"^[\s-]*\w*(?:token|password|secret|credential|keyData)\w*:", re.M | re.I)
+DEPTH = 3  # of files that name files
+
+
+@dataclass(repr=False)
+class Section:
+    """
+    ``default`` is the component as the formula would run it on this node, and ``defaults`` its section of ``defaults.yaml``.
+    ``texts`` has the predecessor's files by path.
+    """
+
+    predecessor: Predecessor
+    default: Component
+    defaults: Mapping[str, Any]
+    texts: Mapping[str, str]
+    entries: Entries = field(default_factory=dict)
+    brought: dict[str, str] = field(default_factory=dict)  # files that may have secrets, by their names on the master
+    notes: list[str] = field(default_factory=list)
+    _names: dict[str, str] = field(default_factory=dict)  # in the generation, by path
+
+    def carry(self) -> None:
+        """Raises FormulaError."""
+        name, old = self.default["name"], self.predecessor["flags"]
+        for flag, value in old.items():
+            if not self._is_replaced(flag) and (value != "" or flag in self.default["settings"]):
+                self._flag(flag, value)
+        for flag in OPTIONAL.get(name, ()):
+            if flag not in old:
+                self._remove(flag)
+        if name != "etcd" and "bind-address" not in old:
+            self.entries["settings", "bind-address"] = "0.0.0.0"  # noqa: S104 (as before)
+        if name == API and "requestheader-client-ca-file" in old and "requestheader-allowed-names" not in old:
+            self._remove("requestheader-allowed-names")
+        if old.get("tls-min-version") == "TLS1.3":
+            self._remove("cipher-suites")
+        if name == SCHEDULER:
+            self._scheduler()
+        self._variables()
+
+    def _is_replaced(self, flag: str) -> bool:
+        name, default = self.default["name"], str(self.default["settings"].get(flag))
+        is_made = default.startswith(f"{self.default['home']}/live/") and flag not in DOCUMENTS
+        is_obsolete = name == "etcd" and flag in OBSOLETE
+        return (
+            is_made or is_obsolete or flag in REPLACED[name] or flag in ("cluster-signing-cert-file", "cluster-signing-key-file")
+        )
+
+    def _remove(self, flag: str) -> None:
+        self.entries["settings", flag] = None
+        if flag in DOCUMENTS:
+            self.entries["files", DOCUMENTS[flag]] = None
+
+    def _flag(self, flag: str, value: str | list[str]) -> None:
+        if self.default["name"] == SCHEDULER and (flag in CONNECTION or flag == "leader-elect" and flags.is_on(value)):
+            return
+        if flag in ("audit-log-path", "wal-dir") and str(value).startswith("/") and not self._directory(flag, str(value)):
+            return
+        paths = [path for path in inspection.named_paths(flag, value) if path in self.texts]
+        if flag.endswith("-file") and value and not paths and flag != "log-file":
+            raise FormulaError(f"cannot read {value}, which --{flag} of {self.default['name']} names.")
+        stem = flag.removesuffix("-file")
+        names = {path: self._file(path, DOCUMENTS.get(flag) or stem + posixpath.splitext(path)[1]) for path in paths}
+        parts = [inspection.PATH.sub(lambda match: names.get(match[0], match[0]), part) for part in listed(value)]
+        if flag == "listen-client-urls":  # the formula asks the first one
+            parts = [",".join(sorted(parts[0].split(","), key=lambda url: self.default["address"] not in url))]
+        declared = placeholders.fill(parts, {"live": f"{self.default['home']}/live"})
+        if declared != listed(self.default["settings"].get(flag)):
+            self.entries["settings", flag] = _typed(flag, [generalised(part, self.default["address"]) for part in parts])
+
+    def _directory(self, flag: str, path: str) -> bool:
+        """Let the component write to a path, and return whether it may: its account gets the whole directory."""
+        directory = path if flag.endswith("-dir") else posixpath.dirname(path)
+        if consistency.SHARED.fullmatch(directory) or holds(directory, self.default["log_dir"]):
+            if flag == "wal-dir":
+                raise FormulaError(f"etcd's --wal-dir {path} is no directory of its own.")
+            return False
+        if not any(holds(own, directory) for own in self.default["directories"]):
+            self.entries["directories", directory] = "0700" if flag == "wal-dir" else "0750"
+        return True
+
+    def _file(self, path: str, wanted: str, depth: int = 0) -> str:
+        """Declare a file and those that it names. Returns its path in the generation."""
+        if path not in self._names:
+            self._names[path] = name = self._free_name(wanted)
+            original = inspection.document(self.texts[path])
+            content = self._with_files(original, path, depth)
+            text = go_yaml.dump(content)
+            if PUBLIC.fullmatch(str(content.get("kind"))) and not SECRET_KEY.search(text) and not masking.has_private_key(text):
+                default = self.defaults["files"].get(name, {}).get("yaml", {})
+                self.entries |= {("files", name, "yaml"): changes} if (changes := overlay(default, content)) else {}
+            else:
+                reference = f"adopted-{self.default['key'].replace('_', '-')}-{name}"
+                text = self.texts[path] if content == original else text.replace("{live}", f"{self.default['home']}/live")
+                self.entries["files", name, "pki"], self.brought[reference] = [reference], text
+        return f"{{live}}/{self._names[path]}"
+
+    def _with_files(self, content: Any, path: str, depth: int) -> Any:
+        def declare(target: str) -> str | None:
+            is_file = target in self.texts and depth < DEPTH
+            return self._file(target, posixpath.basename(target), depth + 1) if is_file else None
+
+        return inspection.with_files(content, path, self.predecessor["mounts"], declare)
+
+    def _free_name(self, wanted: str) -> str:
+        taken = {"start", "unit", *self._names.values(), *self.defaults["files"]} - {*DOCUMENTS.values()} | {
+            *self._names.values()
+        }
+        name = re.sub(r"[^\w.-]", "-", wanted, flags=re.A).lstrip("._-") or "file"
+        return next(candidate for candidate in (name, *(f"{n}-{name}" for n in range(2, 1000))) if candidate not in taken)
+
+    def _scheduler(self) -> None:
+        """With a configuration file, the scheduler ignores the flags of its connection."""
+        old = self.predecessor["flags"]
+        if "config" not in old:
+            options = {key: _scalar(old[flag]) for flag, key in CONNECTION.items() if flag in old}
+            self.entries |= {("config", "clientConnection", key): value for key, value in options.items()}
+            return
+        content = inspection.document(self.texts.get(old["config"], ""))
+        if not content:
+            raise FormulaError(f"cannot read {old['config']}, which --config of {SCHEDULER} names.")
+        content["clientConnection"] = {**(content.get("clientConnection") or {}), "kubeconfig": ""}
+        content = {
+            "enableProfiling": False,
+            "leaderElection": {"leaderElect": True},
+            **self._with_files(content, old["config"], 0),
+        }
+        content["clientConnection"]["kubeconfig"] = "{live}/kubeconfig"
+        self.entries |= {("config", key): value for key, value in overlay(self.defaults["config"], content).items()}
+
+    def _variables(self) -> None:
+        for name, value in self.predecessor["environment"].items():
+            if VARIABLES.fullmatch(name) and "@" not in value:
+                self.entries["unit", "Service", "Environment", name] = value
+            else:
+                self.notes.append(
+                    f"{self.default['name']}: the variable {name} may be a secret, and is left out. If it is needed, declare it "
+                    f"in {self.default['key']}:unit:Service:Environment."
+                )
+
+
+def overlay(default: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:
+    """Return what the pillar needs to make ``wanted`` of a default document."""
+    changes: dict[str, Any] = {key: None for key in default if wanted.get(key) is None}
+    for key, value in wanted.items():
+        if isinstance(value, dict) and isinstance(default.get(key), dict):
+            changes |= {key: nested} if (nested := overlay(default[key], value)) else {}
+        elif value is not None and value != default.get(key):
+            changes[key] = _literal(value)
+    return changes
+
+
+def _literal(value: Any) -> Any:
+    """Keep the words in braces that the formula would take for its placeholders."""
+    if isinstance(value, dict):
+        return {key: _literal(part) for key, part in value.items()}
+    if isinstance(value, list):
+        return [*map(_literal, value)]
+    words = "|".join({*placeholders.DISTINCTIVE, "release", "port", "user", "group"} - {"live", "server"})
+    return re.sub(rf"\{{({words})\}}", r"{{\1}}", value) if isinstance(value, str) else value
+
+
+def generalised(text: str, address: str) -> str:
+    """Replace a controller's address by the placeholder."""
+    return re.sub(rf"(?<![\w.:]){re.escape(address)}(?![\w.])", "{address}", text)
+
+
+def _typed(flag: str, parts: list[str]) -> Any:
+    if flag in flags.REPEATED:
+        return parts if len(parts) > 1 or "," in parts[0] else parts[0]
+    return parts[0].split(",") if flag in flags.LISTS and "," in parts[0] else _scalar(parts[0])
+
+
+def _scalar(text: str) -> Any:
+    return int(text) if re.fullmatch(r"0|[1-9]\d{0,17}", text) else {"true": True, "false": False}.get(text, text)

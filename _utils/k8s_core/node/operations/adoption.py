@@ -1,0 +1,126 @@
+"""What a controller does for ``k8s_rollout.adopt``, apart from the change of each component (``rollout.promotion``)."""
+
+import contextlib
+import json
+import os
+import shutil
+import stat
+import zlib
+from collections.abc import Collection
+
+from k8s_core.errors import FormulaError
+from k8s_core.model import sealed
+from k8s_core.model.adoption import keys
+from k8s_core.model.adoption.inspection import Inspection, Predecessor, origin
+from k8s_core.model.change import Changes
+from k8s_core.model.config.schema import API, MANAGER, ORDER, SCHEDULER
+from k8s_core.model.config.types import Component, Components
+from k8s_core.model.pki import contents, pem
+from k8s_core.node.generation import adoption, disk, service
+from k8s_core.node.operations import departure
+from k8s_core.node.preflight import way_back
+from k8s_core.node.probe import predecessors
+from k8s_core.node.rollout import promotion
+from k8s_core.system import files
+
+ADMIN_KUBECONFIG = "/etc/kubernetes/admin.conf"
+OWN_UNIT = "Written by the formula kubernetes_controller"
+
+
+def inspect() -> Inspection:
+    """Needs no pillar. A predecessor that does not run is reported as it was recorded."""
+    components, installed, errors, texts = dict[str, Predecessor](), list[str](), [], dict[str, str]()
+    for name in (API, MANAGER, SCHEDULER, "etcd"):
+        record, is_own = adoption.load(name), OWN_UNIT in files.text(f"{service.UNITS}/{name}.service")
+        try:
+            predecessor = (None if is_own else predecessors.discover(name, components.get(API))) or record
+        except FormulaError as exc:
+            errors.append(str(exc))
+            continue
+        if predecessor:
+            components[name] = predecessor
+            texts |= predecessors.read(predecessor)
+        elif is_own:
+            installed.append(name)
+    server = keys.current_context(files.text(ADMIN_KUBECONFIG)).get("server", "")
+    return {"components": components, "installed": installed, "files": texts, "server": server, "errors": errors}
+
+
+def seal(inspection: Inspection, recipient: str) -> dict[str, str]:
+    """Only the process that has asked can read it, so the job cache and the event bus see no key."""
+    key = sealed.new_key()
+    data = sealed.encrypt(key, 0, zlib.compress(json.dumps(inspection).encode()))
+    return {"key": sealed.wrap(key, recipient), "data": sealed.as_text(data)}
+
+
+def record(components: Components) -> list[str]:
+    """Record the predecessors of the components that have no generation yet, and return their names. Raises FormulaError."""
+    inspection = inspect()
+    if inspection["errors"]:
+        raise FormulaError(" ".join(inspection["errors"]))
+    names = [name for name in components if name in inspection["components"] and not disk.is_installed(components[name])]
+    for name in names:
+        predecessor = inspection["components"][name]
+        statuses = {path: os.stat(path) for path in components[name]["directories"] if os.path.isdir(path)}
+        owners = {path: [status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)] for path, status in statuses.items()}
+        paths = sorted(path for path in predecessors.read(predecessor) if _is_named(predecessor, path))
+        adoption.save(name, {**predecessor, "paths": paths, "owners": owners, "finishing": False})
+    return names
+
+
+def _is_named(predecessor: Predecessor, path: str) -> bool:
+    return path in json.dumps(predecessor["flags"])
+
+
+def obstacles(components: Components) -> list[str]:
+    """Return why the components that were adopted here cannot go back."""
+    records = {name: adoption.predecessor(component) for name, component in components.items() if disk.is_installed(component)}
+    return [error for name, record in records.items() if record for error in way_back.obstacles(components[name], record)]
+
+
+def revert(component: Component, test: bool) -> Changes:
+    """Give a component back to its predecessor, and delete its generations, which have keys. Raises FormulaError."""
+    if not (record := adoption.predecessor(component)):
+        return {}
+    is_live = disk.is_installed(component)
+    if is_live and (errors := [*way_back.obstacles(component, record)]):
+        raise FormulaError(" ".join(errors))
+    if not test:
+        if is_live:
+            promotion.revert(component, record)
+        for path in (f"{component['home']}/{name}" for name in departure.OURS):
+            (shutil.rmtree if os.path.isdir(path) and not os.path.islink(path) else files.remove)(path)
+        adoption.forget(component["name"])
+    return {"process": f"back to its {origin(record)}"} if is_live else {"record": "removed"}
+
+
+def finish(authorities: Collection[str]) -> list[str]:
+    """
+    Give up the way back, and delete the predecessors' copies of the CA keys with these fingerprints (``pem.public_keys``).
+
+    Returns the paths that were deleted.
+    """
+    records, deleted = {name: record for name in ORDER if (record := adoption.load(name))}, []
+    for name, record in records.items():
+        adoption.save(name, {**record, "finishing": True})
+    for record in records.values():
+        for path, text in predecessors.read(record).items():
+            private = [block.text for block in contents.blocks(text) if block.is_private]
+            if private and {*pem.public_keys("\n".join(private))} <= {*authorities}:
+                with contextlib.suppress(FileNotFoundError):
+                    os.unlink(os.path.realpath(path))
+                    deleted.append(path)
+                files.remove(path)
+    files.flush(map(os.path.dirname, deleted))
+    return deleted
+
+
+def purge(components: Components) -> None:
+    """Delete the records, and the controller manager's former generations, which have the signing key of its predecessor."""
+    if manager := components.get(MANAGER):
+        directory, links = f"{manager['home']}/generations", disk.links(manager["home"])
+        for name in {*os.listdir(directory)} - {*links.values()}:
+            shutil.rmtree(f"{directory}/{name}")
+        files.sync(directory)
+    for name in ORDER:
+        adoption.forget(name)

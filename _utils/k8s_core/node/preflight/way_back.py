@@ -1,0 +1,60 @@
+"""Whether a declared generation can take the place of its predecessor, and give it back."""
+
+import os
+from collections.abc import Iterator
+
+from k8s_core.model import guarantees, overlap
+from k8s_core.model.adoption.inspection import origin
+from k8s_core.model.config.releases import minor
+from k8s_core.model.config.schema import API, PILLAR
+from k8s_core.model.config.types import Component
+from k8s_core.model.pki import pem
+from k8s_core.node.generation import adoption, disk, live
+from k8s_core.node.generation.adoption import Record
+from k8s_core.node.preflight import trust
+from k8s_core.node.probe import predecessors
+from k8s_core.system import files
+
+FINISH = "Revert that, or finish the adoption first: `salt-run k8s_rollout.adopt finish=True`"
+
+
+def refusals(component: Component, directory: str) -> Iterator[str]:
+    """``directory`` has the draft. Old and new serve side by side during an adoption, and the old may follow until its end."""
+    if not (record := adoption.predecessor(component)):
+        return
+    name, is_pending = component["name"], bool(adoption.pending(component))
+    advice = "Declare what runs, and change it after the adoption." if is_pending else FINISH
+    if record["release"] and minor(record["release"]) != minor(component["release"]):
+        yield (
+            f"{PILLAR}:{'etcd:' * (name == 'etcd')}release: {component['release']} is declared, and there would be no way back "
+            f"to the {record['release']} of before the adoption. {advice}"
+        )
+    declared = disk.staged_flags(component, directory)
+    for flag in ("data-dir", "wal-dir") if name == "etcd" else ():
+        old, new = (os.path.realpath(flags.get(flag) or "/") for flags in (record["flags"], declared))
+        if old != new:
+            present = record["flags"].get(flag) or "none"
+            yield f"{PILLAR}:etcd: its {origin(record)} has another --{flag} than the pillar ({present}). {advice}"
+    if name == "etcd" and live.address(component, record["flags"])[1] != component["port"]:
+        yield f"{PILLAR}:etcd:client_port: its {origin(record)} listens on another port. {advice}"
+    if name == API and "overlap" not in component["ignore"]:
+        accepted = trust.of_predecessor(component)
+        for credential in trust.writes(component, directory).values():
+            if overlap.refusals({"": credential}, {"": accepted}):
+                yield f"{PILLAR}: the API servers of before the adoption do not accept {credential.message}. {advice}"
+    yield from obstacles(component, record) if is_pending else ()
+
+
+def obstacles(component: Component, record: Record) -> Iterator[str]:
+    """Yield why the predecessor would not start again."""
+    subject = f"{component['name']} could not go back to its {origin(record)}"
+    if not record["unit"] and not predecessors.running("kubelet"):
+        yield f"{subject}: no kubelet runs here. Start it."
+    if missing := [path for path in record["paths"] if not os.path.exists(path)]:
+        yield f"{subject}: {', '.join(missing)} is gone. Put it back."
+    flags = record["flags"]
+    for path in guarantees.split(
+        [flags.get(flag, "") for flag in ("tls-cert-file", "etcd-certfile", "cert-file", "peer-cert-file")]
+    ):
+        if pem.is_file(text := files.text(path)) and (problems := pem.problems(text)):
+            yield f"{subject}: {path}: {problems[0]}. Renew it with its installer."

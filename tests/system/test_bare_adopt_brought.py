@@ -1,0 +1,32 @@
+"""Without the keys of its CAs, a cluster keeps its certificates. Its etcd is laid out as by kubespray."""
+
+import re
+
+import ansible_role
+import foreign
+from foreign import COMPONENTS
+from kclab.master import PKI
+
+
+def test_certificates_are_brought_and_the_first_backup_restores(bare, tmp_path):
+    lab = bare.lab
+    lab.boot_with_mirror(workers=1)
+    try:
+        cluster, files = ansible_role.build(bare, tmp_path, ca_keys=False, kubespray=True)
+        cluster.populate()
+        output, pillar = cluster.generate()
+        assert pillar["pki"]["authorities"] == {"kubernetes": {"managed": False}, "etcd": {"managed": False}}
+        assert "cannot renew" in output and "-enable-v2" in output and "name=controller-2 (now etcd2)" in output
+        backup = re.search(r"from before this change is (\S+?)\.? ", cluster.run("adopt", "confirm=True"))[1]
+        assert (cluster.adopted(), cluster.etcd_identity()) == ([COMPONENTS] * 3, cluster.identity)
+        assert (lab.master.root / PKI.lstrip("/") / "brought/apiserver.crt").read_text() == files["cert-k8s-apiserver.pem"]
+        cluster.kubectl("delete", "secret", "kept")
+        token = re.search(r"confirm=(\w+)", cluster.run("restore", backup, status=1))[1]
+        cluster.run("restore", backup, f"confirm={token}")
+        cluster.assert_works()
+        cluster.run("abandon", "adoption", "confirm=True")
+        assert cluster.adopted() == [[]] * 3
+        cluster.assert_works()
+    finally:
+        foreign.unbalance(lab)
+        lab.boot(workers=0)

@@ -1,0 +1,236 @@
+"""From what controllers report of another installer's control plane to a pillar, and to the files on the master."""
+
+import copy
+import json
+import sys
+import types
+from pathlib import Path
+
+import pytest
+import yaml
+
+from k8s_core.errors import FormulaError
+from k8s_core.master import adoption
+from k8s_core.master.report import adoption as report
+from k8s_core.model.adoption import inspection, proposal
+from k8s_core.model.config import resolve
+from k8s_core.model.config.sections import TABLE
+from k8s_core.node.operations.adoption import seal
+
+ROOT = Path(__file__).parents[2]
+sys.path[:0] = [str(ROOT / "tests/system"), str(ROOT / "lab")]
+
+import ansible_role  # noqa: E402
+from foreign import SECRET  # noqa: E402
+
+API, MANAGER, SCHEDULER = "kube-apiserver", "kube-controller-manager", "kube-scheduler"
+DEFAULTS = TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
+NODES = [types.SimpleNamespace(name=f"controller-{number}", address=f"10.8.0.10{number}") for number in (1, 2, 3)]
+WEBHOOK = "kind: Config\nclusters: [{name: a, cluster: {certificate-authority: hook-ca.pem}}]\nusers: [{user: {token: s3cr3t}}]\n"
+
+
+@pytest.fixture(scope="module")
+def files():
+    return ansible_role.role_files(NODES, types.SimpleNamespace(name="worker-1", address="10.8.0.201"))
+
+
+@pytest.fixture
+def cluster(files):
+    def predecessor(name, flags):
+        release, members = "3.6.16" if name == "etcd" else "1.36.3", [[f"https://{node.address}:2380"] for node in NODES]
+        facts = {"sources": {}, "mounts": {}, "environment": {}, "remarks": [], "members": members * (name == "etcd")}
+        return {"unit": name, "enabled": True, "flags": flags, "release": release, **facts}
+
+    return {
+        node.name: {
+            "components": {name: predecessor(name, flags) for name, flags in ansible_role.flags(node, NODES).items()},
+            **{"files": ansible_role.layout(NODES, files), "installed": [], "server": "", "errors": []},
+        }
+        for node in NODES
+    }
+
+
+def change(cluster, component, flags=(), texts=(), nodes=None, **facts):
+    """None removes a flag or a file."""
+    for own in (cluster[node] for node in nodes or cluster):
+        predecessor = own["components"][component]
+        predecessor |= {**facts, "flags": {k: v for k, v in (predecessor["flags"] | dict(flags)).items() if v is not None}}
+        own["files"] = {path: text for path, text in (own["files"] | dict(texts)).items() if text is not None}
+
+
+def propose(cluster):
+    proposed = proposal.propose(cluster, DEFAULTS)
+    assert proposed.errors == []
+    return proposed
+
+
+def components(proposed, node=NODES[0]):
+    pillar = yaml.safe_load(report.pillar_file(proposed.pillar))["kubernetes_controller"]
+    return proposal.configuration(DEFAULTS, pillar, node.name, node.address)["components"]
+
+
+def text(cluster, proposed, declared=None):
+    return report.text(cluster, report.findings(cluster, proposed, DEFAULTS, declared or proposed.pillar))
+
+
+def test_every_flag_is_kept_or_named(cluster):
+    change(cluster, API, {"feature-gates": "A=true,B=false", "service-account-issuer": ["https://a", "https://b"], "v": "007"})
+    proposed = propose(cluster)
+    lines = text(cluster, proposed).splitlines()
+    for node in NODES:
+        for name, component in components(proposed, node).items():
+            old, new = cluster[node.name]["components"][name]["flags"], component["settings"]
+            named = " ".join(line.partition(f"{name}: ")[2] for line in lines).replace("+", " ").replace(" -", " ").lstrip("-")
+            for flag in (flag for flag in {*old, *new} if (old.get(flag) or None) != new.get(flag)):
+                assert flag in named.replace("=", " ").replace(",", " ").replace(".", " ").split(), (name, flag)
+    assert "It is the formula's default" not in "".join(lines), "each change has a reason of its own"
+
+
+def test_pillar_has_only_what_differs(cluster):
+    pillar = propose(cluster).pillar
+    assert "cluster" not in pillar and "scheduler" not in pillar and "controller_manager" not in pillar
+    assert {"allow-privileged", "bind-address", "audit-log-path", "etcd-servers"}.isdisjoint(pillar["apiserver"]["settings"])
+    assert pillar["etcd"]["settings"]["listen-client-urls"] == "https://{address}:2379,https://127.0.0.1:2379"
+
+
+def test_operators_edit_is_named(cluster):
+    proposed = propose(cluster)
+    declared = copy.deepcopy(proposed.pillar)
+    del declared["apiserver"]["settings"]["runtime-config"]
+    assert "kube-apiserver: -runtime-config. The pillar says so." in text(cluster, proposed, declared)
+
+
+def test_majority_decides_a_difference(cluster):
+    change(cluster, API, {"event-ttl": "2h", "max-requests-inflight": "800"}, nodes=["controller-1"])
+    proposed = propose(cluster)
+    assert components(proposed)[API]["settings"]["event-ttl"] == "1h"
+    output = text(cluster, proposed)
+    assert "event-ttl: 2h on controller-1; 1h on controller-2, controller-3" in output
+    assert "controller-1: kube-apiserver: event-ttl=1h (now 2h), -max-requests-inflight. Other controllers" in output
+
+
+@pytest.mark.parametrize(
+    ("component", "arguments", "error"),
+    [
+        (API, {"flags": {"service-cluster-ip-range": "10.33.0.0/16"}}, "must agree on cluster:service_cidr"),
+        (API, {"release": "1.37.2"}, "must agree on release: 1.36.3 on controller-1, controller-3; 1.37.2 on controller-2"),
+        (API, {"release": "1.32.8"}, "controller-2: Kubernetes 1.32.8 runs, and the formula supports"),
+        (API, {"flags": {"token-auth-file": "/gone.csv"}}, "controller-2: cannot read /gone.csv, which --token-auth-file"),
+        (API, {"flags": {"etcd-certfile": None}}, "connects to etcd without"),
+        (API, {"flags": {"service-account-signing-key-file": None}}, "has no --service-account-signing-key-file"),
+        (
+            API,
+            {"flags": {"service-account-signing-key-file": f"{ansible_role.PKI}/ca-etcd-key.pem"}},
+            "agree on service-account.key",
+        ),
+        (API, {"flags": {"encryption-provider-config": None}}, "do not agree on key1: controller-1, controller-3 / controller-2"),
+        ("etcd", {"flags": {"data-dir": "/data/etcd"}}, "must agree on etcd:data_dir"),
+    ],
+)
+def test_what_cannot_be_carried_is_an_error(cluster, component, arguments, error):
+    change(cluster, component, nodes=["controller-2"], **arguments)
+    errors = " ".join(proposal.propose(cluster, DEFAULTS).errors)
+    assert error in errors and SECRET not in errors
+
+
+@pytest.mark.parametrize(
+    ("facts", "reason"),
+    [
+        ({"release": "3.5.26"}, "etcd 3.5.26 runs"),
+        ({"members": [["https://10.8.0.101:2380"], ["https://10.9.0.1:2380"]]}, "its members (https://10.8.0.101:2380, https"),
+        ({"flags": {"peer-trusted-ca-file": None}}, "its clients and members do not all use TLS"),
+    ],
+)
+def test_etcd_stays_external(cluster, facts, reason):
+    change(cluster, "etcd", **facts)
+    change(cluster, API, {"etcd-servers": "https://127.0.0.1:2379"})
+    proposed = propose(cluster)
+    assert proposed.pillar["etcd"] == {"servers": [f"https://{node.address}:2379" for node in NODES]}
+    assert f"etcd stays external: {reason}" in text(cluster, proposed)
+
+
+def test_documents_are_carried_exactly(cluster):
+    policy = {"apiVersion": "audit.k8s.io/v1", "kind": "Policy", "rules": [{"level": "None", "users": ["{id}"]}]}
+    login = {"apiVersion": "apiserver.config.k8s.io/v1", "kind": "AuthenticationConfiguration", "anonymous": {"enabled": False}}
+    texts = {"/etc/policy": json.dumps(policy), "/etc/login.yml": yaml.safe_dump(login)}
+    change(cluster, API, {"audit-policy-file": "/etc/policy", "authentication-config": "/etc/login.yml"}, texts)
+    declared = components(propose(cluster))[API]["files"]
+    assert (declared["audit-policy.yaml"]["yaml"], declared["authentication.yaml"]["yaml"]) == (policy, login)
+
+
+def test_secrets_stay_out_of_pillar_and_report(cluster, files, tmp_path):
+    texts = {"/etc/hook/config": WEBHOOK, "/etc/hook/hook-ca.pem": files["ca-etcd.pem"], "/etc/tokens.csv": "s3cr3t,alice,1\n"}
+    environment = {"HTTPS_PROXY": "http://alice:s3cr3t@proxy", "NO_PROXY": "10.0.0.0/8", "AWS_KEY": "s3cr3t"}
+    flags = {"audit-webhook-config-file": "/etc/hook/config", "token-auth-file": "/etc/tokens.csv"}
+    change(cluster, API, flags, texts, environment=environment)
+    proposed = propose(cluster)
+    output = report.pillar_file(proposed.pillar) + text(cluster, proposed) + repr(proposed) + json.dumps(seal(cluster, "ab" * 32))
+    assert "s3cr3t" not in output and SECRET not in output and "PRIVATE KEY" not in output
+    assert "variable HTTPS_PROXY may be a secret" in output and "NO_PROXY" in str(components(proposed)[API]["unit"])
+    imported = {Path(path).name: text for path, text in adoption.imports(pki(proposed, tmp_path), proposed.material)[0].items()}
+    webhook = yaml.safe_load(imported["adopted-apiserver-audit-webhook-config"])
+    assert webhook["clusters"][0]["cluster"]["certificate-authority"] == "/var/lib/kubernetes/live/hook-ca.pem"
+    assert imported["adopted-apiserver-token-auth.csv"] == texts["/etc/tokens.csv"]
+
+
+def test_further_authorities_stay_trusted(cluster, files):
+    change(
+        cluster, API, {"client-ca-file": "/etc/all.pem"}, {"/etc/all.pem": files["ca-etcd.pem"] + files["ca-k8s-apiserver.pem"]}
+    )
+    proposed = propose(cluster)
+    assert components(proposed)[API]["files"]["client-ca.crt"]["pki"][-1] == "adopted-client-cas.crt"
+    assert proposed.material["controller-1"]["adopted-client-cas.crt"] == files["ca-etcd.pem"]
+    assert proposed.material["controller-1"]["kubernetes-ca.crt"] == files["ca-k8s-apiserver.pem"]
+
+
+def pki(proposed, directory, **settings):
+    declared = {**proposed.pillar.get("pki", {}), "directory": str(directory), **settings}
+    return resolve.resolve(DEFAULTS, {**proposed.pillar, "pki": declared})["pki"]
+
+
+def test_key_of_one_controller_is_enough(cluster, files, tmp_path):
+    change(cluster, API, texts={f"{ansible_role.PKI}/ca-k8s-apiserver-key.pem": None}, nodes=["controller-1", "controller-2"])
+    proposed = propose(cluster)
+    imported, _ = adoption.imports(pki(proposed, tmp_path), proposed.material)
+    assert imported[f"{tmp_path}/authorities/kubernetes-ca.key"] == files["ca-k8s-apiserver-key.pem"]
+    assert imported[f"{tmp_path}/shared/key1"] == SECRET
+
+
+def test_without_a_key_certificates_are_brought(cluster, files, tmp_path):
+    change(cluster, API, texts={f"{ansible_role.PKI}/ca-k8s-apiserver-key.pem": None})
+    proposed = propose(cluster)
+    imported, _ = adoption.imports(pki(proposed, tmp_path), proposed.material)
+    assert imported[f"{tmp_path}/brought/scheduler.key"] == files["cert-k8s-scheduler-key.pem"]
+    assert "tls-cert-file" not in components(proposed)[SCHEDULER]["settings"]
+    managed = pki(proposed, tmp_path, authorities={})
+    with pytest.raises(FormulaError, match="No controller has the key of the kubernetes CA"):
+        adoption.imports(managed, proposed.material)
+    (tmp_path / "authorities").mkdir()
+    (tmp_path / "authorities/kubernetes-ca.key").write_text(files["ca-k8s-apiserver-key.pem"])
+    assert f"{tmp_path}/authorities/kubernetes-ca.crt" in adoption.imports(managed, proposed.material)[0]
+
+
+def test_keys_of_the_master_are_never_replaced(cluster, tmp_path):
+    proposed = propose(cluster)
+    (tmp_path / "shared").mkdir()
+    (tmp_path / "shared/key1").write_text(f"{SECRET}\n")
+    assert f"{tmp_path}/shared/key1" not in adoption.imports(pki(proposed, tmp_path), proposed.material)[0]
+    (tmp_path / "shared/key1").write_text("another")
+    with pytest.raises(FormulaError, match="The cluster does not use .*shared/key1"):
+        adoption.imports(pki(proposed, tmp_path), proposed.material)
+
+
+def test_flags_are_read_as_the_components_do():
+    words = ["--a_b=1", "--c", "2", "--d", "--e=1", "--e=2", "--feature-gates=A=true", "--feature-gates", "B=false", ""]
+    assert inspection.parse_flags(words) == {"a-b": "1", "c": "2", "d": "true", "e": "2", "feature-gates": "A=true,B=false"}
+    variables = {"ETCD_DATA_DIR": "/data", "ETCDCTL_KEY": "/key"}
+    assert inspection.etcd_flags({"name": "a"}, variables, str) == {"data-dir": "/data", "name": "a"}
+    config = "name: b\npeer-transport-security: {client-cert-auth: true}\n"
+    assert inspection.etcd_flags({"config-file": config}, variables, str) == {"name": "b", "peer-client-cert-auth": "true"}
+
+
+def test_paths_of_a_container_become_those_of_the_host():
+    mounts = {"/config": "/etc/k8s", "/config/kms": "/run/kms"}
+    values = ["/config/a.crt,/config/a.key:example.com", "unix:///config/kms/socket", "/configuration", "https://host/config"]
+    expected = ["/etc/k8s/a.crt,/etc/k8s/a.key:example.com", "unix:///run/kms/socket", *values[2:]]
+    assert inspection.on_host(mounts, values) == expected
