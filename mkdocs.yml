@@ -30,7 +30,7 @@ nav:
       - docs/networking.md
   - Keys: [docs/certificates.md, docs/ca-rotation.md, docs/encryption.md]
   - Repair: [docs/status.md, docs/runbook.md, docs/operations.md, docs/restore.md, docs/eviction.md]
-  - Migrate: [docs/from-kubeadm.md, docs/from-ansible.md, docs/adopt.md]
+  - Migrate: [docs/adopt.md]
   - Look up:
       - docs/commands.md
       - docs/pillar.md

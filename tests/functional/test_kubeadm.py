@@ -1,9 +1,7 @@
-"""Certificates as kubeadm makes them, taken over word for word as docs/from-kubeadm.md says, up to the preflight."""
+"""Certificates as kubeadm makes them, imported by hand as the manual of 1.0.0 had it, up to the preflight."""
 
 import datetime
-import re
 import subprocess
-import textwrap
 from pathlib import Path
 
 import pytest
@@ -15,12 +13,45 @@ from cryptography.hazmat.primitives.asymmetric import rsa
 
 PKI = "kubernetes_controller_pki"
 AUTHORITIES = {"ca": "kubernetes", "front-proxy-ca": "front-proxy-ca", "etcd/ca": "etcd-ca"}
-
-
-def block(helpers, words):
-    """Return the first block of code of the document that begins with these words."""
-    text = (helpers.root / "docs/from-kubeadm.md").read_text()
-    return textwrap.dedent(re.search(rf"^ *```{words}\n(.*?)^ *```$", text, re.M | re.S)[1])
+IMPORT = """\
+install -d -m 0700 $pki $pki/authorities $pki/shared $pki/brought
+for part in crt key; do
+  cp ca.$part $pki/authorities/kubernetes-ca.$part
+  cp front-proxy-ca.$part $pki/authorities/front-proxy-ca.$part
+  cp apiserver-etcd-client.$part $pki/brought/
+done
+cp sa.pub $pki/shared/service-account.pub
+cp sa.key $pki/shared/service-account.key
+cp etcd/ca.crt $pki/brought/etcd-ca.crt
+chmod 0600 $pki/*/*
+"""
+PILLAR = """\
+kubernetes_controller:
+  release: 1.37.2
+  controllers: {controller-1: 10.8.0.101, controller-2: 10.8.0.102, controller-3: 10.8.0.103}
+  interface: eth0
+  cluster: {pod_cidr: 10.244.0.0/16, service_cidr: 10.96.0.0/12}
+  endpoint: {host: k8s.example.com}
+  etcd:
+    servers: ["https://10.8.0.101:2379", "https://10.8.0.102:2379", "https://10.8.0.103:2379"]
+  encryption:
+    - resources: [secrets]
+      providers: [{identity: {}}]
+  apiserver:
+    settings:
+      bind-address: "0.0.0.0"
+      enable-bootstrap-token-auth: true
+      kubelet-certificate-authority: null
+    files:
+      authentication.yaml:
+        yaml:
+          anonymous:
+            conditions: [{path: /livez}, {path: /readyz}, {path: /healthz},
+                         {path: /api/v1/namespaces/kube-public/configmaps/cluster-info}]
+  controller_manager:
+    settings:
+      controllers: ["*", bootstrap-signer-controller, token-cleaner-controller]
+"""
 
 
 def signed(name, key, issuer, issuer_key, extension):
@@ -51,16 +82,13 @@ def of_kubeadm(tmp_path):
     return place
 
 
-def test_a_cluster_of_kubeadm_passes_the_preflight_as_the_document_says(node, resolve, rows, helpers, tmp_path, of_kubeadm):
+def test_a_cluster_of_kubeadm_passes_the_preflight(node, resolve, rows, helpers, tmp_path, of_kubeadm):
     directory = tmp_path / "pki"
-    script = block(helpers, "bash kubeadm")
-    for said, done in {"$(salt-run --out=txt config.get user)": "root", "/srv/kubernetes_controller/pki": str(directory)}.items():
-        assert said in script
-        script = script.replace(said, done)
+    script = f"pki={directory}\n{IMPORT}"
     subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=of_kubeadm, check=True)
     before = helpers.tree(directory)
 
-    declared = yaml.safe_load(block(helpers, "yaml"))["kubernetes_controller"]
+    declared = yaml.safe_load(PILLAR)["kubernetes_controller"]
     layers = [declared, {"interface": "tap0", "etcd": {"managed": False}, "pki": {"directory": str(directory)}}]
     made = node.state("k8s_pki.managed", str(directory), pki=resolve(*layers, node=None)["pki"])
     assert made.result is True, made.comment

@@ -59,7 +59,6 @@ def test_named_recipe_exists(name, label):
         ("docs/networking.md", r"kubectl.*10\.96\.0\.0/16", 1),
         ("docs/networking.md", r"service_cidr: 10\.96\.0\.0/16", 1),
         ("docs/cis.md", r"\Abash\n\./kube-bench", 1),
-        ("docs/from-kubeadm.md", r"\A", 6),
         ("docs/monitoring.md", r"\Ayaml\n.*^schedule:", 1),
     ],
 )

@@ -123,7 +123,8 @@ class ComponentRollout(TypedDict):
     #: `automatic`: every state run rolls out. `manual`: a highstate only prepares, rehearses and reports. `renewals`: as
     #: `manual`, but renewed certificates are rolled out.
     mode: Annotated[Mode, "automatic"]
-    #: Replace a component that the formula did not start, if its unit has the same name. For one run only.
+    #: Replace a component or a declared node's kubelet that the formula did not start, if its unit has the same name.
+    #: For one run only.
     adopt: Annotated[bool, False]
     found: Annotated[bool, False]  #: Without a master: bootstrap a new cluster, on all controllers at once. For one run only.
     #: Controllers whose etcd data are lost for good. An empty data directory could also be a missing mount. For one run only.
