@@ -34,8 +34,12 @@ HEADER = """\
 
 <!-- Generated from the docstrings by `python3 docs/tools/commands.py`. Do not edit. -->
 
-Run these on the salt-master. Pass arguments in the order shown, or as `name=value`. `salt-run -d NAME` prints the same text for a
-runner, and `salt MINION sys.doc NAME` for an execution function.
+Run these on the salt-master, a runner as `salt-run NAME`. Pass arguments in the order shown, or as `name=value`.
+`salt-run -d NAME` prints the help of a runner, and `salt MINION sys.doc NAME` that of an execution function.
+
+`[OPTIONS]` stands for `cluster`, `pillar` and `test`, and every runner also takes `saltenv=` and `pillarenv=`. Unless a section
+says otherwise, they work as in [`deploy`](#k8s_rolloutdeploy), and a runner that takes `pillar` has the same output and record.
+Without `confirm=True`, a command that needs it only shows what it would do.
 
 | Exit status | Meaning |
 |---|---|
@@ -47,6 +51,10 @@ runner, and `salt MINION sys.doc NAME` for an execution function.
 # What ``**common`` and ``**environments`` of a runner stand for, as in master/runner.py.
 SHARED_ARGUMENTS = {"common": ("cluster", "pillar", "test", "saltenv", "pillarenv"), "environments": ("saltenv", "pillarenv")}
 ARGUMENT = re.compile(r"^(\w+(?:, \w+)*)\n((?: {4}.+\n?)+)", re.M)
+# What HEADER says once for all runners, and what the signature shows.
+SEE_DEPLOY = re.compile(r"^- .+: See `deploy`\.(?: The output and the record are the same, too\.)?\n", re.M)
+PREVIEW = re.compile(r" Otherwise the command shows what (?:would happen|it would do), changes nothing, and exits with 1\.")
+IN_SIGNATURE = re.compile(r" \(default (?:True|False|`\w+`)\)")
 
 
 def functions(path: Path) -> Iterator[tuple[str, ast.FunctionDef]]:
@@ -72,7 +80,10 @@ def signature(function: ast.FunctionDef) -> str:
     required = len(names) - len(function.args.defaults)
     defaults = map(ast.unparse, function.args.defaults)
     optional = [f"[{name}={default}]" for name, default in zip(names[required:], defaults, strict=True)]
-    return " ".join([*map(str.upper, names[:required]), *optional])
+    if tuple(names[-2:]) == SHARED_ARGUMENTS["environments"]:
+        del optional[-2:]
+    text = " ".join([*map(str.upper, names[:required]), *optional])
+    return text.replace("[cluster=None] [pillar=None] [test=None]", "[OPTIONS]")
 
 
 def argument_item(match: re.Match[str]) -> str:
@@ -82,11 +93,15 @@ def argument_item(match: re.Match[str]) -> str:
 
 def section(name: str, function: ast.FunctionDef) -> str:
     text, _, example = (ast.get_docstring(function) or "").partition("CLI Example:")
-    text = ARGUMENT.sub(argument_item, text.replace("``", "`")).strip()
+    text = ARGUMENT.sub(argument_item, text.replace("``", "`"))
+    for repeated in SEE_DEPLOY, PREVIEW, IN_SIGNATURE:
+        text = repeated.sub("", text)
+    text = re.sub(r"\n{3,}", "\n\n", text).strip()
     text = re.sub(r"\bdocs/([\w-]+\.md)", r"[\1](\1)", text)
     example = textwrap.dedent(example.partition(".. code-block:: bash")[2]).strip()
-    usage = f"{name} {signature(function)}".strip()
-    return f"### {name}\n\n`{usage}`\n\n{text}\n\n```bash\n{example}\n```\n"
+    usage = f"`{name} {signature(function)}`\n\n" * bool(function.args.args)
+    shown = f"\n```bash\n{example}\n```\n" * (example != f"salt-run {name}")  # the bare command is no example
+    return f"### {name}\n\n{usage}{text}\n{shown}"
 
 
 def render() -> str:
@@ -94,7 +109,7 @@ def render() -> str:
     modules = dict(pair for path in ROOT.glob("_modules/*.py") for pair in functions(path))
     parts = [HEADER]
     for title, commands in ("Runners", runners), ("Execution functions", [(name, modules[name]) for name in FUNCTIONS]):
-        index = " · ".join(f"[{name}](#{name.replace('.', '')})" for name, _ in commands)
+        index = ", ".join(f"[{name}](#{name.replace('.', '')})" for name, _ in commands)
         parts += [f"## {title}\n\n{index}\n", *(section(*command) for command in commands)]
     return "\n".join(parts)
 

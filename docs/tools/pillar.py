@@ -7,9 +7,9 @@ import inspect
 import itertools
 import json
 import sys
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from pathlib import Path
-from typing import Any, cast, get_args, get_type_hints, is_typeddict
+from typing import Any, NamedTuple, cast, get_args, get_type_hints, is_typeddict
 
 import yaml
 
@@ -23,7 +23,7 @@ from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR  # noqa: E402
 DEFAULTS = sections.TABLE.completed(yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text()))
 SOURCE = inspect.getsource(sections)
 COMPONENT = [*sections.ComponentSection.__annotations__, "probe", "config"]  # in the reference, these follow a section's own keys
-LINK = "[see the defaults](../kubernetes_controller/defaults.yaml)"
+LINK = "[defaults.yaml](../kubernetes_controller/defaults.yaml)"
 ENTRIES = {
     "An entry of `files`": (sections.FILE, sections.File),
     "The `kubeconfig` of such an entry": (sections.KUBECONFIG, sections.Kubeconfig),
@@ -37,6 +37,12 @@ HEADER = """\
 
 All keys are below `kubernetes_controller`. [Write the pillar](pillar.md) says how they merge, and which spellings are accepted.
 """
+
+
+class Row(NamedTuple):
+    name: str
+    default: str
+    doc: str
 
 
 @functools.cache
@@ -113,19 +119,51 @@ def json_schema() -> str:
     return json.dumps(schema, indent=1, ensure_ascii=False) + "\n"
 
 
-def rows(keys: Mapping[str, Kind], defaults: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
+def rows(keys: Mapping[str, Kind], defaults: Mapping[str, Any], prefix: str = "") -> Iterator[Row]:
     for key, kind in keys.items():
         name = prefix + kinds.RENAMED.get(key, key)
         doc = kind.doc + f" Its earlier name `{key}` works, too." * (key in kinds.RENAMED)
         if isinstance(kind, Section) and kind.keys.keys() != compounds.unit.keys.keys():
-            yield f"| `{name}` | | {doc} |"
+            yield Row(name, "", doc)
             yield from rows(kind.keys, defaults[key], f"{name}:")
             continue
         text = json.dumps(defaults[key])
         is_word = isinstance(defaults[key], str) and defaults[key] and "{" not in text
         shown = LINK if len(text) > 90 else f"`{defaults[key] if is_word else text}`"
         unit = kind.words.partition("number of ")[2]
-        yield f"| `{name}` | {f'{shown} {unit}'.strip()} | {doc} |"
+        yield Row(name, f"{shown} {unit}".strip(), doc)
+
+
+def line(alike: Sequence[Row], note: str = "") -> str:
+    """Return one line of a table for keys with the same meaning."""
+    names = ", ".join(dict.fromkeys(f"`{row.name}`" for row in alike))
+    defaults = [row.default for row in alike]
+    shown = defaults[0] if len(set(defaults)) == 1 else ", ".join(defaults)
+    return f"| {names} | {shown} | {alike[0].doc}{note} |".replace("|  |", "| |")
+
+
+def merged(table: Iterable[Row]) -> Iterator[str]:
+    alike: dict[str, list[Row]] = {}
+    for row in table:
+        alike.setdefault(row.doc, []).append(row)
+    return map(line, alike.values())
+
+
+def components(areas: Mapping[str, Section]) -> tuple[str, set[str]]:
+    """Return the section on the keys that mean the same in every component that has them, and their names."""
+    having: dict[str, dict[str, Row]] = {}
+    for key in CONTROL_PLANE:
+        for row in rows(areas[key].keys, DEFAULTS[key]):
+            having.setdefault(row.name, {})[key] = row
+    shared = {name: of for name, of in having.items() if len(of) > 1 and len({row.doc for row in of.values()}) == 1}
+    del shared["conf_dir"]  # `etcd:managed` refers to its place, and that of the API server is a general key
+    lines = []
+    for of in shared.values():
+        others = ", ".join(f"`{key}`" for key in CONTROL_PLANE if key not in of)
+        lines.append(line([*of.values()], f" Not for {others}." * bool(others)))
+    order = ", ".join(f"`{key}`" for key in CONTROL_PLANE)
+    text = f"These keys are below each of {order}. Defaults that differ are in that order. An external etcd ignores them."
+    return section("Components", text, iter(lines)), set(shared)
 
 
 def section(title: str, text: str, lines: Iterator[str], column: str = "Default") -> str:
@@ -135,13 +173,15 @@ def section(title: str, text: str, lines: Iterator[str], column: str = "Default"
 def reference() -> str:
     keys = TABLE.keys
     areas = {key: kind for key, kind in keys.items() if isinstance(kind, Section) and key != "unit"}
-    parts = [HEADER, section("General", "", rows({key: kind for key, kind in keys.items() if key not in areas}, DEFAULTS))]
-    shared = [key for key in sections.ComponentSection.__annotations__ if key not in ("user", "group")]
+    general = rows({key: kind for key, kind in keys.items() if key not in areas}, DEFAULTS)
+    parts = [HEADER, section("General", "", merged(general))]
+    common, shared = components(areas)
     for key, kind in areas.items():
-        is_brief = key in CONTROL_PLANE and key != "apiserver"
-        own = {name: child for name, child in kind.keys.items() if not (is_brief and name in shared)}
-        more = f" It also has {', '.join(f'`{name}`' for name in shared)}, as [`apiserver`](#apiserver) has." * is_brief
-        parts.append(section(key, kind.doc + more, rows(own, DEFAULTS[key])))
+        is_component = key in CONTROL_PLANE
+        if is_component and common not in parts:
+            parts.append(common)
+        own = (row for row in rows(kind.keys, DEFAULTS[key]) if not (is_component and row.name in shared))
+        parts.append(section(key, kind.doc + " See also [Components](#components)." * is_component, merged(own)))
     for title, (kind_of_entry, hint) in ENTRIES.items():
         entry = cast(kinds.Entry, documented(kind_of_entry, hint))
         lines = (
