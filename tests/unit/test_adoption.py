@@ -44,7 +44,14 @@ def cluster(files):
     return {
         node.name: {
             "components": {name: predecessor(name, flags) for name, flags in ansible_role.flags(node, NODES).items()},
-            **{"files": ansible_role.layout(NODES, files), "installed": [], "server": "", "errors": []},
+            **{
+                "files": ansible_role.layout(NODES, files),
+                "installed": [],
+                "server": "",
+                "large": [],
+                "admin_expiry": "",
+                "errors": [],
+            },
         }
         for node in NODES
     }
@@ -124,6 +131,7 @@ def test_majority_decides_a_difference(cluster):
             "agree on service-account.key",
         ),
         (API, {"flags": {"encryption-provider-config": None}}, "do not agree on key1: controller-1, controller-3 / controller-2"),
+        ("etcd", {"flags": {"force-new-cluster": "true"}}, "etcd has --force-new-cluster"),
         ("etcd", {"flags": {"data-dir": "/data/etcd"}}, "must agree on etcd:data_dir"),
     ],
 )
@@ -220,10 +228,52 @@ def test_keys_of_the_master_are_never_replaced(cluster, tmp_path):
         adoption.imports(pki(proposed, tmp_path), proposed.material)
 
 
+def test_address_of_one_controller_stays_a_literal(cluster):
+    flags = {"service-account-issuer": "https://10.8.0.101:6443", "etcd-servers-overrides": "/events#https://10.8.0.101:2383"}
+    change(cluster, API, flags)
+    proposed = propose(cluster)
+    assert flags.items() <= components(proposed, NODES[1])[API]["settings"].items() and not proposed.differences
+
+
+@pytest.mark.parametrize("directory", ["/etc/kubernetes", "/var/log", "/var/log/audit", ansible_role.CONF])
+def test_audit_log_gets_no_shared_directory(cluster, directory):
+    change(cluster, API, {"audit-log-path": f"{directory}/audit.log"})
+    proposed = propose(cluster)
+    assert directory not in components(proposed)[API]["directories"]
+    assert "The audit log needs a directory of its own" in text(cluster, proposed)
+
+
+def test_what_nothing_renews_is_named(cluster, files):
+    texts = {"/etc/sni.crt": files["cert-admin.pem"], "/etc/sni.key": files["cert-admin-key.pem"]}
+    change(cluster, API, {"tls-sni-cert-key": "/etc/sni.crt,/etc/sni.key:example.com"}, texts)
+    change(cluster, "etcd", release="3.5.26")
+    notes = " ".join(propose(cluster).notes)
+    assert (
+        "nothing renews the copy of /etc/sni.crt" in notes
+        and "Renew brought/apiserver-etcd-client.crt yourself before 20" in notes
+    )
+
+
+def test_large_file_stays_at_its_path(cluster):
+    change(cluster, API, {"oidc-ca-file": "/etc/ssl/certs/ca-certificates.crt"})
+    for own in cluster.values():
+        own["large"] = ["/etc/ssl/certs/ca-certificates.crt"]
+    assert components(propose(cluster))[API]["settings"]["oidc-ca-file"] == "/etc/ssl/certs/ca-certificates.crt"
+
+
+def test_key_of_a_scheduler_extender_stays_out_of_the_pillar(cluster):
+    config = {"kind": "KubeSchedulerConfiguration", "extenders": [{"tlsConfig": {"keyData": "s3cr3t"}}]}
+    config["clientConnection"] = {"kubeconfig": f"{ansible_role.CONF}/kube-scheduler/kubeconfig"}
+    change(cluster, SCHEDULER, {"config": "/etc/scheduler"}, {"/etc/scheduler": json.dumps(config)})
+    proposed = propose(cluster)
+    assert "s3cr3t" not in report.pillar_file(proposed.pillar)
+    assert "s3cr3t" in proposed.material["controller-1"]["adopted-scheduler-scheduler.yaml"]
+
+
 def test_flags_are_read_as_the_components_do():
     words = ["--a_b=1", "--c", "2", "--d", "--e=1", "--e=2", "--feature-gates=A=true", "--feature-gates", "B=false", ""]
     assert inspection.parse_flags(words) == {"a-b": "1", "c": "2", "d": "true", "e": "2", "feature-gates": "A=true,B=false"}
-    variables = {"ETCD_DATA_DIR": "/data", "ETCDCTL_KEY": "/key"}
+    variables = {"ETCD_DATA_DIR": "/data", "ETCDCTL_KEY": "/key", "ETCD_METRICS_SERVICE_HOST": "", "ETCD_PORT_2379_TCP": ""}
     assert inspection.etcd_flags({"name": "a"}, variables, str) == {"data-dir": "/data", "name": "a"}
     config = "name: b\npeer-transport-security: {client-cert-auth: true}\n"
     assert inspection.etcd_flags({"config-file": config}, variables, str) == {"name": "b", "peer-client-cert-auth": "true"}

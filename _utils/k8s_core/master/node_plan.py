@@ -218,7 +218,8 @@ def _findings(node: NodeObject | None, servers: Collection[str]) -> Iterator[Fin
     if nodes.lacks_only_network(node):
         yield Finding(Cause.NO_POD_NETWORK)
     elif not node["ready"]:
-        yield Finding(Cause.NODE_NOT_READY, f"The node is not ready: {node['message'].rstrip('.')}.")
+        hint = "" if node["reports"] else " If its minion does not respond either, the machine is down or cut off."
+        yield Finding(Cause.NODE_NOT_READY, f"The node is not ready: {node['message'].rstrip('.')}.{hint}")
     elif node["cordon"] == "formula":
         yield Finding(Cause.NODE_CORDONED)
     if relation := _skew(node, servers):

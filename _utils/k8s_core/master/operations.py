@@ -21,7 +21,7 @@ from k8s_core.model import clock, restore
 from k8s_core.model import operation as table
 from k8s_core.model.config.schema import listed
 from k8s_core.model.operation import Kind, Operation, Relation
-from k8s_core.model.request import Request, command
+from k8s_core.model.request import Request, Workflow, command
 from k8s_core.model.result import Result
 from k8s_core.system import files
 
@@ -70,10 +70,15 @@ def blocked(operation: Operation, operations: Sequence[Operation], request: Requ
     return f"Another operation has to end first. {advice(first, request)}" if is_blocked else ""
 
 
-def refuse_unknown_restore(run: Run) -> None:
-    """Raise FormulaError if the survey has found a restore that this master does not know of."""
-    if error := refusal(run, list(_orphans(run, _notes(run)))):
+def refuse_surveyed(run: Run) -> None:
+    """Raise FormulaError if the survey has found a restore that this master does not know of, or a half-adopted cluster."""
+    if error := refusal(run, [*_orphans(run, _notes(run)), *_adoptions(run)]):
         raise FormulaError(error)
+
+
+def is_partial(run: Run) -> bool:
+    """Tell whether the survey has found a half-adopted cluster."""
+    return any(operation.data["partial"] for operation in _adoptions(run))
 
 
 def describe(operation: Operation) -> str:
@@ -172,8 +177,8 @@ def _is_same(first: Operation, second: Operation) -> bool:
 def _relation(operation: Operation, request: Request) -> Relation:
     """The table knows workflows. Some can begin several operations, and resume only the one that their arguments name."""
     relation = table.relation(operation.kind, request.workflow)
-    if operation.kind is Kind.ADOPTION and operation.paused and request.workflow in table.WHILE_REVERSIBLE:
-        return Relation.BESIDE
+    if operation.data.get("partial") and request.workflow in {*table.WHILE_REVERSIBLE} - {Workflow.BACKUP}:
+        return Relation.REFUSED
     if relation is not Relation.RESUMES:
         return relation
     if operation.kind is Kind.RESTORE and (operation.subject != request.token or not operation.data.get("resumable")):
@@ -226,11 +231,15 @@ def _orphans(run: Run, notes: Mapping[str, restore.Note]) -> Iterator[Operation]
 
 
 def _adoptions(run: Run) -> Iterator[Operation]:
-    if stages := {stage for status in run.cluster.nodes.values() for stage in status.get("adoption", {}).values()}:
-        resume = command(run.request, "adopt", finish="pending" not in stages or None)
-        yield Operation(
-            Kind.ADOPTION, "adoption", resume, data={"must_finish": "finishing" in stages}, paused=stages == {"adopted"}
-        )
+    """Yield the adoption as the controllers show it. It is ``partial`` while a component is not the formula's."""
+    statuses = run.cluster.nodes.values()
+    stages = {stage for status in statuses for stage in status.get("adoption", {}).values()}
+    is_foreign = any(status.get("foreign") for status in statuses)
+    recorded = next((entry for entry in _load(run) if entry.kind is Kind.ADOPTION), None) if stages or is_foreign else None
+    if stages or recorded:
+        data = {"must_finish": "finishing" in stages, "partial": is_foreign or "pending" in stages}
+        resume = command(run.request, "adopt", finish=not data["partial"] or None)
+        yield replace(recorded or Operation(Kind.ADOPTION, "adoption", resume, paused=stages == {"adopted"}), data=data)
 
 
 def _evictions(run: Run) -> Iterator[Operation]:

@@ -62,7 +62,7 @@ ROLLOUTS = (Workflow.DEPLOY, Workflow.RENEW)
 ROTATIONS = (Workflow.ROTATE_CA, Workflow.ROTATE_SERVICE_ACCOUNT)
 RESCUES = (Workflow.BACKUP, Workflow.RESTORE, Workflow.REPAIR, Workflow.EVICT)
 UPKEEP = (*RESCUES, *ROLLOUTS, Workflow.PKI, Workflow.DEFRAGMENT)  # what keeps a cluster healthy must not wait for a routine task
-# Beside an adoption that only waits to be finished. Keys stay as they are, so that there is a way back.
+# Beside an adoption, once the survey has found all components adopted. Keys stay as they are, so that there is a way back.
 WHILE_REVERSIBLE = tuple(workflow for workflow in (*UPKEEP, Workflow.REBOOT) if workflow is not Workflow.EVICT)
 R = Relation
 TABLE: Mapping[Kind, Mapping[Relation, tuple[Workflow, ...]]] = {
@@ -72,7 +72,7 @@ TABLE: Mapping[Kind, Mapping[Relation, tuple[Workflow, ...]]] = {
     Kind.REPAIR: {R.RESUMES: (Workflow.REPAIR,), R.ENDS: (*ROLLOUTS, Workflow.RESTORE), R.BESIDE: UPKEEP},
     Kind.MEMBERS: {R.RESUMES: ROLLOUTS, R.ENDS: (Workflow.RESTORE, Workflow.EVICT), R.BESIDE: UPKEEP},
     Kind.REBOOT: {R.RESUMES: (Workflow.REBOOT,), R.BESIDE: UPKEEP},
-    Kind.ADOPTION: {R.RESUMES: (Workflow.ADOPT,), R.BESIDE: (Workflow.BACKUP,)},
+    Kind.ADOPTION: {R.RESUMES: (Workflow.ADOPT,), R.BESIDE: WHILE_REVERSIBLE},
     Kind.ROTATION: {R.RESUMES: ROTATIONS, R.BESIDE: tuple(Workflow)},  # each stage is safe for as long as it lasts
     Kind.ENCRYPTION: {R.RESUMES: (Workflow.ROTATE_ENCRYPTION,), R.BESIDE: (*UPKEEP, Workflow.REBOOT)},
     Kind.ISSUER: {R.RESUMES: (Workflow.ROTATE_ISSUER,), R.ENDS: ROLLOUTS, R.BESIDE: (*UPKEEP, Workflow.REBOOT)},

@@ -16,7 +16,7 @@ HEADINGS = {
     "notes": "Not carried over:",
 }
 ALWAYS = [
-    "Each component gets its own account and a sandboxed unit (docs/security.md).",
+    "Each component gets its own account and a sandboxed unit (docs/security.md), and owns its data or log directory.",
     "The rollout adds the RBAC objects of the pillar's `objects`. They stay if you go back.",
 ]
 

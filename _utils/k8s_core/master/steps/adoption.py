@@ -13,7 +13,7 @@ from k8s_core.model import bootstrap, messages
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import command
 from k8s_core.model.result import Result
-from k8s_core.system import files
+from k8s_core.system import files, pillar
 
 MAX_NAMES = 12  # of files in a message
 ARCHIVE = "adopted"  # in pki:directory
@@ -84,6 +84,23 @@ class AwaitFinish(Step):
             f"All controllers are adopted. When you are content, finish the adoption.\n  Next: {finish}\n  Or go back: {back}"
         )
         return Result(message, summary=message)
+
+
+@dataclass(frozen=True)
+class WithdrawShares(Step):
+    """Or a highstate could start the formula's components while those of the other installer are down, as during a boot."""
+
+    part = "certificates"
+
+    def execute(self, run: Run) -> Result:
+        pki = run.config["pki"]
+        paths = [row["target"] for row in pki["deliveries"] if row["minion"]]
+        paths += [row[part] for row in pki["certificates"] if row["minion"] for part in ("path", "key")]
+        removed = [path for path in (*paths, f"{pki['directory']}/{bootstrap.FILE}") if os.path.exists(path)]
+        for path in removed:
+            os.unlink(path)
+        pillar.forget(run.transport.opts, run.config["controllers"])
+        return Result(f"{len(removed)} files were removed.", changes=dict.fromkeys(removed, "removed"))
 
 
 @dataclass(frozen=True)

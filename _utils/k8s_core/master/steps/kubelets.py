@@ -89,7 +89,9 @@ class SurveyNodes(Step):
         unavailable = {name: f"Cannot be surveyed: {error_of(responses[name])}" for name in unusable}
         for name in (name for name in self.names if name not in responses):
             unavailable[name] = (
-                "The minion does not respond." if name in accepted else "Its Salt key is not accepted (`salt-key -L`)."
+                "The minion does not respond. Check that the machine is up, and that salt-minion runs."
+                if name in accepted
+                else "Its Salt key is not accepted (`salt-key -L`)."
             )
         objects = drain.listed_if_possible(run) if self.with_objects else None
         run.nodes = NodesStatus(machines, unsynced, unavailable, objects)
@@ -220,7 +222,10 @@ class UpdateNodes(Step):
         if not (errors := {name: error for name, error in errors.items() if error}):
             return Result("ready", rows=rows)
         drain.keep_cordoned(run, but=[name for name, update in updates.items() if update["result"] != "not serving"])
-        advice = f"No other node is changed.\n  Next: {JOURNAL.format(next(iter(errors)))}"
+        first = next(iter(errors))
+        advice = (
+            f"No other node is changed.\n  Next: {JOURNAL.format(first) if first in responses else f'salt {first} test.ping'}"
+        )
         return Result("\n".join([*by_reason(errors), advice]), Outcome.FAILED, rows=rows)
 
     def _update(self, run: Run) -> dict[str, Any]:

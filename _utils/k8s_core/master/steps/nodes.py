@@ -45,7 +45,7 @@ class Survey(Step):
         run.cluster = survey.gather(
             run, config["controllers"], state, bare=not state, compare=compare, wait=self.required, **question
         )
-        operations.refuse_unknown_restore(run)
+        operations.refuse_surveyed(run)
         if not self.required:
             return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
         # It decides what other members must do.

@@ -132,7 +132,7 @@ def with_operations(problems: list[Problem], unfinished: list[Operation], held: 
     for entry in (entry for entry in unfinished if not entry.paused):
         problem = Finding(Cause.UNFINISHED, operations.describe(entry)).problem("master") | {"next": entry.next(now)}
         (first if operation.blocks_rollouts(entry.kind) else last).append(problem)
-    blocking = [entry for entry in unfinished if operation.blocks_rollouts(entry.kind) and not entry.paused]
+    blocking = [entry for entry in unfinished if operation.blocks_rollouts(entry.kind)]
     unreachable = [problem for problem in problems if problem["cause"] in (Cause.NO_RESPONSE, Cause.INVALID_PILLAR)]
     others = []
     for problem in (problem for problem in problems if problem not in unreachable):

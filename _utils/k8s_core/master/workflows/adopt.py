@@ -14,7 +14,7 @@ from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.steps.nodes import Apply, Survey, options
 from k8s_core.master.transport import Transport
-from k8s_core.master.workflows import deploy
+from k8s_core.master.workflows import deploy, pending
 from k8s_core.model import messages
 from k8s_core.model.adoption import proposal
 from k8s_core.model.adoption.proposal import Proposal
@@ -60,7 +60,7 @@ def adopt(config: Config, request: Request) -> Iterator[Step]:
     if error := _argument_error(config, request):
         yield refusal(TITLE, error)
         return
-    yield Survey(members=False)
+    yield Survey(members=False, pending=request.finish)
     yield Plan(
         "Inspect the controllers", lambda run: () if run.cluster.unsynced else (_finish if request.finish else _adopt)(run)
     )
@@ -83,6 +83,9 @@ def _adopt(run: Run) -> Iterator[Step]:
     config, request, stages = run.config, run.request, _stages(run.cluster)
     if any("finishing" in own.values() for own in stages.values()):
         yield refusal(TITLE, f"The adoption is being finished.\n  Next: {command(request, 'adopt', finish=True)}")
+        return
+    if (operation := operations.find(run, Kind.ADOPTION)) and operation.paused and not operations.is_partial(run):
+        yield steps.AwaitFinish("Keep the way back")
         return
     inspections, defaults = adoption.inspect(run.transport, list(config["controllers"])), run.declaration.formula.defaults
     if all(API in inspection["installed"] for inspection in inspections.values()):
@@ -130,11 +133,11 @@ def _take_over(config: Config, request: Request, stages: Mapping[str, Mapping[st
         ]
         for node in nodes
     }
-    if pending := [node for node in nodes if updates[node]]:
-        yield Apply("Download the binaries", pending, ["binaries"], common)
-        yield steps.RecordPredecessors("Record the static pods and units", pending)
+    if due := [node for node in nodes if updates[node]]:
+        yield Apply("Download the binaries", due, ["binaries"], common)
+        yield steps.RecordPredecessors("Record the static pods and units", due)
         yield from (Survey(members=False), BackUpFirst())
-        yield Apply("Run preflight and rehearsal", pending, ["rehearsal"], common)
+        yield Apply("Run preflight and rehearsal", due, ["rehearsal"], common)
     for stop in (REHEARSAL, *nodes):
         yield from updates.get(stop, ())
         if stop == request.until != nodes[-1]:
@@ -155,12 +158,13 @@ def _finish(run: Run) -> Iterator[Step]:
     ]:
         yield refusal(TITLE, f"Not adopted yet: {', '.join(left)}.\n  Next: {command(request, 'adopt')}")
     elif request.is_preview:
-        yield question(TITLE, FINISH)
+        yield from (pending.check(config), question(TITLE, FINISH))
     else:
         sources = {
             node: {path: source["text"] for own in inspection["components"].values() for path, source in own["sources"].items()}
             for node, inspection in adoption.inspect(run.transport, [*stages]).items()
         }
+        yield pending.check(config)
         yield BackUpFirst()  # with the CA keys, of which the master has the only copy afterwards
         yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), must_finish=True)
         yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
@@ -178,3 +182,4 @@ def give_back(run: Run) -> Iterator[Step]:
     yield operations.begin(Kind.ADOPTION, "adoption", operations.abandon_command(run.request, Kind.ADOPTION))
     for node in reversed([*stages]):
         yield Apply(f"Give {node} back", [node], ["revert"], options(run.config))
+    yield steps.WithdrawShares("Take the keys out of the controllers' pillar")

@@ -161,6 +161,9 @@ def _question(run: Run, progress: Progress, again: list[str]) -> str:
     controllers = [node for node in nodes if node in run.config["controllers"]]
     for kind, names in (("controllers", controllers), ("workers", [node for node in nodes if node not in controllers])):
         lines += [f"These {kind} are drained and rebooted, one at a time: {', '.join(names)}."] * bool(names)
+    kubelets = _kubelets(run) if controllers else {}
+    if evicted := [node for node in controllers if node in kubelets]:
+        lines.append(f"The pods on {', '.join(evicted)} are evicted, too.")
     lines += [f"Each first gets the SLS {', '.join(wanted.sls)}."] * bool(wanted.sls)
     lines += ["A machine that requires no reboot is skipped."] * wanted.if_required
     if count == 1 and controllers:

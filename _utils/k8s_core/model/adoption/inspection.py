@@ -17,8 +17,9 @@ from k8s_core.model.paths import holds
 PATH = re.compile(r'(?<![\w.-])/(?!/)[^\s,:="]*')
 # Keys of kubeconfigs and of the API server's configurations whose values are files.
 FILE_KEY = re.compile(
-    r"path|kubeconfig|\w+File|certificate-authority|client-(certificate|key)|caBundle|client(Key|Cert)",
+    r"path|kubeconfig|\w+File|certificate-authority|client-(certificate|key)|caBundle|client(Key|Cert)|udsName",
 )
+ETCD_FLAG = re.compile(r"ETCD_(?!(.*_)?(SERVICE_HOST|PORT(_|$)))\w+")  # not what a kubelet sets for a Service named etcd-…
 ETCD_SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
 
 
@@ -47,7 +48,9 @@ class Inspection(TypedDict):
     components: dict[str, Predecessor]
     installed: list[str]  # components of the formula that have no predecessor
     files: dict[str, str]  # that the components read, and the keys of their CAs, by path
+    large: list[str]  # files that are too large for that
     server: str  # in kubeadm's admin.conf
+    admin_expiry: str  # the date on which its certificate expires
     errors: list[str]
 
 
@@ -74,7 +77,7 @@ def _combined(name: str, parts: list[str]) -> str | list[str]:
 
 def etcd_flags(flags: Settings, environment: Mapping[str, str], read: Callable[[str], str]) -> Settings:
     """etcd also takes its flags from variables. With a configuration file, it ignores both."""
-    variables = {name[5:].lower().replace("_", "-"): value for name, value in environment.items() if name.startswith("ETCD_")}
+    variables = {name[5:].lower().replace("_", "-"): value for name, value in environment.items() if ETCD_FLAG.fullmatch(name)}
     if not (path := {**variables, **flags}.get("config-file")):
         return {**variables, **flags}
     settings = dict(document(read(path)))
@@ -120,7 +123,7 @@ def with_files(content: Any, path: str, mounts: Mapping[str, str], replace: Call
             return [visit(key, part) for part in value]
         if isinstance(value, str) and value and FILE_KEY.fullmatch(str(key)):
             target = posixpath.join(posixpath.dirname(path), on_host(mounts, value))
-            return replace(posixpath.normpath(target)) or value
+            return replace(posixpath.normpath(target)) or on_host(mounts, value)
         return value
 
     return visit("", content)

@@ -54,7 +54,8 @@ class Files:
         """Return "" if the flag is not set. Raises FormulaError if its file could not be read."""
         paths = [path for path in listed(self.flag(component, flag)) if path]
         if missing := [path for path in paths if path not in self.inspection["files"]]:
-            raise FormulaError(f"cannot read {missing[0]}, which --{flag} of {component} names.")
+            reason = "is too large" if missing[0] in self.inspection["large"] else "cannot be read"
+            raise FormulaError(f"{missing[0]}, which --{flag} of {component} names, {reason}.")
         return "".join(self.inspection["files"][path].strip() + "\n" for path in paths)
 
     def kubeconfig(self, component: str) -> dict[str, str]:
@@ -174,6 +175,12 @@ def _public_keys(text: str) -> frozenset[str]:
 
 def certificates(text: str) -> list[str]:
     return [*dict.fromkeys(block.text.strip() + "\n" for block in contents.blocks(text) if pem.authorities(block.text))]
+
+
+def expiry(text: str) -> str:
+    """Return the date on which the first certificate expires; "" for a CA or another file."""
+    leaf = next((pem.certificates(block)[0] for block in certificates(text)[:1]), None)
+    return f"{leaf.not_valid_after_utc:%Y-%m-%d}" if leaf and not contents.is_authority(leaf) else ""
 
 
 def subject(certificate: str) -> dict[str, str]:

@@ -13,7 +13,7 @@ from k8s_core.model.adoption import keys
 from k8s_core.model.adoption.inspection import Inspection
 from k8s_core.model.adoption.keys import Files, Material
 from k8s_core.model.adoption.settings import Entries, Section
-from k8s_core.model.config import flags, placeholders, releases, resolve
+from k8s_core.model.config import certificates, flags, placeholders, releases, resolve
 from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
 from k8s_core.model.config.types import NodeConfig
 from k8s_core.model.pki import pem
@@ -29,6 +29,7 @@ MUST_AGREE = {
     *(("apiserver", "settings", flag) for flag in ("etcd-prefix", "service-account-issuer", "api-audiences")),
     ("etcd", "settings", "wal-dir"),
 }
+OF_TOKENS = ("service-account-issuer", "api-audiences")
 UNSET = object()
 
 
@@ -65,7 +66,7 @@ def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], pla
     declarations, notes = {}, {node: list[str]() for node in files}
     for node in files:
         try:
-            declarations[node] = _declare(node, files[node], proposal, defaults, {**common, **(places or {})}, notes[node])
+            declarations[node] = _declare(node, files, proposal, defaults, {**common, **(places or {})}, notes[node])
         except FormulaError as exc:
             errors[node] += exc.errors if isinstance(exc, ConfigError) else [str(exc)]
     proposal.errors += grouped(errors)
@@ -120,6 +121,8 @@ def _unfit(files: Files) -> Iterator[str]:
         yield f"the formula runs {', '.join(installed)} already, so there is nothing to adopt."
     elif absent and not inspection["errors"]:
         yield f"{', '.join(absent)} does not run there. Name only controllers, and start all their components."
+    elif flags.is_on(files.flag("etcd", "force-new-cluster")):
+        yield "etcd has --force-new-cluster, with which it would leave the cluster in a rollback. Remove that flag first."
     elif not absent and not address(files):
         yield f"{API} has no --advertise-address. Give it one with its installer first."
     elif not absent and (reason := _unsupported("release", inspection["components"][API]["release"])):
@@ -178,9 +181,12 @@ def _authorities(proposal: Proposal) -> Entries:
     return entries
 
 
-def _declare(node: str, files: Files, proposal: Proposal, defaults: dict[str, Any], common: Entries, notes: list[str]) -> Entries:
+def _declare(
+    node: str, cluster_files: Mapping[str, Files], proposal: Proposal, defaults: dict[str, Any], common: Entries, notes: list[str]
+) -> Entries:
     """Return the pillar that one controller alone would have. Raises FormulaError."""
-    own_address, material = common["controllers",][node], proposal.material[node]
+    files, own_address, material = cluster_files[node], common["controllers",][node], proposal.material[node]
+    constant = _constant(cluster_files)
     cluster = {path: value for path, value in _cluster(files, material, not proposal.external) if value != _at(defaults, path)}
     entries = {("release",): files.inspection["components"][API]["release"], **common, **cluster}
     entries |= {} if proposal.external else {("etcd", "release"): files.inspection["components"]["etcd"]["release"]}
@@ -189,17 +195,46 @@ def _declare(node: str, files: Files, proposal: Proposal, defaults: dict[str, An
     config = configuration(defaults, nested(base), node, own_address)
     for name, default in config["components"].items():
         predecessor = files.inspection["components"][name]
-        section = Section(predecessor, default, defaults[default["key"]], files.inspection["files"])
+        section = Section(
+            predecessor, default, defaults[default["key"]], files.inspection["files"], files.inspection["large"], constant[name]
+        )
         section.carry()
         entries |= {(default["key"], *path): value for path, value in section.entries.items()}
         material |= section.brought
         notes += [*section.notes, *(f"{name}: {remark}" for remark in predecessor["remarks"])]
         if name in API_CLIENTS and predecessor["release"] not in ("", entries["release",]):
             notes.append(f"{name} {predecessor['release']} gets the release of {API}.")
+    notes += _expiring(files, material, config)
     entries |= _trust(files, material, defaults) | _certificates(node, files, material, config)
     if not files.inspection["components"][API]["unit"]:  # kubeadm runs kube-proxy as a DaemonSet
         entries |= {("objects", "kube-proxy-binding"): None, ("worker", "files", "kube-proxy.service"): None}
     return entries
+
+
+def _constant(files: Mapping[str, Files]) -> dict[str, set[str]]:
+    """Return the flags that all controllers have with one value, by component. Tokens keep their issuer if a single one moves."""
+    first, *others = files.values()
+    return {
+        name: {
+            flag
+            for flag, value in predecessor["flags"].items()
+            if all(other.flag(name, flag) == value for other in others) and (others or flag in OF_TOKENS)
+        }
+        for name, predecessor in first.inspection["components"].items()
+    }
+
+
+def _expiring(files: Files, material: Material, config: NodeConfig) -> Iterator[str]:
+    """Yield a note for each certificate that stays in use, and that nothing renews."""
+    for name, row in config["pki"]["certificates"].items():
+        is_used = f"{name}.crt" in certificates.used(config) and f"{name}.crt" in material
+        if is_used and not config["pki"]["authorities"][row["authority"]]["managed"]:
+            yield f"Renew brought/{name}.crt yourself before {keys.expiry(material[f'{name}.crt'])}."
+    if until := files.inspection["admin_expiry"]:
+        yield (
+            f"/etc/kubernetes/admin.conf expires on {until}, and kubeadm cannot renew it after the adoption. Give what uses "
+            "it, such as kube-vip, other credentials."
+        )
 
 
 def _cluster(files: Files, material: Material, has_etcd: bool) -> Iterator[tuple[tuple[str, ...], Any]]:
@@ -278,7 +313,9 @@ def _agree(declarations: Mapping[str, Entries], proposal: Proposal) -> Entries:
         if values[majority[0]] is not UNSET:
             entries[path] = values[majority[0]]
         if len(groups) > 1:
-            listing = "; ".join(f"{_shown(values[nodes[0]])} on {', '.join(nodes)}" for nodes in groups.values())
+            listing = "; ".join(
+                f"{_shown(values[nodes[0]], values[majority[0]])} on {', '.join(nodes)}" for nodes in groups.values()
+            )
             if path in MUST_AGREE:
                 proposal.errors.append(f"The controllers must agree on {':'.join(path)}: {listing}. Fix it with their installer.")
             else:
@@ -287,11 +324,17 @@ def _agree(declarations: Mapping[str, Entries], proposal: Proposal) -> Entries:
     return {path: value for path, value in entries.items() if not any(path[:length] in entries for length in range(1, len(path)))}
 
 
-def _shown(value: object) -> str:
-    if value is UNSET:
-        return "the default"
-    is_document = isinstance(value, dict) or isinstance(value, list) and any(isinstance(part, dict) for part in value)
-    return "not set" if value is None else "one content" if is_document else flags.as_text(value)
+def _shown(value: object, majority: object) -> str:
+    """A document is described by the keys in which it differs from that of the majority."""
+    if value is UNSET or value is None:
+        return "the default" if value is UNSET else "not set"
+    if isinstance(value, dict):
+        other = majority if isinstance(majority, dict) else {}
+        differing = [key for key in {**other, **value} if value.get(key) != other.get(key)]
+        return f"other {', '.join(differing)}" if differing else "as in the pillar"
+    return (
+        json.dumps(value) if isinstance(value, list) and any(isinstance(part, dict) for part in value) else flags.as_text(value)
+    )
 
 
 def _at(defaults: Mapping[str, Any], path: tuple[str, ...]) -> Any:

@@ -2,13 +2,13 @@
 
 import posixpath
 import re
-from collections.abc import Mapping
+from collections.abc import Collection, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.model import masking
-from k8s_core.model.adoption import inspection
+from k8s_core.model.adoption import inspection, keys
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.config import consistency, flags, placeholders
 from k8s_core.model.config.components import FIRST_START
@@ -38,13 +38,14 @@ REPLACED = {
 }
 OBSOLETE = ("proxy", "enable-v2", "unsupported-arch")  # etcd 3.6 ignores them as variables, and rejects them as flags
 CONNECTION = {"kube-api-qps": "qps", "kube-api-burst": "burst", "kube-api-content-type": "contentType"}
-VARIABLES = re.compile(r"(?i)(https?|no)_proxy|GO[A-Z0-9]+|KUBE_\w+|TZ")  # others may be credentials
+VARIABLES = re.compile(r"(?i)(https?|no)_proxy|GO[A-Z0-9]+|KUBE_(?!.*(TOKEN|SECRET|PASS|KEY))\w+|TZ")  # others may be credentials
 # Documents that have no secrets, and so go into the pillar.
 PUBLIC = re.compile(
     r"Policy|Configuration|(Admission|Authentication|Authorization|EgressSelector|PodSecurity|ResourceQuota|Tracing)Configuration"
     r"|WebhookAdmissionConfiguration"
 )
 SECRET_KEY = re.compile(r"^[\s-]*\w*(?:token|password|secret|credential|keyData)\w*:", re.M | re.I)
+NOT_OURS = ("/etc/kubernetes", "/var/log/audit")  # the second is auditd's
 DEPTH = 3  # of files that name files
 
 
@@ -52,13 +53,16 @@ DEPTH = 3  # of files that name files
 class Section:
     """
     ``default`` is the component as the formula would run it on this node, and ``defaults`` its section of ``defaults.yaml``.
-    ``texts`` has the predecessor's files by path.
+    ``texts`` has the predecessor's files by path, and ``large`` those that were not sent. The ``constant`` flags are the same
+    on all controllers, even if they have the address of one.
     """
 
     predecessor: Predecessor
     default: Component
     defaults: Mapping[str, Any]
     texts: Mapping[str, str]
+    large: Collection[str]
+    constant: Collection[str]
     entries: Entries = field(default_factory=dict)
     brought: dict[str, str] = field(default_factory=dict)  # files that may have secrets, by their names on the master
     notes: list[str] = field(default_factory=list)
@@ -102,7 +106,11 @@ class Section:
         if flag in ("audit-log-path", "wal-dir") and str(value).startswith("/") and not self._directory(flag, str(value)):
             return
         paths = [path for path in inspection.named_paths(flag, value) if path in self.texts]
-        if flag.endswith("-file") and value and not paths and flag != "log-file":
+        if value in self.large:
+            self.notes.append(
+                f"{self.default['name']}: {value} is too large to be copied, so its account must be able to read it."
+            )
+        elif flag.endswith("-file") and value and not paths and flag != "log-file":
             raise FormulaError(f"cannot read {value}, which --{flag} of {self.default['name']} names.")
         stem = flag.removesuffix("-file")
         names = {path: self._file(path, DOCUMENTS.get(flag) or stem + posixpath.splitext(path)[1]) for path in paths}
@@ -111,12 +119,16 @@ class Section:
             parts = [",".join(sorted(parts[0].split(","), key=lambda url: self.default["address"] not in url))]
         declared = placeholders.fill(parts, {"live": f"{self.default['home']}/live"})
         if declared != listed(self.default["settings"].get(flag)):
-            self.entries["settings", flag] = _typed(flag, [generalised(part, self.default["address"]) for part in parts])
+            parts = parts if flag in self.constant else [generalised(part, self.default["address"]) for part in parts]
+            self.entries["settings", flag] = _typed(flag, parts)
+        if flag.startswith("cluster-signing-") and flag.endswith("-key-file"):
+            self.notes.append(f"{MANAGER}: the key of --{flag} stays on the controllers, also when the adoption is finished.")
 
     def _directory(self, flag: str, path: str) -> bool:
         """Let the component write to a path, and return whether it may: its account gets the whole directory."""
         directory = path if flag.endswith("-dir") else posixpath.dirname(path)
-        if consistency.SHARED.fullmatch(directory) or holds(directory, self.default["log_dir"]):
+        others = [self.default["log_dir"], *self.texts, *self.predecessor["sources"], *NOT_OURS]
+        if consistency.SHARED.fullmatch(directory) or any(holds(directory, other) for other in others):
             if flag == "wal-dir":
                 raise FormulaError(f"etcd's --wal-dir {path} is no directory of its own.")
             return False
@@ -135,10 +147,15 @@ class Section:
                 default = self.defaults["files"].get(name, {}).get("yaml", {})
                 self.entries |= {("files", name, "yaml"): changes} if (changes := overlay(default, content)) else {}
             else:
-                reference = f"adopted-{self.default['key'].replace('_', '-')}-{name}"
                 text = self.texts[path] if content == original else text.replace("{live}", f"{self.default['home']}/live")
-                self.entries["files", name, "pki"], self.brought[reference] = [reference], text
+                self._bring(name, text)
+                if until := keys.expiry(text):
+                    self.notes.append(f"{self.default['name']}: nothing renews the copy of {path}, which expires on {until}.")
         return f"{{live}}/{self._names[path]}"
+
+    def _bring(self, name: str, text: str) -> None:
+        reference = f"adopted-{self.default['key'].replace('_', '-')}-{name}"
+        self.entries["files", name, "pki"], self.brought[reference] = [reference], text
 
     def _with_files(self, content: Any, path: str, depth: int) -> Any:
         def declare(target: str) -> str | None:
@@ -171,7 +188,10 @@ class Section:
             **self._with_files(content, old["config"], 0),
         }
         content["clientConnection"]["kubeconfig"] = "{live}/kubeconfig"
-        self.entries |= {("config", key): value for key, value in overlay(self.defaults["config"], content).items()}
+        if SECRET_KEY.search(text := go_yaml.dump(content)):
+            self._bring("scheduler.yaml", text.replace("{live}", f"{self.default['home']}/live"))
+        else:
+            self.entries |= {("config", key): value for key, value in overlay(self.defaults["config"], content).items()}
 
     def _variables(self) -> None:
         for name, value in self.predecessor["environment"].items():

@@ -38,6 +38,8 @@ def save(name: str, record: Record) -> None:
 
 
 def forget(name: str) -> None:
+    if not os.path.isdir(HOME):
+        return
     files.remove(f"{HOME}/{name}.json")
     if not any(map(load, ORDER)):
         with suppress(OSError):

@@ -12,7 +12,7 @@ from collections.abc import Iterator
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.types import Download, Releases
 from k8s_core.model.paths import holds
-from k8s_core.node.generation import disk, owners
+from k8s_core.node.generation import adoption, disk, owners
 from k8s_core.system import checksums, files, mirror
 from k8s_core.system.checksums import Installed
 
@@ -82,9 +82,9 @@ def link(download: Download) -> list[str]:
     """Point the links at the installed files, and return those that moved. Adoption keeps a file as ``NAME.before-adoption``."""
     if conflict := link_conflict(download):
         raise FormulaError(conflict)
-    moved = links(download)
+    moved, is_adopted = links(download), download["adopt"] or os.path.isdir(adoption.HOME)
     for path, present in moved.items():
-        if present and (not os.path.islink(path) or download["adopt"] and not holds(download["release_dir"], present)):
+        if present and (not os.path.islink(path) or is_adopted and not holds(download["release_dir"], present)):
             os.rename(path, f"{path}{BEFORE_ADOPTION}")
         owners.make(os.path.dirname(path))
         scratch = f"{path}.new"

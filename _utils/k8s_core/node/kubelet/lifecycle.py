@@ -1,6 +1,7 @@
 """Install, change and remove a node's kubelet and kube-proxy. Each function can be repeated after an interruption."""
 
 import os
+import re
 import shutil
 import time
 from collections.abc import Mapping, Sequence
@@ -103,7 +104,11 @@ def _flatten_unit() -> None:
     drop_ins = [path for path in unit.drop_ins if os.path.dirname(path).endswith(f"/{KUBELET}.service.d") and files.text(path)]
     if not unit.unit or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2:
         return
-    layout.put({f"{KUBELET}.service": "\n".join(map(files.text, [unit.unit, *drop_ins]))})
+    text = "\n".join(map(files.text, [unit.unit, *drop_ins]))
+    if os.path.exists(KUBECONFIG):  # which the formula's kubelet writes anew
+        files.write(f"{KUBECONFIG}{binaries.BEFORE_ADOPTION}", files.text(KUBECONFIG))
+        text = re.sub(rf"{KUBECONFIG}(?![\w.-])", rf"\g<0>{binaries.BEFORE_ADOPTION}", text)
+    layout.put({f"{KUBELET}.service": text})
     os.makedirs(directory := f"{layout.UNITS}/{KUBELET}.service.d", exist_ok=True)
     for path in (f"{directory}/{os.path.basename(path)}" for path in drop_ins):
         files.remove(path)

@@ -8,10 +8,10 @@ import stat
 import zlib
 from collections.abc import Collection
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, describe
 from k8s_core.model import sealed
 from k8s_core.model.adoption import keys
-from k8s_core.model.adoption.inspection import Inspection, Predecessor, origin
+from k8s_core.model.adoption.inspection import Inspection, Predecessor, named_paths, origin
 from k8s_core.model.change import Changes
 from k8s_core.model.config.schema import API, MANAGER, ORDER, SCHEDULER
 from k8s_core.model.config.types import Component, Components
@@ -22,6 +22,7 @@ from k8s_core.node.preflight import way_back
 from k8s_core.node.probe import predecessors
 from k8s_core.node.rollout import promotion
 from k8s_core.system import files
+from k8s_core.system.pki import kubeconfig
 
 ADMIN_KUBECONFIG = "/etc/kubernetes/admin.conf"
 OWN_UNIT = "Written by the formula kubernetes_controller"
@@ -34,16 +35,25 @@ def inspect() -> Inspection:
         record, is_own = adoption.load(name), OWN_UNIT in files.text(f"{service.UNITS}/{name}.service")
         try:
             predecessor = (None if is_own else predecessors.discover(name, components.get(API))) or record
-        except FormulaError as exc:
-            errors.append(str(exc))
+        except (FormulaError, OSError) as exc:
+            errors.append(describe(exc))
             continue
         if predecessor:
             components[name] = predecessor
             texts |= predecessors.read(predecessor)
         elif is_own:
             installed.append(name)
-    server = keys.current_context(files.text(ADMIN_KUBECONFIG)).get("server", "")
-    return {"components": components, "installed": installed, "files": texts, "server": server, "errors": errors}
+    admin = keys.current_context(files.text(ADMIN_KUBECONFIG))
+    named = [named_paths(*flag) for entry in components.values() for flag in entry["flags"].items()]
+    return {
+        "components": components,
+        "installed": installed,
+        "files": texts,
+        "large": [path for paths in named for path in paths if os.path.isfile(path) and path not in texts],
+        "server": admin.get("server", ""),
+        "admin_expiry": keys.expiry(kubeconfig.certificate(files.text(ADMIN_KUBECONFIG))),
+        "errors": errors,
+    }
 
 
 def seal(inspection: Inspection, recipient: str) -> dict[str, str]:

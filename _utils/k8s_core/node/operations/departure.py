@@ -11,7 +11,7 @@ from k8s_core.model.config.types import Component
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
 from k8s_core.node.etcd import datadir, hold, members, restart_lock, survey
-from k8s_core.node.generation import disk, service
+from k8s_core.node.generation import adoption, disk, service
 from k8s_core.system import files, observations, processes
 
 OURS = ("generations", "live", "good", "rehearsed.json", "failed.json", "identity.json", "published.json", bootstrap.FILE)
@@ -115,6 +115,8 @@ def remove(component: Component) -> list[str]:
         os.unlink(_unit(component))
         processes.systemctl("daemon-reload")
         processes.systemctl("reset-failed", name, check=False)
+    if disk.is_installed(component):
+        adoption.forget(component["name"])
     moved, stamp = [], clock.compact(time.time())
     for place in places:
         target = None if component["delete_data"] else files.aside(place.directory, f"{ASIDE}-{stamp}")
@@ -151,7 +153,8 @@ def _make(component: Component, change: Change) -> None:
 def _places(component: Component) -> list[Place]:
     """Return where a component has something: its generations, and the data of a member."""
     candidates = [Place(component["home"], [*OURS])]
-    if component["name"] == "etcd":
+    has_run = disk.is_installed(component) or os.path.isdir(f"{component['home']}/generations")
+    if component["name"] == "etcd" and has_run and not adoption.pending(component):  # other data are another installer's
         flags = disk.flags(component["home"]) or component["settings"]
         candidates.insert(0, Place(flags.get("data-dir", ""), [MEMBER]))
         if flags.get("wal-dir"):

@@ -1,13 +1,14 @@
 """Whether a declared generation can take the place of its predecessor, and give it back."""
 
 import os
+import re
 from collections.abc import Iterator
 
 from k8s_core.model import guarantees, overlap
 from k8s_core.model.adoption.inspection import origin
 from k8s_core.model.config.releases import minor
-from k8s_core.model.config.schema import API, PILLAR
-from k8s_core.model.config.types import Component
+from k8s_core.model.config.schema import API, PILLAR, listed
+from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.pki import pem
 from k8s_core.node.generation import adoption, disk, live
 from k8s_core.node.generation.adoption import Record
@@ -42,7 +43,21 @@ def refusals(component: Component, directory: str) -> Iterator[str]:
         for credential in trust.writes(component, directory).values():
             if overlap.refusals({"": credential}, {"": accepted}):
                 yield f"{PILLAR}: the API servers of before the adoption do not accept {credential.message}. {advice}"
-    yield from obstacles(component, record) if is_pending else ()
+    if is_pending:
+        yield from (*obstacles(component, record), *_closed_sockets(component, declared))
+
+
+def _closed_sockets(component: Component, flags: Settings) -> Iterator[str]:
+    """A rehearsal hides the sockets of an egress selector, and the gate passes without them. A predecessor may run as root."""
+    groups = {component["group"], *" ".join(listed(component["unit"]["Service"].get("SupplementaryGroups", []))).split()}
+    for path in re.findall(r"udsName: ['\"]?([^\s'\"]+)", files.text(flags.get("egress-selector-config-file", ""))):
+        status = os.stat(path)
+        user, group = files.owner(status)
+        if not (component["user"] in (user, "root") or status.st_mode & (0o022 if group in groups else 0o002)):
+            yield (
+                f"{PILLAR}:apiserver:unit: {component['user']} may not write to {path}, so the API server would reach no node. "
+                "Give the socket a group that may, and name it in SupplementaryGroups."
+            )
 
 
 def obstacles(component: Component, record: Record) -> Iterator[str]:

@@ -23,6 +23,12 @@ MANIFESTS = "/etc/kubernetes/manifests"
 MAX_FILE_BYTES = 128 << 10  # all of them have to fit into one of Salt's events
 AUTHORITY_FLAGS = ("client-ca-file", "requestheader-client-ca-file", "etcd-cafile", "trusted-ca-file", "root-ca-file")
 AUTHORITY_KEY = re.compile(r"(^|[-_.])ca[-_.]")  # in a file's name. Loading the keys of all nodes would take long
+# What a unit may need to work. Its account, restarts and sandbox are replaced by the formula's.
+UNIT_OPTIONS = re.compile(
+    r"^\s*(Requires\w*|BindsTo|PartOf|Condition\w+|Exec(?:StartPre|StartPost|Stop\w*)|Memory(?:Max|High|Low|Min|Limit)|CPU\w+|IO\w+"
+    r"|Nice|Slice|SupplementaryGroups|Bind\w*Paths)=",
+    re.M,
+)
 POD_OPTIONS = ("hostAliases", "dnsConfig", "initContainers")
 
 
@@ -31,7 +37,8 @@ def running(name: str) -> list[int]:
     network, pids = os.readlink("/proc/self/ns/net"), []
     for pid in map(int, filter(str.isdigit, os.listdir("/proc"))):
         with suppress(OSError):
-            if files.text(f"/proc/{pid}/comm").strip() == name[:15] and os.readlink(f"/proc/{pid}/ns/net") == network:
+            program = os.path.basename(files.text(f"/proc/{pid}/cmdline").partition("\0")[0])
+            if program == name and os.readlink(f"/proc/{pid}/ns/net") == network:
                 pids.append(pid)
     return pids
 
@@ -83,6 +90,8 @@ def _of_unit(name: str, pid: int) -> Predecessor | None:
         raise FormulaError(f"{name} runs in the transient unit {unit}, which could not be started again. Give it a unit file.")
     paths = [path for path in process.drop_ins if os.path.dirname(path) == f"{service.UNITS}/{unit}.service.d"]
     remarks = [f"the options of {path} are not carried over, except flags and variables." for path in paths]
+    if options := sorted({*UNIT_OPTIONS.findall(files.text(process.unit))}):
+        remarks.append(f"{', '.join(options)} of its unit. If you need that, declare it in the component's `unit`.")
     if processes.needs_reload(f"{unit}.service"):
         remarks.append(f"{process.unit} has changed since systemd read it. A rollback starts what the file says now.")
     version = run.program([str(process.binary), "--version"], account=run.NOBODY).stdout if name not in (API, "etcd") else ""
@@ -172,7 +181,9 @@ def manifests() -> str:
 
 
 def _sources(paths: Iterable[str]) -> dict[str, Source]:
-    return {path: {"text": files.text(path), "mode": f"{os.stat(path).st_mode & 0o777:04o}"} for path in paths}
+    return {
+        path: {"text": files.text(path), "mode": f"{os.stat(path).st_mode & 0o777:04o}"} for path in filter(os.path.isfile, paths)
+    }
 
 
 def _release(text: str) -> str:

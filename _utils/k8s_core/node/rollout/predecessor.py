@@ -64,7 +64,8 @@ def restore(component: Component, record: Record) -> Check:
             leader.hand_over(component)
         processes.systemctl("disable", "--now", f"{name}.service")
         os.unlink(f"{service.UNITS}/{name}.service")
-    for directory, (user, group, mode) in record["owners"].items():
+    for directory in filter(os.path.isdir, record["owners"]):
+        user, group, mode = record["owners"][directory]
         run.output(run.program(["chown", "--recursive", "--no-dereference", f"+{user}:+{group}", f"{directory}/"]))
         os.chmod(directory, mode)
     for path, source in record["sources"].items():

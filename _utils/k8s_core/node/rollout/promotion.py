@@ -104,7 +104,10 @@ def revert(component: Component, record: adoption.Record) -> None:
         _begin(component, Step.ACTIVATE, str(plan))
         with suppress(CommandExecutionError):
             published.withdraw(component)
-        check = predecessor.restore(component, record)
+        try:
+            check = predecessor.restore(component, record)
+        except (CommandExecutionError, OSError) as exc:
+            check = failed(describe(exc), Cause.CHECK_FAILED)
         if not check.ok:
             recovery = _promote_and_gate(component, Plan("start", adopted=True), generation, lock)
             if recovery.ok:
