@@ -3,6 +3,7 @@
 import base64
 import contextlib
 import json
+import os
 import secrets
 import subprocess
 import sys
@@ -18,6 +19,7 @@ from prepare import PREVIOUS_RELEASE
 from variants import SHORT_REHEARSAL, merge
 
 ENDPOINT, PILLAR = "k8s.example.com", "/srv/pillar/kubernetes_controller.sls"
+HOST = f"{master.ADDRESS} {ENDPOINT}\n"
 COMPONENTS = ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
 SECRET = base64.b64encode(secrets.token_bytes(32)).decode()
 ENCRYPTION = f"""\
@@ -91,15 +93,22 @@ def balance(lab):
     lab.master.write("/etc/haproxy/haproxy.cfg", HAPROXY + servers)
     lab.master.exec(["systemctl", "restart", "haproxy"])
     for node in lab.machines:
-        node.write("/etc/hosts", f"{(node.root / 'etc/hosts').read_text()}{master.ADDRESS} {ENDPOINT}\n")
+        node.write("/etc/hosts", (node.root / "etc/hosts").read_text() + HOST)
 
 
-def unbalance(lab):
-    """The master outlives a reset of the lab, and other tests install HAProxy there themselves."""
-    lab.master.exec(["apt-get", "-qqy", "purge", "haproxy"])
-    lab.master.write("/etc/hosts", (lab.master.root / "etc/hosts").read_text().replace(f"{master.ADDRESS} {ENDPOINT}\n", ""))
-    lab.pillar(None)
-    master.write_pillar(lab.master, lab.nodes)
+@contextlib.contextmanager
+def machines(lab, **kinds):
+    """Boot the lab with workers. Its master outlives a reset, and other tests install HAProxy there themselves."""
+    lab.boot_with_mirror(**kinds)
+    try:
+        yield
+    finally:
+        if not os.environ.get("KC_KEEP"):
+            lab.master.exec(["apt-get", "-qqy", "purge", "haproxy"], check=False)
+            lab.master.write("/etc/hosts", (lab.master.root / "etc/hosts").read_text().replace(HOST, ""))
+            lab.pillar(None)
+            master.write_pillar(lab.master, lab.nodes)
+            lab.boot(workers=0, kubelets=False)
 
 
 class Foreign:
@@ -178,7 +187,7 @@ class Foreign:
 
     def generate(self):
         """Return the output and the pillar."""
-        (self.lab.master.root / PILLAR.lstrip("/")).unlink()
+        (self.lab.master.root / PILLAR.lstrip("/")).unlink(missing_ok=True)
         output = self.run("adopt", ",".join(node.name for node in self.nodes), f"path={PILLAR}")
         text = (self.lab.master.root / PILLAR.lstrip("/")).read_text()
         print(text)

@@ -13,15 +13,10 @@ ALL, NONE = [COMPONENTS] * 3, [[]] * 3
 
 @pytest.fixture(scope="module")
 def built(bare_shared, tmp_path_factory):
-    lab = bare_shared.lab
-    lab.boot_with_mirror(workers=1)
-    try:
+    with foreign.machines(bare_shared.lab, workers=1):
         cluster, files = ansible_role.build(bare_shared, tmp_path_factory.mktemp("ansible"))
         cluster.populate()
         yield cluster, files
-    finally:
-        foreign.unbalance(lab)
-        lab.boot(workers=0)
 
 
 @pytest.fixture(scope="module")

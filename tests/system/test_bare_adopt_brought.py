@@ -10,8 +10,7 @@ from kclab.master import PKI
 
 def test_certificates_are_brought_and_the_first_backup_restores(bare, tmp_path):
     lab = bare.lab
-    lab.boot_with_mirror(workers=1)
-    try:
+    with foreign.machines(lab, workers=1):
         cluster, files = ansible_role.build(bare, tmp_path, ca_keys=False, kubespray=True)
         cluster.populate()
         output, pillar = cluster.generate()
@@ -27,6 +26,3 @@ def test_certificates_are_brought_and_the_first_backup_restores(bare, tmp_path):
         cluster.run("abandon", "adoption", "confirm=True")
         assert cluster.adopted() == [[]] * 3
         cluster.assert_works()
-    finally:
-        foreign.unbalance(lab)
-        lab.boot(workers=0)

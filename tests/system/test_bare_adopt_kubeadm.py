@@ -16,15 +16,10 @@ ONCE = f"pillar={json.dumps({'kubernetes_controller': {'rollout': {'adopt': True
 
 @pytest.fixture(scope="module")
 def cluster(bare_shared, tmp_path_factory):
-    lab = bare_shared.lab
-    lab.boot_with_mirror(workers=2, kubelets=True)
-    try:
+    with foreign.machines(bare_shared.lab, workers=2, kubelets=True):
         cluster = kubeadm.build(bare_shared, tmp_path_factory.mktemp("kubeadm"))
         cluster.populate()
         yield cluster
-    finally:
-        foreign.unbalance(lab)
-        lab.boot(workers=0, kubelets=False)
 
 
 def manifests(cluster):
