@@ -49,7 +49,7 @@ failSwapOn: false
 """
 FILES = {
     "encryption.yaml": foreign.ENCRYPTION,
-    "audit.yaml": "{apiVersion: audit.k8s.io/v1, kind: Policy, rules: [{level: Metadata, resources: [{resources: [secrets]}]}]}",
+    "audit.yaml": "apiVersion: audit.k8s.io/v1\nkind: Policy\nrules: [{level: Metadata, resources: [{resources: [secrets]}]}]",
     "admission.yaml": """\
 apiVersion: apiserver.config.k8s.io/v1
 kind: AdmissionConfiguration
