@@ -83,7 +83,7 @@ def text(cluster, proposed, declared=None):
 def test_every_flag_is_kept_or_named(cluster):
     change(cluster, API, {"feature-gates": "A=true,B=false", "service-account-issuer": ["https://a", "https://b"], "v": "007"})
     proposed = propose(cluster)
-    lines = text(cluster, proposed).splitlines()
+    lines = report.findings(cluster, proposed, DEFAULTS, proposed.pillar)["changes"]
     for node in NODES:
         for name, component in components(proposed, node).items():
             old, new = cluster[node.name]["components"][name]["flags"], component["settings"]
@@ -104,7 +104,7 @@ def test_operators_edit_is_named(cluster):
     proposed = propose(cluster)
     declared = copy.deepcopy(proposed.pillar)
     del declared["apiserver"]["settings"]["runtime-config"]
-    assert "kube-apiserver: -runtime-config. The pillar says so." in text(cluster, proposed, declared)
+    assert "* -runtime-config. The pillar says so." in text(cluster, proposed, declared)
 
 
 def test_majority_decides_a_difference(cluster):
@@ -113,7 +113,7 @@ def test_majority_decides_a_difference(cluster):
     assert components(proposed)[API]["settings"]["event-ttl"] == "1h"
     output = text(cluster, proposed)
     assert "event-ttl: 2h on controller-1; 1h on controller-2, controller-3" in output
-    assert "controller-1: kube-apiserver: event-ttl=1h (now 2h), -max-requests-inflight. Other controllers" in output
+    assert "* controller-1: event-ttl=1h (now 2h), -max-requests-inflight. Other controllers" in output
 
 
 @pytest.mark.parametrize(

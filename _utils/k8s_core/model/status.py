@@ -64,7 +64,7 @@ class NodeStatus(TypedDict, total=False):
     health: Health
     restore: Note  # of the last restore
     adoption: dict[str, str]  # by component that has a predecessor: pending, adopted or finishing
-    foreign: list[str]  # an error for each component that runs and is not the formula's
+    foreign: dict[str, str]  # an error by component that runs and is not the formula's
     pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS
 
 

@@ -53,7 +53,7 @@ def _commands_apart(line: str) -> list[str]:
 
 
 def _wrap(line: str, width: int) -> str:
-    indent = _indent(line) + 2 * line.lstrip().startswith("- ")
+    indent = _indent(line) + 2 * line.lstrip().startswith(("- ", "* "))
     if "  " in line.strip():
         column = line.rstrip().rindex("  ") + 2
         indent = column if column <= width - MIN_COLUMN else indent + 4

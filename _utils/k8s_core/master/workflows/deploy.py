@@ -4,7 +4,7 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from k8s_core.master import cluster as cluster_state
-from k8s_core.master import eviction, operations, survey
+from k8s_core.master import eviction, operations
 from k8s_core.master import plan as planning
 from k8s_core.master.pki import admin, material
 from k8s_core.master.plan import RolloutPlan
@@ -52,7 +52,7 @@ def refresh_backup_keys(config: Config, keys_only: bool = False) -> Iterator[Ste
         yield RefreshBackupKeys(keys_only=keys_only)
 
 
-def _deploy(config: Config, first: Survey, scheduled: bool, force: bool, nested: bool = False) -> Iterator[Step]:
+def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested: bool = False) -> Iterator[Step]:
     def roll_out(run: Run) -> Iterator[Step]:
         cluster = run.cluster
         # The other workflow has its own backup, if it replaces a member itself, and its own record.
@@ -65,7 +65,7 @@ def _deploy(config: Config, first: Survey, scheduled: bool, force: bool, nested:
         if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):  # others have their own answer
             yield upgrade.reminder(run.request)
 
-    yield first
+    yield survey
     yield Plan("Check the change", lambda run: refusals(config, run.cluster, scheduled, nested))
     yield IssueCertificates(force=force, provisional=True)
     yield AwaitCertificates()
@@ -81,10 +81,10 @@ def pki(config: Config, request: Request) -> Iterator[Step]:
 
 
 def refusals(config: Config, cluster: ClusterStatus, scheduled: bool, nested: bool = False) -> Iterator[Step]:
-    foreign = {node: status.get("foreign", []) for node, status in cluster.nodes.items()}
-    if any(foreign.values()) and not config["rollout"]["adopt"] and not material.begun(config["pki"]):
+    foreign = [f"{node}: {status['foreign'][API]}" for node, status in cluster.nodes.items() if API in status.get("foreign", {})]
+    if foreign and not config["rollout"]["adopt"] and not material.begun(config["pki"]):
         # The preflight would refuse it, too, but only after the master has made CAs that are not the cluster's.
-        yield refusal("Check for another control plane", "\n".join([*survey.grouped(foreign), "Nothing was changed."]))
+        yield refusal("Check for another control plane", f"{foreign[0]}\nNothing was changed.")
     is_reversible = any("adopted" in status.get("adoption", {}).values() for status in cluster.nodes.values())
     if is_reversible and (errors := adoption_errors(config, cluster.state)):
         yield refusal("Check the adoption", "\n".join(errors))

@@ -60,7 +60,7 @@ def of_flags(old: Settings, component: Component, proposed: Component, differing
         change = flag if reason == MOVED else _change(flag, before, after, is_file)
         groups.setdefault(reason, []).append(settings.generalised(change, component["address"]))
     for reason, changes in sorted(groups.items(), key=lambda group: group[0] == MOVED):
-        yield f"{component['name']}: {', '.join(changes)}. {reason}"
+        yield f"{', '.join(changes)}. {reason}"
 
 
 def _is_same(flag: str, before: str | list[str] | None, after: str | list[str] | None) -> bool:

@@ -13,6 +13,7 @@ from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared, Shared
 
 # Keys of rollout that overrule a check, or allow what cannot be undone.
+JOINING = "`kubeadm join` needs /api/v1/namespaces/kube-public/configmaps/cluster-info, which the default does not allow. "
 ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "replace")
 LASTING = ["plain-mirror"]  # of ignore: a mirror stays as it is, so this is no override of one run
 DEFAULT_PROFILE = "default-scheduler"
@@ -145,7 +146,8 @@ def _anonymous(cfg: Shared) -> Iterator[str]:
         key = f"files:{name}:{'yaml:anonymous' if 'yaml' in file else 'text'}" if path else "settings:authentication-config"
         yield (
             f"{PILLAR}:apiserver:{key}: anonymous requests are not limited to health checks any more, so they get all that RBAC "
-            "grants to system:unauthenticated. Remove this key to get the default, or write `anonymous` with `conditions`."
+            f"grants to system:unauthenticated. {JOINING if flags.is_on(settings.get('enable-bootstrap-token-auth')) else ''}"
+            "Remove this key to get the default, or write `anonymous` with `conditions`."
         )
 
 

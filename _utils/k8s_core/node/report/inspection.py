@@ -137,10 +137,10 @@ def _components(config: NodeConfig) -> NodeStatus:
     }
 
 
-def _foreign(components: Components) -> list[str]:
+def _foreign(components: Components) -> dict[str, str]:
     with suppress(FormulaError):  # as below
-        return [error for error in map(foreign.process, components.values()) if error]
-    return []
+        return {name: error for name, component in components.items() if (error := foreign.process(component))}
+    return {}
 
 
 def _is_active(name: str) -> bool:
