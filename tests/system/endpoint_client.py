@@ -15,7 +15,8 @@ import time
 
 PERIOD_S = 0.05
 # A kept connection that is closed between two requests is opened again, as every client does. A server that stops may answer 429
-# on it, with Retry-After: the client asks again (docs/endpoint.md, "Put a load balancer in front").
+# on it (kubeadm's: 503), with Retry-After: the client asks again (docs/endpoint.md, "Put a load balancer in front").
+RETRY = "Retry-After"
 CLOSED = (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError)
 
 
@@ -31,7 +32,7 @@ def ask(connection):
         answer.read()
         if answer.status != 200:
             connection.close()
-        return None if answer.status == 200 else answer.status
+        return None if answer.status == 200 else RETRY if answer.getheader("Retry-After") else answer.status
     except (OSError, http.client.HTTPException) as exc:
         connection.close()
         return exc
@@ -42,7 +43,7 @@ def client(keeps, address, timeout_s, context, found, stop):
     last = time.monotonic()
     while not stop.wait(PERIOD_S):
         fault = ask(connection)
-        if keeps and (isinstance(fault, CLOSED) or fault == 429):
+        if keeps and (isinstance(fault, CLOSED) or fault == RETRY):
             fault = ask(connection)
         if fault:
             found["failed"].append([round(time.time(), 2), "kept" if keeps else "new", str(fault)])

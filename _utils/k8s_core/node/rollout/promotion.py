@@ -188,9 +188,11 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
 def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: Lock | None) -> Check:
     """Run the process from the generation, and return the gate's result. An error on the way counts as a failed gate."""
     try:
-        since = _promote(component, generation, lock)
+        began, since = time.monotonic(), _promote(component, generation, lock)
+        stop_s = time.monotonic() - began if plan == Plan("start", adopted=True) else 0  # of the predecessor
         _activate(component, plan, since, lock)
         check = _gate(component, plan, since)
+        check = check._replace(seconds=round(check.seconds + stop_s, 1), downtime_s=round(check.downtime_s + stop_s, 1))
         if check.ok and component["name"] == "etcd":
             members.complete(component, functools.partial(_begin, component, Step.JOIN))
         return check
