@@ -48,7 +48,7 @@ class Operation:
 
     def next(self, now: float) -> str:
         """Return the command that continues it. After a longer pause, that is the preview."""
-        return self.command + " confirm=True" * (self.kind in CONFIRMED and is_fresh(self.updated, now))
+        return self.command + " confirm=True" * (self.kind in CONFIRMED and not self.paused and is_fresh(self.updated, now))
 
 
 CONFIRMED = (Kind.EVICTION, Kind.KEY_REPLACEMENT, Kind.REPAIR, Kind.REBOOT, Kind.ADOPTION)  # by confirm=True

@@ -6,7 +6,7 @@ from dataclasses import replace
 from k8s_core.master import cluster as cluster_state
 from k8s_core.master import eviction, operations
 from k8s_core.master import plan as planning
-from k8s_core.master.pki import admin, material
+from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
 from k8s_core.master.step import Plan, Report, Run, Step, answer, refusal
 from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
@@ -14,7 +14,7 @@ from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertifica
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
 from k8s_core.master.workflows import kubelets, upgrade
-from k8s_core.model.bootstrap import Mark
+from k8s_core.model.bootstrap import FOUNDED, Mark
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
@@ -82,8 +82,8 @@ def pki(config: Config, request: Request) -> Iterator[Step]:
 
 def refusals(config: Config, cluster: ClusterStatus, scheduled: bool, nested: bool = False) -> Iterator[Step]:
     foreign = [f"{node}: {status['foreign'][API]}" for node, status in cluster.nodes.items() if API in status.get("foreign", {})]
-    if foreign and not config["rollout"]["adopt"] and not material.begun(config["pki"]):
-        # The preflight would refuse it, too, but only after the master has made CAs that are not the cluster's.
+    if foreign and not config["rollout"]["adopt"] and cluster.state.get("state") != FOUNDED:
+        # The preflight would refuse it, too, but only after the master has handed out keys, maybe of CAs that it has just made.
         yield refusal("Check for another control plane", f"{foreign[0]}\nNothing was changed.")
     is_reversible = any("adopted" in status.get("adoption", {}).values() for status in cluster.nodes.values())
     if is_reversible and (errors := adoption_errors(config, cluster.state)):
