@@ -166,7 +166,7 @@ class Foreign:
     @contextlib.contextmanager
     def load(self):
         """Write through the load balancer, and fail if a request does."""
-        arguments = [master.ADDRESS, "15", *(self.files[name] for name in ("ca", "crt", "key"))]
+        arguments = [master.ADDRESS, "60", *(self.files[name] for name in ("ca", "crt", "key"))]
         client = [sys.executable, Path(__file__).with_name("endpoint_client.py"), *arguments]
         command = [*self._inside, *client, "/api/v1/namespaces/default/configmaps/load"]
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True) as process:

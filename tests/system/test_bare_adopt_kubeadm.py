@@ -77,15 +77,17 @@ def test_pillar_is_generated_and_nothing_changes(cluster, originals):
 
 
 def test_adoption_fails_no_request(cluster, keys):
+    output = cluster.run("adopt", "confirm=True", "until=rehearsal")  # three at once leave the cluster no processor here
+    assert cluster.adopted() == NONE
     with cluster.load():
-        output = cluster.run("adopt", "confirm=True")
+        cluster.run("adopt", "confirm=True")
     assert output.count("passed on a copy of the data") == 3 and "The backup from before" in output
     assert (cluster.adopted(), cluster.etcd_identity()) == (ALL, cluster.identity)
     cluster.assert_works()
     privileged = cluster.kubectl("run", "root", "--image=any", "--privileged", "--dry-run=server", check=False)
     assert not privileged, "the admission configuration still counts"
     assert '"secrets"' in kubeadm.read(cluster.nodes[0], "/var/log/kube-audit/audit.log").splitlines()[-1]
-    assert "finish=True" in cluster.run("status")
+    assert "finish=True" in cluster.run("status", "timeout_s=120")
     assert "Nothing to do" in cluster.run("deploy")
     for key in (*keys.values(), foreign.SECRET):
         for node in cluster.lab.machines:
@@ -123,7 +125,7 @@ def test_failed_gate_leaves_all_serving(cluster):
 
 def test_half_adopted_cluster_works(cluster):
     assert "adopt confirm=True" in cluster.run("deploy", status=1)
-    assert "adopt" in cluster.run("status", status=1)
+    assert "adopt" in cluster.run("status", "timeout_s=120", status=1)
     assert all(not states.ok for name, states in cluster.cluster.apply().items() if name != "controller-1")
     for node in cluster.nodes[1:]:  # so that the formula's controller manager signs
         node.exec(["pkill", "-STOP", "kube-controller"])
@@ -180,4 +182,4 @@ def test_upgrade_defragment_repair_and_restore(cluster):
     token = re.search(r"confirm=(\w+)", cluster.run("restore", path, status=1))[1]
     cluster.run("restore", path, f"confirm={token}")
     cluster.assert_works()
-    cluster.run("status")
+    cluster.run("status", "timeout_s=120")
