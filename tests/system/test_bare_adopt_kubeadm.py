@@ -125,7 +125,8 @@ def test_failed_gate_leaves_all_serving(cluster):
 
 def test_half_adopted_cluster_works(cluster):
     assert "adopt confirm=True" in cluster.run("deploy", status=1)
-    assert "adopt" in cluster.run("status", "timeout_s=120", status=1)
+    status = cluster.run("status", "timeout_s=120", status=1)
+    assert "controller-3 not adopted" in status and "adopt confirm=True" in status and "k8s_rollout.deploy" not in status
     assert all(not states.ok for name, states in cluster.cluster.apply().items() if name != "controller-1")
     for node in cluster.nodes[1:]:  # so that the formula's controller manager signs
         node.exec(["pkill", "-STOP", "kube-controller"])

@@ -79,7 +79,7 @@ class Diagnosis(TypedDict, total=False):
     """A controller's part of the status. With an invalid pillar it has only ``findings``, which arrive as lists."""
 
     findings: list[Finding]
-    components: dict[str, str]  # leader, follower, standby, ready, FAILED or unknown
+    components: dict[str, str]  # leader, follower, standby, ready, not adopted, FAILED or unknown
     releases: dict[str, str]
     etcd: EtcdStatus
     certificates: dict[str, Any]  # as ``k8s_certificate.expiry`` returns them

@@ -5,11 +5,20 @@ from collections.abc import Collection, Iterator
 from k8s_core.model.adoption import settings
 from k8s_core.model.config import flags
 from k8s_core.model.config.components import FIRST_START
-from k8s_core.model.config.schema import SCHEDULER
+from k8s_core.model.config.schema import API_CLIENTS, SCHEDULER
 from k8s_core.model.config.types import Component, Settings
 
-MOVED = "The file is part of each generation."
+MOVED = "The formula keeps the file with each generation, and issues certificates anew where it has their CA."
 DECLARED, MAJORITY, DEFAULT = "The pillar says so.", "Other controllers have it that way.", "It is the formula's default."
+# The files of these flags do not only move: they get other content.
+OF_CLIENTS = (
+    "cluster-signing-",
+    "client-ca-file",
+    "requestheader-",
+    "authentication-kubeconfig",
+    "authorization-kubeconfig",
+    "kubeconfig",
+)
 MAX_VALUE = 60  # characters, in a list of flags
 # By the beginning of a flag's name. The first match counts.
 REASONS = {
@@ -25,7 +34,12 @@ REASONS = {
     ("client-cert-auth", "peer-client-cert-auth"): "Only clients and members with a certificate may connect.",
     ("proxy-client-", "requestheader-"): "The formula and aggregated APIs authenticate through the front proxy.",
     ("tls-", "cert-dir", "client-ca-file"): "The formula provides the serving certificate and the CAs of clients.",
-    ("authentication-kubeconfig", "authorization-kubeconfig", "master"): "It uses the API server of its own controller.",
+    (
+        "authentication-kubeconfig",
+        "authorization-kubeconfig",
+        "kubeconfig",
+        "master",
+    ): "It uses the API server of its own controller.",
     ("advertise-address", "secure-port", "service-cluster-ip-range", "cluster-name", "terminated-pod-gc-threshold"): (
         "The formula states what was implied."
     ),
@@ -53,7 +67,7 @@ def of_flags(old: Settings, component: Component, proposed: Component, differing
         is_file = live in flags.as_text(after)
         if after != proposed["settings"].get(flag):
             reason = DECLARED
-        elif before and is_file and not flag.startswith("cluster-signing-"):
+        elif before and is_file and not (component["name"] in API_CLIENTS and flag.startswith(OF_CLIENTS)):
             reason = MOVED
         else:
             reason = MAJORITY if flag in differing else _reason(component["name"], flag)

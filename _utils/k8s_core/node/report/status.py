@@ -20,7 +20,7 @@ from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import nodes
 from k8s_core.node.etcd import hold
-from k8s_core.node.generation import disk
+from k8s_core.node.generation import adoption, disk
 from k8s_core.node.probe import checks
 from k8s_core.node.report import health
 from k8s_core.node.rollout import decision
@@ -57,8 +57,14 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
                     name: {**node, "labels": {}} for name, node in nodes.listed(components[API], probe=True).items()
                 }
         results = future.result()
+    # The master reports the unfinished adoption, with its next command.
+    previous = [
+        name for name, component in components.items() if adoption.pending(component) and not disk.is_installed(component)
+    ]
     report["components"] = {name: _state(name, results[name], report.get("etcd")) for name in components}
-    report["findings"] = [check.finding for check in results.values() if check.finding] + findings
+    report["components"] |= dict.fromkeys(previous, "not adopted")
+    report["drift"] = {name: reason for name, reason in report["drift"].items() if name not in previous}
+    report["findings"] = [check.finding for name, check in results.items() if check.finding and name not in previous] + findings
     return report
 
 
