@@ -45,7 +45,8 @@ def assert_issued(cluster, name):
     cluster.kubectl("delete", "node", node.name, "--ignore-not-found")
     node.exec(["kubeadm", "reset", "--force"])
     kubeadm.join(node)
-    cluster.kubectl("wait", "--for=condition=Ready", "--timeout=120s", f"node/{node.name}")
+    for condition in ("create", "condition=Ready"):
+        cluster.kubectl("wait", f"--for={condition}", "--timeout=120s", f"node/{node.name}")
     for server in cluster.nodes:
         whoami = [
             "kubectl",
