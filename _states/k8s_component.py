@@ -7,7 +7,7 @@ import k8s_core
 k8s_core.renew(__file__)
 from k8s_core.model.config.types import Component
 from k8s_core.node.generation import difference
-from k8s_core.node.operations import adoption, departure
+from k8s_core.node.operations import departure, takeover
 from k8s_core.node.rollout import promotion, together
 from k8s_core.system.loader import JOB, Outcome, state
 
@@ -113,6 +113,6 @@ def reverted(name: str, component: Component) -> Outcome:
             - name: kube-scheduler
             - component: {{ cfg.components["kube-scheduler"] | json }}
     """
-    if not (changes := adoption.revert(component, JOB.test)):
+    if not (changes := takeover.revert(component, JOB.test)):
         return {"comment": f"{name} has nothing to go back to."}
     return {"changes": changes, "comment": f"{name} {'would run' if JOB.test else 'runs'} as before the adoption."}

@@ -27,4 +27,8 @@ The programs of before the adoption are in their places:
       - {{ last.requisite }}
 {% set last.requisite = "k8s_component: " ~ name ~ " runs as before the adoption" %}
 {% endfor %}
+{% else %}
+
+This node has nothing to go back to:
+  test.nop: []
 {% endif %}

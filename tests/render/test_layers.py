@@ -37,7 +37,17 @@ PURE_LIBRARIES = {
     *("base64", "collections", "copy", "cryptography", "dataclasses", "datetime", "difflib", "enum", "functools", "hashlib"),
     *("inspect", "ipaddress", "itertools", "json", "k8s_core", "math", "posixpath", "re", "shlex", "typing", "urllib.parse"),
     "calendar",
-    *("fnmatch", "html", "yaml", "zlib", "posixpath.basename", "posixpath.dirname", "posixpath.normpath", "posixpath.splitext"),
+    *(
+        "fnmatch",
+        "html",
+        "yaml",
+        "zlib",
+        "posixpath.basename",
+        "posixpath.dirname",
+        "posixpath.join",
+        "posixpath.normpath",
+        "posixpath.splitext",
+    ),
 }
 LOADER_GLOBALS = {f"__{name}__" for name in ("context", "grains", "opts", "pillar", "salt", "states", "utils")}
 

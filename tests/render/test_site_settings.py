@@ -77,13 +77,14 @@ def compiled(minion, sls):
 @pytest.fixture
 def compile_all(controller, machines):
     """Return a function that compiles every SLS, with pillars that reach most of their branches."""
-    apart = ("certificates", "clean", "defragment", "encryption", "handover", "members", "switch", "worker")
+    apart = ("certificates", "clean", "defragment", "encryption", "handover", "members", "revert", "switch", "worker")
 
     def compile_(settings):
         states = {}
         pillar = {"kubernetes_controller_together": True, "kubernetes_controller_known": True, "kubernetes_worker": WORKER}
         with configured(controller({**EVERYTHING, "rollout": {"ignore": ["declared"]}}, **pillar), settings) as minion:
             minion.fake("file.file_exists", lambda path: path.startswith("/etc/systemd/"))
+            minion.fake("k8s_adoption.stages", return_value={"etcd": "adopted"})
             states |= {sls: compiled(minion, sls) for sls in ("init", *apart)}
         with configured(controller(), settings) as minion:
             minion.fake("file.file_exists", lambda path: path.startswith("/etc/systemd/"))

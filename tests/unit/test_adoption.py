@@ -15,7 +15,7 @@ from k8s_core.master.report import adoption as report
 from k8s_core.model.adoption import inspection, proposal
 from k8s_core.model.config import resolve
 from k8s_core.model.config.sections import TABLE
-from k8s_core.node.operations.adoption import seal
+from k8s_core.node.operations.takeover import seal
 
 ROOT = Path(__file__).parents[2]
 sys.path[:0] = [str(ROOT / "tests/system"), str(ROOT / "lab")]

@@ -15,7 +15,7 @@ from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
 from k8s_core.node.generation import binaries, disk, store
 from k8s_core.node.kubelet import layout
-from k8s_core.node.probe import predecessors
+from k8s_core.node.probe import installer
 from k8s_core.system import files, https, pillar, processes, run
 
 CGROUP_V2 = "/sys/fs/cgroup/cgroup.controllers"
@@ -49,7 +49,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "server_error": question["server"] and _server_error(question["server"]),
         "foreign": foreign,
         "foreign_settings": _foreign_settings() if foreign else {},
-        "static_pods": sorted(glob.glob(f"{predecessors.manifests()}/*")) if foreign else [],
+        "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if foreign else [],
         "unprepared": _unprepared(own, question["ipv6"]),
         "downloads": [row["name"] for row in downloads.get(arch, []) if binaries.missing(row, False)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
@@ -71,8 +71,8 @@ def _foreign_settings() -> dict[str, str]:
         parts = {key: without_zeros(part) for key, part in value.items()}
         return {key: part for key, part in parts.items() if part is False or part not in (None, 0, "", "0", "0s", {}, [])}
 
-    flags = {f"--{flag}": value for flag, value in predecessors.kubelet_flags().items() if flag not in OWN_FLAGS}
-    settings = {key: without_zeros(value) for key, value in predecessors.kubelet_settings().items()}
+    flags = {f"--{flag}": value for flag, value in installer.kubelet_flags().items() if flag not in OWN_FLAGS}
+    settings = {key: without_zeros(value) for key, value in installer.kubelet_settings().items()}
     return {
         key: json.dumps(value, sort_keys=True, default=str)
         for key, value in cast(dict[str, object], without_zeros(flags | settings)).items()

@@ -13,7 +13,7 @@ from k8s_core.model.pki import pem
 from k8s_core.node.generation import adoption, disk, live
 from k8s_core.node.generation.adoption import Record
 from k8s_core.node.preflight import trust
-from k8s_core.node.probe import predecessors
+from k8s_core.node.probe import installer
 from k8s_core.system import files
 
 FINISH = "Revert that, or finish the adoption first: `salt-run k8s_rollout.adopt finish=True`"
@@ -63,7 +63,7 @@ def _closed_sockets(component: Component, flags: Settings) -> Iterator[str]:
 def obstacles(component: Component, record: Record) -> Iterator[str]:
     """Yield why the predecessor would not start again."""
     subject = f"{component['name']} could not go back to its {origin(record)}"
-    if not record["unit"] and not predecessors.running("kubelet"):
+    if not record["unit"] and not installer.running("kubelet"):
         yield f"{subject}: no kubelet runs here. Start it."
     if missing := [path for path in record["paths"] if not os.path.exists(path)]:
         yield f"{subject}: {', '.join(missing)} is gone. Put it back."

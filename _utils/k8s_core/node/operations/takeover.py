@@ -19,7 +19,7 @@ from k8s_core.model.pki import contents, pem
 from k8s_core.node.generation import adoption, disk, service
 from k8s_core.node.operations import departure
 from k8s_core.node.preflight import way_back
-from k8s_core.node.probe import predecessors
+from k8s_core.node.probe import installer
 from k8s_core.node.rollout import promotion
 from k8s_core.system import files
 from k8s_core.system.pki import kubeconfig
@@ -34,13 +34,13 @@ def inspect() -> Inspection:
     for name in (API, MANAGER, SCHEDULER, "etcd"):
         record, is_own = adoption.load(name), OWN_UNIT in files.text(f"{service.UNITS}/{name}.service")
         try:
-            predecessor = (None if is_own else predecessors.discover(name, components.get(API))) or record
+            predecessor = (None if is_own else installer.discover(name, components.get(API))) or record
         except (FormulaError, OSError) as exc:
             errors.append(describe(exc))
             continue
         if predecessor:
             components[name] = predecessor
-            texts |= predecessors.read(predecessor)
+            texts |= installer.read(predecessor)
         elif is_own:
             installed.append(name)
     admin = keys.current_context(files.text(ADMIN_KUBECONFIG))
@@ -73,7 +73,7 @@ def record(components: Components) -> list[str]:
         predecessor = inspection["components"][name]
         statuses = {path: os.stat(path) for path in components[name]["directories"] if os.path.isdir(path)}
         owners = {path: [status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)] for path, status in statuses.items()}
-        paths = sorted(path for path in predecessors.read(predecessor) if _is_named(predecessor, path))
+        paths = sorted(path for path in installer.read(predecessor) if _is_named(predecessor, path))
         adoption.save(name, {**predecessor, "paths": paths, "owners": owners, "finishing": False})
     return names
 
@@ -114,7 +114,7 @@ def finish(authorities: Collection[str]) -> list[str]:
     for name, record in records.items():
         adoption.save(name, {**record, "finishing": True})
     for record in records.values():
-        for path, text in predecessors.read(record).items():
+        for path, text in installer.read(record).items():
             private = [block.text for block in contents.blocks(text) if block.is_private]
             if private and {*pem.public_keys("\n".join(private))} <= {*authorities}:
                 with contextlib.suppress(FileNotFoundError):
