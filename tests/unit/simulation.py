@@ -42,6 +42,7 @@ from k8s_core.model.etcd.types import State
 from k8s_core.model.pki import pem
 from k8s_core.model.request import OVERRIDES, Request, Workflow, with_overrides
 from k8s_core.model.status import file_fingerprint
+from k8s_core.node.operations import takeover
 from k8s_core.system.pki import fingerprints
 
 DEFAULTS = TABLE.completed(yaml.safe_load((Path(__file__).parents[2] / "kubernetes_controller/defaults.yaml").read_text()))
@@ -403,6 +404,7 @@ class Cluster:
             "service.status": lambda node, name, **_: name in self.machines[node].running,
             "k8s_component.start": lambda node, **_: self.boot(node) or [],
             "k8s_controller.survey": self._survey,
+            "k8s_adoption.inspect": self._inspect,
             "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
             "k8s_reboot.start": lambda node, **_: self.boot(node) or True,
             "k8s_reboot.begin": self._reboot,
@@ -418,6 +420,11 @@ class Cluster:
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
         responses = {node: handlers[function](node, *arguments, **keywords) for node in takers}
         return {node: response for node, response in responses.items() if node != victim}
+
+    def _inspect(self, node, recipient, **_):
+        installed = [name for name in self.machines[node].live if name in ORDER]
+        nothing = {"components": {}, "files": {}, "large": [], "server": "", "admin_expiry": "", "errors": []}
+        return takeover.seal({**nothing, "installed": installed}, recipient)
 
     def _live_settings(self, node):
         return json.loads(self.machines[node].live[API].settings) if API in self.machines[node].live else [{}, [[], {}]]

@@ -154,7 +154,7 @@ def _finish(run: Run) -> Iterator[Step]:
     if not stages and not operations.find(run, Kind.ADOPTION):
         yield answer(TITLE, "No adoption is unfinished.")
     elif left := [
-        node for node, status in run.cluster.nodes.items() if status["foreign"] or "pending" in stages.get(node, {}).values()
+        node for node, status in run.cluster.nodes.items() if status.get("foreign") or "pending" in stages.get(node, {}).values()
     ]:
         yield refusal(TITLE, f"Not adopted yet: {', '.join(left)}.\n  Next: {command(request, 'adopt')}")
     elif request.is_preview:
