@@ -70,6 +70,15 @@ def test_what_the_formula_did_not_start_is_left_alone(node, apply, rows):
     assert (ret.result, ret.changes) == (True, {})
 
 
+def test_the_data_of_an_etcd_that_is_not_adopted_yet_stay(node, apply, rows):
+    row = rows({"rollout": {"delete_data": True}})["etcd"]
+    log = Path(row["settings"]["data-dir"], "member/wal/0.wal")
+    log.parent.mkdir(parents=True)
+    log.write_text("")
+    ret = apply(False, node, "k8s_component.removed", "etcd", component=row)
+    assert (ret.result, ret.changes, log.exists()) == (True, {}, True)
+
+
 def test_a_unit_that_somebody_put_in_the_place_of_the_formulas_stays(node, apply, installed, tmp_path, testmode):
     row, unit = installed("kube-scheduler"), tmp_path / "units/kube-scheduler.service"
     unit.write_text("[Service]\nExecStart=/usr/bin/kube-scheduler\n")
