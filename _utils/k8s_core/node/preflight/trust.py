@@ -88,7 +88,7 @@ def accepts(components: Components, drafts: dict[str, str] | None = None) -> dic
     serving = [
         set(_authorities("serving-ca", os.path.join(drafts.get(name) or f"{component['home']}/live", "ca.crt")))
         for name, component in components.items()
-        if name != "etcd" and flags[name]
+        if name != "etcd" and (drafts.get(name) or disk.flags(component["home"]))  # a predecessor has no ca.crt, and asks nobody
     ]
     return {
         "encryption": [f"{resource} {key.fingerprint}" for resource, keys in encrypted.items() for key in keys],
