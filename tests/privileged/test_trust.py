@@ -475,3 +475,10 @@ def test_who_takes_over_a_cluster_and_does_not_say_so_is_told(cluster, node, mon
     first, *_ = cluster.refusals()
     assert "has not published what it accepts" in first
     assert first.endswith("""run this with pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'.""")
+
+
+def test_a_controller_accepts_the_serving_ca_while_only_its_api_server_is_adopted(node, rows):
+    components, accepts = rows(), node.core["node.preflight.trust.accepts"]
+    node.fake("node.generation.adoption.adopted", return_value={"secure-port": "10257"})
+    node.core["node.generation.store.promote"](components[A]["home"], node.core["node.generation.store.prepare"](components[A]))
+    assert accepts(components)["serving-ca"] == accepts({A: components[A]})["serving-ca"] != []

@@ -99,6 +99,6 @@ def test_finish_upgrade_and_restore(built):
     assert f"v{RELEASE}" in cluster.kubectl("get", "--raw", "/version")
     path = re.search(r"Wrote (\S+)", cluster.run("backup"))[1]
     cluster.kubectl("delete", "secret", "kept")
-    token = re.search(r"confirm=(\w+)", cluster.run("restore", path, status=1))[1]
+    token = re.search(r"confirm=(\w+)", cluster.run("restore", path))[1]
     cluster.run("restore", path, f"confirm={token}")
     cluster.assert_works()

@@ -20,7 +20,7 @@ def test_certificates_are_brought_and_the_first_backup_restores(bare, tmp_path):
         assert (cluster.adopted(), cluster.etcd_identity()) == ([COMPONENTS] * 3, cluster.identity)
         assert (lab.master.root / PKI.lstrip("/") / "brought/apiserver.crt").read_text() == files["cert-k8s-apiserver.pem"]
         cluster.kubectl("delete", "secret", "kept")
-        token = re.search(r"confirm=(\w+)", cluster.run("restore", backup, status=1))[1]
+        token = re.search(r"confirm=(\w+)", cluster.run("restore", backup))[1]
         cluster.run("restore", backup, f"confirm={token}")
         cluster.assert_works()
         cluster.run("abandon", "adoption", "confirm=True")

@@ -181,7 +181,7 @@ def test_upgrade_defragment_repair_and_restore(cluster):
     )
     path = re.search(r"Wrote (\S+)", cluster.run("backup"))[1]
     cluster.kubectl("delete", "secret", "kept")
-    token = re.search(r"confirm=(\w+)", cluster.run("restore", path, status=1))[1]
+    token = re.search(r"confirm=(\w+)", cluster.run("restore", path))[1]
     cluster.run("restore", path, f"confirm={token}")
     cluster.assert_works()
     cluster.run("status", "timeout_s=120")
