@@ -12,6 +12,7 @@ import salt.payload
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.model.causes import Check, failed
+from k8s_core.model.change import Plan
 from k8s_core.model.etcd.types import FirstStart
 from k8s_core.node.generation import build, store
 from k8s_core.node.rehearsal.exercises import Failed
@@ -562,11 +563,12 @@ def test_a_member_that_goes_back_hands_the_lead_over_first(node, rows):
     ):
         node.fake(name, lambda *args, _name=name, **kw: done.append(_name))
     node.fake("system.processes.restart", lambda name: done.append("restart"))
+    node.fake("node.probe.gate.wait")
     put_back = node.core["node.rollout.promotion._restore_good"]
-    put_back(rows()["etcd"], "0123", time.monotonic())
+    put_back(rows()["etcd"], "0123", Plan("restart"))
     assert done[-2:] == ["node.etcd.leader.hand_over", "restart"]
     done.clear()
-    put_back(rows()["kube-apiserver"], "0123", time.monotonic())
+    put_back(rows()["kube-apiserver"], "0123", Plan("restart"))
     assert "node.etcd.leader.hand_over" not in done
 
 
