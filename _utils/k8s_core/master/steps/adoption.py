@@ -80,9 +80,7 @@ class AwaitFinish(Step):
         if run.operation:
             run.operation = replace(run.operation, paused=True, command=finish)
             operations.save(run, run.operation)
-        message = (
-            f"All controllers are adopted. When you are content, finish the adoption.\n  Next: {finish}\n  Or go back: {back}"
-        )
+        message = f"All controllers are adopted. Check your workloads, then finish.\n  Next: {finish}\n  Or go back: {back}"
         return Result(message, summary=message)
 
 
