@@ -165,9 +165,7 @@ class Section:
         return inspection.with_files(content, path, self.predecessor["mounts"], declare)
 
     def _free_name(self, wanted: str) -> str:
-        taken = {"start", "unit", *self._names.values(), *self.defaults["files"]} - {*DOCUMENTS.values()} | {
-            *self._names.values()
-        }
+        taken = {"start", "unit", *self._names.values()} | ({*self.defaults["files"]} - {*DOCUMENTS.values()})
         name = re.sub(r"[^\w.-]", "-", wanted, flags=re.A).lstrip("._-") or "file"
         return next(candidate for candidate in (name, *(f"{n}-{name}" for n in range(2, 1000))) if candidate not in taken)
 

@@ -12,8 +12,8 @@ from k8s_core.model.config.kinds import RENAMED
 from k8s_core.model.config.schema import CONTROL_PLANE, PILLAR, listed
 from k8s_core.model.config.sections import Declared, Shared
 
-# Keys of rollout that overrule a check, or allow what cannot be undone.
 JOINING = "`kubeadm join` needs /api/v1/namespaces/kube-public/configmaps/cluster-info, which the default does not allow. "
+# Keys of rollout that overrule a check, or allow what cannot be undone.
 ONE_RUN = ("adopt", "delete_data", "drop_encryption_keys", "found", "ignore", "replace")
 LASTING = ["plain-mirror"]  # of ignore: a mirror stays as it is, so this is no override of one run
 DEFAULT_PROFILE = "default-scheduler"

@@ -41,6 +41,11 @@ def in_place(names: Iterable[str]) -> dict[str, str]:
     return {name: files.text(place(name)) for name in names if os.path.isfile(place(name))}
 
 
+def has_kubelet_files() -> bool:
+    """Tell whether the kubelet was set up from the formula's files, be it by hand. Another installer's has at most the unit."""
+    return len(in_place(["kubelet.crt", "kubelet.service"])) == 2
+
+
 def read(link: disk.Link) -> dict[str, str]:
     """Return the texts of a generation; {} if there is none."""
     directory = f"{HOME}/{link}"

@@ -102,7 +102,7 @@ def _flatten_unit() -> None:
     """
     unit = processes.of_unit(KUBELET)
     drop_ins = [path for path in unit.drop_ins if os.path.dirname(path).endswith(f"/{KUBELET}.service.d") and files.text(path)]
-    if not unit.unit or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2:
+    if not unit.unit or layout.has_kubelet_files():
         return
     text = "\n".join(map(files.text, [unit.unit, *drop_ins]))
     if os.path.exists(KUBECONFIG):  # which the formula's kubelet writes anew

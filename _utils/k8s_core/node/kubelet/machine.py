@@ -34,7 +34,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     arch = pillar.architecture(job)
     manifests = [layout.manifest(texts) for texts in (live, layout.read("good"))]
     units = [*["containerd"] * (nodes.RUNTIME_CONFIG in live), *layout.units(live)]
-    installed = bool(live) or len(layout.in_place(["kubelet.crt", "kubelet.service"])) == 2
+    installed = bool(live) or layout.has_kubelet_files()
     foreign = "" if installed else processes.of_unit(KUBELET).unit
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
     return {

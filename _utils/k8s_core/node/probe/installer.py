@@ -73,8 +73,11 @@ def _flags(name: str, pid: int) -> Settings:
     flags = inspection.parse_flags(files.text(f"/proc/{pid}/cmdline").split("\0")[1:])
     if name != "etcd":
         return flags
-    environment = dict(entry.partition("=")[::2] for entry in files.text(f"/proc/{pid}/environ").split("\0"))
-    return inspection.etcd_flags(flags, environment, lambda path: files.text(f"/proc/{pid}/root{path}"))
+    return inspection.etcd_flags(flags, _environment(pid), lambda path: files.text(f"/proc/{pid}/root{path}"))
+
+
+def _environment(pid: int) -> dict[str, str]:
+    return dict(entry.partition("=")[::2] for entry in files.text(f"/proc/{pid}/environ").split("\0"))
 
 
 def _client_ports(flags: Settings) -> set[int | None]:
@@ -114,11 +117,10 @@ def _variables(unit: str, pid: int) -> dict[str, str]:
     names = {word.partition("=")[0] for word in shlex.split(processes.properties(shown).get("Environment", ""))}
     for path in re.findall(r"^EnvironmentFiles=(\S+)", shown, re.M):
         names |= {*re.findall(r"^\s*(\w+)=", files.text(path), re.M)}
-    environment = dict(entry.partition("=")[::2] for entry in files.text(f"/proc/{pid}/environ").split("\0"))
     arguments = files.text(f"/proc/{pid}/cmdline").replace("\0", " ")
     return {
         name: value
-        for name, value in environment.items()
+        for name, value in _environment(pid).items()
         if name in names and not name.startswith("ETCD") and not ("--" in value and value.split()[0] in arguments)
     }
 
