@@ -11,8 +11,7 @@ CONTAINERD = {
 
 
 def install(node):
-    """Give a node containerd with its own configuration, and kubelet and kube-proxy in /usr/bin."""
-    packages.offer(node.lab, worker.PACKAGES)
+    """Give a node containerd with its own configuration, and kubelet and kube-proxy in /usr/bin. Offer the packages first."""
     node.write("/etc/containerd/config.toml", toml.dump(CONTAINERD))
     apt = "apt-get -qqy --no-install-recommends -o Dpkg::Options::=--force-confold"
     node.exec(["sh", "-ec", f"{apt} update; {apt} install {' '.join(worker.PACKAGES)}; sysctl -w net.ipv4.ip_forward=1"])
@@ -21,6 +20,7 @@ def install(node):
 
 
 def join(lab, nodes):
+    packages.offer(lab, worker.PACKAGES)
     for node in nodes:
         install(node)
         lab.salt_run("k8s_rollout.worker", node.name, node.address)
