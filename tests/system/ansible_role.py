@@ -225,7 +225,7 @@ def build(cluster, directory, ca_keys=True, kubespray=False):
         node.exec(["sh", "-ec", script])
     _join(worker, files, programs["kubelet"])
     credentials = {"ca": files["ca-k8s-apiserver.pem"], "crt": files["cert-admin.pem"], "key": files["cert-admin-key.pem"]}
-    result = foreign.Foreign(cluster, directory, credentials)
+    result = foreign.Foreign(cluster, directory, credentials, lab.nodes)
     cluster.wait_for("the API servers", lambda: all(cluster.get(node, "/readyz")[0] == 200 for node in [*lab.nodes, lab.master]))
     result.kubectl("apply", "--filename=-", input=RBAC)
     return result, files

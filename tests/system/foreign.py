@@ -114,8 +114,8 @@ def machines(lab, **kinds):
 class Foreign:
     """``credentials`` has the PEM texts ``ca``, ``crt`` and ``key`` of an administrator from before the adoption."""
 
-    def __init__(self, cluster, directory, credentials):
-        self.cluster, self.lab, self.nodes = cluster, cluster.lab, cluster.nodes
+    def __init__(self, cluster, directory, credentials, nodes):
+        self.cluster, self.lab, self.nodes = cluster, cluster.lab, nodes
         self.files = {name: directory / name for name in credentials}
         for name, text in credentials.items():
             self.files[name].write_text(text)

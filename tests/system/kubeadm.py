@@ -28,7 +28,6 @@ CONFIG = f"""\
 apiVersion: kubeadm.k8s.io/v1beta4
 kind: ClusterConfiguration
 kubernetesVersion: v{PREVIOUS_RELEASE}
-controlPlaneEndpoint: {foreign.ENDPOINT}:6443
 networking: {{podSubnet: 10.244.0.0/16}}
 apiServer:
   certSANs: [{master.ADDRESS}]
@@ -65,14 +64,14 @@ exemptions: {namespaces: [kube-system]}
 ANYWAY = "--ignore-preflight-errors=all"
 
 
-def build(cluster, directory):
-    """Make a cluster without kube-proxy and CoreDNS of all controllers and the first worker."""
+def build(cluster, directory, count=3):
+    """Make a cluster of ``count`` controllers and a worker, without kube-proxy and CoreDNS. A single one has no endpoint."""
     lab, programs = cluster.lab, foreign.programs(master.ETCD_RELEASE)
+    first, *others = controllers = lab.nodes[:count]
     _pack(programs, directory / "images.tar")
     foreign.balance(lab)
-    foreign.at_once(lambda node: _furnish(node, programs["kubelet"], directory / "images.tar"), lab.minions)
-    first, *others = lab.nodes
-    first.write("/root/kubeadm.yaml", CONFIG)
+    foreign.at_once(lambda node: _furnish(node, programs["kubelet"], directory / "images.tar"), [*controllers, *lab.workers])
+    first.write("/root/kubeadm.yaml", f"controlPlaneEndpoint: {foreign.ENDPOINT}:6443\n" * bool(others) + CONFIG)
     first.exec(["kubeadm", "init", "--config=/root/kubeadm.yaml", "--skip-phases=addon", ANYWAY])
     for node in others:
         for name in SHARED:
@@ -84,7 +83,7 @@ def build(cluster, directory):
         name: base64.b64decode(user["user"][f"client-{key}-data"]).decode()
         for name, key in {"crt": "certificate", "key": "key"}.items()
     }
-    return foreign.Foreign(cluster, directory, {"ca": read(first, f"{PKI}/ca.crt"), **pair})
+    return foreign.Foreign(cluster, directory, {"ca": read(first, f"{PKI}/ca.crt"), **pair}, controllers)
 
 
 def read(node, path):
