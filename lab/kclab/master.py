@@ -1,8 +1,10 @@
 """What makes a node the salt-master or a minion: configuration, keys and pillar."""
 
+import base64
 import concurrent.futures
 import hashlib
 import json
+import secrets
 import shutil
 
 from .shell import LabError, run
@@ -19,6 +21,7 @@ HOME = "/srv/kubernetes_controller"
 PKI = f"{HOME}/pki"
 RECORDS = "/var/log/kubernetes_controller"
 KUBECONFIG = "/root/.kube/config"
+SESSION_KEY_BYTES = 24 + 32  # AES-192 and HMAC-SHA256
 # What Salt looks for in a formula; a file root as wide as the checkout would make it walk .git and the lab too.
 FORMULA_PARTS = ("kubernetes_controller", "_modules", "_states", "_runners", "_utils", "_grains")
 
@@ -174,6 +177,11 @@ def accept(node, keys, minions):
     """Let the master know ``minions``."""
     for minion in minions:
         _install_key(node, keys / f"{minion.name}.pub", f"master/minions/{minion.name}")
+        # Requests to sign in pile up while the master starts. Workers of Salt 3008 that each create a session key for them may
+        # keep different ones, and that minion then fails with "Exception getting pillar" until the master restarts.
+        session = f"var/cache/salt/master/sessions/{minion.name}"
+        if not (node.root / session).exists():
+            node.write(f"/{session}", base64.b64encode(secrets.token_bytes(SESSION_KEY_BYTES)).decode(), 0o600)
 
 
 def forget(node, minions):
