@@ -123,6 +123,7 @@ def test_majority_decides_a_difference(cluster):
         (API, {"release": "1.37.2"}, "must agree on release: 1.36.3 on controller-1, controller-3; 1.37.2 on controller-2"),
         (API, {"release": "1.32.8"}, "controller-2: Kubernetes 1.32.8 runs, and the formula supports"),
         (API, {"flags": {"token-auth-file": "/gone.csv"}}, "controller-2: cannot read /gone.csv, which --token-auth-file"),
+        (API, {"texts": {f"{ansible_role.PKI}/ca-etcd.pem": "\n"}}, "which --etcd-cafile of kube-apiserver names, is empty"),
         (API, {"flags": {"etcd-certfile": None}}, "connects to etcd without"),
         (API, {"flags": {"service-account-signing-key-file": None}}, "has no --service-account-signing-key-file"),
         (

@@ -53,8 +53,8 @@ class Files:
     def text(self, component: str, flag: str) -> str:
         """Return "" if the flag is not set. Raises FormulaError if its file could not be read."""
         paths = [path for path in listed(self.flag(component, flag)) if path]
-        if missing := [path for path in paths if path not in self.inspection["files"]]:
-            reason = "is too large" if missing[0] in self.inspection["large"] else "cannot be read"
+        if missing := [path for path in paths if not self.inspection["files"].get(path, "").strip()]:
+            reason = "is too large" if missing[0] in self.inspection["large"] else "is empty or cannot be read"
             raise FormulaError(f"{missing[0]}, which --{flag} of {component} names, {reason}.")
         return "".join(self.inspection["files"][path].strip() + "\n" for path in paths)
 
