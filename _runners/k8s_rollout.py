@@ -649,7 +649,7 @@ def reboot(
     sls
         Your own SLS files to apply to each node before it reboots, for example to upgrade packages.
     timeout_s
-        Seconds to wait for a node to come back (default 900).
+        Seconds to wait for each machine to boot, and again for its Node to become ready (default 900).
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 

@@ -8,6 +8,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).parents[2]
 PAGE = ROOT / "docs/commands.md"
+REQUEST = ROOT / "_utils/k8s_core/model/request.py"
 # The execution functions meant for operators. The others serve the formula's states, or are aliases.
 FUNCTIONS = (
     "k8s_health.status",
@@ -74,11 +75,19 @@ def with_shared_arguments(function: ast.FunctionDef) -> ast.FunctionDef:
     return function
 
 
+def default_text(value: ast.expr) -> str:
+    """Return the value for a constant of the module ``request``, and the source of anything else."""
+    if isinstance(value, ast.Attribute):
+        assignments = (node for node in ast.parse(REQUEST.read_text()).body if isinstance(node, ast.Assign))
+        value = next(node.value for node in assignments if ast.unparse(node.targets[0]) == value.attr)
+    return ast.unparse(value)
+
+
 def signature(function: ast.FunctionDef) -> str:
     """Return the arguments as the command line takes them, such as ``AUTHORITY [until=None]``."""
     names = [argument.arg for argument in function.args.args]
     required = len(names) - len(function.args.defaults)
-    defaults = map(ast.unparse, function.args.defaults)
+    defaults = map(default_text, function.args.defaults)
     optional = [f"[{name}={default}]" for name, default in zip(names[required:], defaults, strict=True)]
     if tuple(names[-2:]) == SHARED_ARGUMENTS["environments"]:
         del optional[-2:]
