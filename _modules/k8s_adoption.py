@@ -15,7 +15,7 @@ from k8s_core.system.loader import JOB
 
 def inspect(recipient: str) -> dict[str, str]:
     """Internal. The components that another installer runs here, with their files, encrypted for the public key ``recipient``."""
-    return takeover.seal(takeover.inspect(), recipient)
+    return takeover.seal(takeover.inspect(pillar.addresses(JOB)), recipient)
 
 
 def record() -> list[str]:

@@ -84,8 +84,8 @@ def role_files(nodes, worker):
     """Return what the role has in its k8s_ca_conf_directory, by its file names and profiles: {name: PEM}."""
     addresses = [node.address for node in nodes]
     kubernetes, etcd = Authority("Kubernetes"), Authority("Etcd")
-    service = ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster.local"]
-    service += ["127.0.0.1", "10.32.0.1", master.ADDRESS, foreign.ENDPOINT]
+    service = ["kubernetes", "kubernetes.default", "kubernetes.default.svc", "kubernetes.default.svc.cluster"]
+    service += ["kubernetes.default.svc.cluster.local", "127.0.0.1", "10.32.0.1", master.ADDRESS, foreign.ENDPOINT]
     component = "system:kube-{}".format
     rows = {
         "cert-k8s-apiserver": (kubernetes, "k8s-apiserver", "Kubernetes", [*addresses, *service]),

@@ -424,7 +424,7 @@ class Cluster:
     def _inspect(self, node, recipient, **_):
         installed = [name for name in self.machines[node].live if name in ORDER]
         nothing = {"components": {}, "files": {}, "large": [], "server": "", "admin_expiry": "", "errors": []}
-        return takeover.seal({**nothing, "installed": installed}, recipient)
+        return takeover.seal({**nothing, "addresses": [], "installed": installed}, recipient)
 
     def _live_settings(self, node):
         return json.loads(self.machines[node].live[API].settings) if API in self.machines[node].live else [{}, [[], {}]]

@@ -13,7 +13,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.master import adoption
 from k8s_core.master.report import adoption as report
 from k8s_core.model.adoption import inspection, proposal
-from k8s_core.model.config import resolve
+from k8s_core.model.config import predictions, resolve
 from k8s_core.model.config.sections import TABLE
 from k8s_core.node.operations.takeover import seal
 
@@ -46,6 +46,7 @@ def cluster(files):
             "components": {name: predecessor(name, flags) for name, flags in ansible_role.flags(node, NODES).items()},
             **{
                 "files": ansible_role.layout(NODES, files),
+                "addresses": [node.address],
                 "installed": [],
                 "server": "",
                 "large": [],
@@ -124,6 +125,7 @@ def test_majority_decides_a_difference(cluster):
         (API, {"release": "1.32.8"}, "controller-2: Kubernetes 1.32.8 runs, and the formula supports"),
         (API, {"flags": {"token-auth-file": "/gone.csv"}}, "controller-2: cannot read /gone.csv, which --token-auth-file"),
         (API, {"texts": {f"{ansible_role.PKI}/ca-etcd.pem": "\n"}}, "which --etcd-cafile of kube-apiserver names, is empty"),
+        (API, {"flags": {"advertise-address": "192.0.2.1"}}, "advertises 192.0.2.1, which no interface has"),
         (API, {"flags": {"etcd-certfile": None}}, "connects to etcd without"),
         (API, {"flags": {"service-account-signing-key-file": None}}, "has no --service-account-signing-key-file"),
         (
@@ -269,6 +271,58 @@ def test_key_of_a_scheduler_extender_stays_out_of_the_pillar(cluster):
     proposed = propose(cluster)
     assert "s3cr3t" not in report.pillar_file(proposed.pillar)
     assert "s3cr3t" in proposed.material["controller-1"]["adopted-scheduler-scheduler.yaml"]
+
+
+@pytest.mark.parametrize(
+    ("issuer", "domains", "expected"),
+    [
+        ("https://controller-1:6443", ["cluster"], None),
+        ("https://controller-1:6443", ["cluster", "k8s", "k8s.example"], "k8s.example"),
+        ("https://kubernetes.default.svc.k8s:443", ["cluster.local", "k8s"], "k8s"),
+    ],
+)
+def test_domain_is_not_taken_from_a_shortened_name(cluster, issuer, domains, expected):
+    authority = ansible_role.Authority("Kubernetes")
+    certificate, key = authority.pair("api", sans=[f"kubernetes.default.svc.{domain}" for domain in domains])
+    names = {"ca-k8s-apiserver": authority.certificate, "cert-k8s-apiserver": certificate, "cert-k8s-apiserver-key": key}
+    change(cluster, API, {"service-account-issuer": issuer}, {f"{ansible_role.PKI}/{n}.pem": text for n, text in names.items()})
+    assert propose(cluster).pillar.get("cluster", {}).get("domain") == expected
+
+
+def test_cipher_suites_for_rsa_get_rsa_keys(cluster):
+    change(cluster, API, {"tls-cipher-suites": "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256,TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256"})
+    assert "algorithm" not in propose(cluster).pillar["pki"]
+    change(cluster, "etcd", {"cipher-suites": "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"})
+    assert propose(cluster).pillar["pki"]["algorithm"] == "rsa"
+
+
+def test_etcd_keeps_the_loopback_address_of_ipv6(cluster):
+    certificate, key = ansible_role.Authority("Etcd").pair("etcd", sans=["localhost", "127.0.0.1", "::1"])
+    change(cluster, "etcd", texts={"/etc/etcd/cert-etcd-server.pem": certificate, "/etc/etcd/cert-etcd-server-key.pem": key})
+    assert propose(cluster).pillar["pki"]["certificates"]["etcd-server"] == {"extra_sans": ["::1"]}
+
+
+def test_spellings_that_only_kubernetes_takes(cluster):
+    change(cluster, API, {"service-cluster-ip-range": "10.97.0.0/12"})
+    flags = {"cluster-cidr": "192.168.1.0/16", "service-cluster-ip-range": "10.97.0.0/12", "cluster-name": "Prod Cluster"}
+    change(cluster, MANAGER, flags)
+    pillar = propose(cluster).pillar
+    assert pillar["cluster"] == {"pod_cidr": "192.168.0.0/16", "service_cidr": "10.96.0.0/12"}
+    assert pillar["controller_manager"]["settings"] == {"cluster-name": "Prod Cluster"}
+
+
+def test_privileged_port_gets_its_capability(cluster):
+    change(cluster, API, {"secure-port": "443"})
+    proposed = propose(cluster)
+    assert [*predictions.notes(proposal.configuration(DEFAULTS, proposed.pillar, NODES[0].name, NODES[0].address))] == []
+
+
+def test_what_depends_on_the_predecessors_is_named(cluster):
+    providers = [{"kms": {"apiVersion": "v2", "name": "vault", "endpoint": "unix:///run/kms.sock"}}]
+    document = {"kind": "EncryptionConfiguration", "resources": [{"resources": ["secrets"], "providers": providers}]}
+    change(cluster, API, {"encryption-provider-config": "/kms.yaml"}, {"/kms.yaml": json.dumps(document)}, unit="")
+    notes = " ".join(propose(cluster).notes)
+    assert "write access to unix:///run/kms.sock" in notes and "serverTLSBootstrap" in notes and "select the static pods" in notes
 
 
 def test_flags_are_read_as_the_components_do():

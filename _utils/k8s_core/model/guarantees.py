@@ -112,8 +112,13 @@ def _contains(old: list[str], new: list[str]) -> bool:
 
 def _networks(ranges: list[str]) -> list[ipaddress.IPv4Network | ipaddress.IPv6Network] | None:
     with suppress(ValueError):
-        return [ipaddress.ip_network(cidr) for cidr in ranges]
+        return [ipaddress.ip_network(cidr, strict=False) for cidr in ranges]
     return None  # the binary reports it
+
+
+def canonical(ranges: str) -> str:
+    """Return the ranges of a flag without host bits, which Kubernetes ignores."""
+    return ",".join(map(str, _networks(split(ranges)) or ())) or ranges
 
 
 def first_addresses(ranges: list[str]) -> list[str]:

@@ -37,7 +37,7 @@ PHASES = [
 ]
 FINISH = (
     "Finishing ends the way back. The master keeps the static pods or units, and the CA keys that it has are deleted from the "
-    "controllers. The controller managers restart, and sign with a CA of their own from then on."
+    f"controllers. The controller managers restart, and sign with a CA of their own. {proposal.SERVING_CERTIFICATES}"
 )
 
 

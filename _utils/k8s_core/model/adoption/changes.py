@@ -40,7 +40,7 @@ REASONS = {
         "kubeconfig",
         "master",
     ): "It uses the API server of its own controller.",
-    ("advertise-address", "secure-port", "service-cluster-ip-range", "cluster-name", "terminated-pod-gc-threshold"): (
+    ("advertise-address", "secure-port", "service-cluster-ip-range", "cluster-", "terminated-pod-gc-threshold"): (
         "The formula states what was implied."
     ),
 }

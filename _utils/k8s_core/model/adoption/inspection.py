@@ -46,6 +46,7 @@ class Inspection(TypedDict):
     """It has private keys, so it travels sealed and is never stored."""
 
     components: dict[str, Predecessor]
+    addresses: list[str]  # of the machine's interfaces
     installed: list[str]  # components of the formula that have no predecessor
     files: dict[str, str]  # that the components read, and the keys of their CAs, by path
     large: list[str]  # files that are too large for that

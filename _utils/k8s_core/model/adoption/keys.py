@@ -135,7 +135,10 @@ def encryption(files: Files) -> tuple[list[dict[str, Any]], Material]:
             if not re.fullmatch(values.FILE_NAME, key["name"]):
                 raise FormulaError(f"{path}: the name of the key {key['name']!r} cannot be that of a file. Rotate that key.")
             if secrets.setdefault(key["name"], key["secret"]) != key["secret"]:
-                raise FormulaError(f"{path}: two keys are named {key['name']}, and the formula needs one name for each.")
+                raise FormulaError(
+                    f"{path}: two keys are named {key['name']}. Do not rename one: stored objects refer to it. Rewrite the "
+                    "encrypted objects, and then remove the older provider."
+                )
         if "endpoint" in options:
             return {**options, "endpoint": on_host(files.inspection["components"][API]["mounts"], options["endpoint"])}
         return {**options, "keys": [key["name"] for key in options["keys"]]} if "keys" in options else options

@@ -16,10 +16,12 @@ from k8s_core.model.adoption.settings import Entries, Section
 from k8s_core.model.config import certificates, flags, placeholders, releases, resolve
 from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
 from k8s_core.model.config.types import NodeConfig
+from k8s_core.model.config.values import CLUSTER_NAME
 from k8s_core.model.pki import pem
 
 SERVICE_CIDR = "10.0.0.0/24"  # without the flag
-SERVICE_NAME = re.compile(r"(?:DNS:|https://)kubernetes\.default\.svc\.([^/]+)")
+# Many certificates also have the name with only "cluster" after it, which is no cluster's domain.
+SERVICE_NAME = re.compile(r"(?:DNS:(?!.*svc\.cluster$)|https://)kubernetes\.default\.svc\.([^/:]+)(?::\d+)?")
 LOCAL = ("localhost", "127.0.0.1", "::1")
 KEYS = {name: key for key, name in CONTROL_PLANE.items()}
 # With differences in these, the controllers are not of one cluster, or one pillar cannot describe them.
@@ -31,6 +33,10 @@ MUST_AGREE = {
 }
 OF_TOKENS = ("service-account-issuer", "api-audiences")
 UNSET = object()
+SERVING_CERTIFICATES = (
+    "Once the adoption is finished, kubelets with serverTLSBootstrap get certificates that pods such as metrics-server do not "
+    'trust. See docs/certificates.md ("Let pods trust kubelets").'
+)
 
 
 @dataclass(repr=False)
@@ -62,7 +68,7 @@ def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], pla
         return proposal
     addresses = {node: address(files[node]) for node in files}
     proposal.external = _why_external(files, addresses)
-    common = {("controllers",): addresses, **_etcd(files, proposal), **_authorities(proposal)}
+    common = {("controllers",): addresses, **_etcd(files, proposal), **_authorities(proposal), **_key_type(files)}
     declarations, notes = {}, {node: list[str]() for node in files}
     for node in files:
         try:
@@ -125,6 +131,8 @@ def _unfit(files: Files) -> Iterator[str]:
         yield "etcd has --force-new-cluster, with which it would leave the cluster in a rollback. Remove that flag first."
     elif not absent and not address(files):
         yield f"{API} has no --advertise-address. Give it one with its installer first."
+    elif not absent and address(files) not in inspection["addresses"]:
+        yield f"{API} advertises {address(files)}, which no interface has. The formula needs an address of the machine itself."
     elif not absent and (reason := _unsupported("release", inspection["components"][API]["release"])):
         yield f"{reason} Upgrade it with its installer first."
 
@@ -181,6 +189,13 @@ def _authorities(proposal: Proposal) -> Entries:
     return entries
 
 
+def _key_type(files: Mapping[str, Files]) -> Entries:
+    """With EC keys, a server whose cipher suites are all for RSA would serve no client of TLS 1.2."""
+    suites = [own.flag(name, "tls-" * (name != "etcd") + "cipher-suites") for own in files.values() for name in KEYS]
+    needs_rsa = any("_RSA_" in names and "_ECDSA_" not in names for names in map(flags.as_text, suites))
+    return {("pki", "algorithm"): "rsa", ("pki", "key_size_bits"): 2048} if needs_rsa else {}
+
+
 def _declare(
     node: str, cluster_files: Mapping[str, Files], proposal: Proposal, defaults: dict[str, Any], common: Entries, notes: list[str]
 ) -> Entries:
@@ -204,7 +219,7 @@ def _declare(
         notes += [*section.notes, *(f"{name}: {remark}" for remark in predecessor["remarks"])]
         if name in API_CLIENTS and predecessor["release"] not in ("", entries["release",]):
             notes.append(f"{name} {predecessor['release']} gets the release of {API}.")
-    notes += _expiring(files, material, config)
+    notes += [*_expiring(files, material, config), *_dependents(files)]
     entries |= _trust(files, material, defaults) | _certificates(node, files, material, config)
     if not files.inspection["components"][API]["unit"]:  # kubeadm runs kube-proxy as a DaemonSet
         entries |= {("objects", "kube-proxy-binding"): None, ("worker", "files", "kube-proxy.service"): None}
@@ -237,15 +252,29 @@ def _expiring(files: Files, material: Material, config: NodeConfig) -> Iterator[
         )
 
 
+def _dependents(files: Files) -> Iterator[str]:
+    """Yield a note for what works with the predecessors, and needs the operator to work with the formula."""
+    for provider in (provider for rule in keys.encryption(files)[0] for provider in rule["providers"] if "kms" in provider):
+        yield (
+            f"{API} gets an account of its own, which needs write access to {provider['kms'].get('endpoint')}. It cannot reach "
+            "a socket in /tmp. See docs/flags.md."
+        )
+    if files.flag(API, "kubelet-certificate-authority") and files.flag(MANAGER, "cluster-signing-cert-file"):
+        yield SERVING_CERTIFICATES
+    if not files.inspection["components"][API]["unit"]:
+        yield "Services that select the static pods lose their endpoints. Give your monitoring the controllers' addresses."
+
+
 def _cluster(files: Files, material: Material, has_etcd: bool) -> Iterator[tuple[tuple[str, ...], Any]]:
-    names = [*pem.valid_for(material["apiserver.crt"]), *guarantees.split(files.flag(API, "service-account-issuer"))]
-    values = {
-        "name": files.flag(MANAGER, "cluster-name"),
+    issuers, name = guarantees.split(files.flag(API, "service-account-issuer")), files.flag(MANAGER, "cluster-name")
+    names = [*issuers, *sorted(pem.valid_for(material["apiserver.crt"]), key=len, reverse=True)]
+    section = {
+        "name": name if re.fullmatch(CLUSTER_NAME, name) else "",  # any other stays in its flag
         "domain": next((match[1] for match in map(SERVICE_NAME.fullmatch, names) if match), ""),
-        "pod_cidr": files.flag(MANAGER, "cluster-cidr"),
-        "service_cidr": files.flag(API, "service-cluster-ip-range") or SERVICE_CIDR,
+        "pod_cidr": guarantees.canonical(files.flag(MANAGER, "cluster-cidr")),
+        "service_cidr": guarantees.canonical(files.flag(API, "service-cluster-ip-range") or SERVICE_CIDR),
     }
-    yield from ((("cluster", key), value) for key, value in values.items() if value)
+    yield from ((("cluster", key), value) for key, value in section.items() if value)
     for name in (name for name in (API, *API_CLIENTS) if int(files.flag(name, "secure-port") or 0)):
         yield (KEYS[name], "port"), int(files.flag(name, "secure-port"))
     if has_etcd:
@@ -277,7 +306,7 @@ def _certificates(node: str, files: Files, material: Material, config: NodeConfi
     """New certificates keep the names that clients verify, and the users that kubelets and etcd know."""
     entries, rows, words = Entries(), config["pki"]["certificates"], placeholders.values(config, node)
     is_made = {name: config["pki"]["authorities"][row["authority"]]["managed"] for name, row in rows.items()}
-    members = [*config["controllers"], *config["controllers"].values(), *LOCAL]
+    members = [*config["controllers"], *config["controllers"].values()]
     for name, known in (("apiserver", []), ("etcd-server", members)):
         if is_made[name]:
             names = [san.partition(":")[2] for san in pem.valid_for(material[f"{name}.crt"])]

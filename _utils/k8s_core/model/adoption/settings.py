@@ -7,11 +7,12 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import masking
+from k8s_core.model import guarantees, masking
 from k8s_core.model.adoption import inspection, keys
 from k8s_core.model.adoption.inspection import Predecessor
 from k8s_core.model.config import consistency, flags, placeholders
 from k8s_core.model.config.components import FIRST_START
+from k8s_core.model.config.predictions import PRIVILEGED_PORTS
 from k8s_core.model.config.schema import API, MANAGER, SCHEDULER, listed
 from k8s_core.model.config.types import Component
 from k8s_core.model.formats import go_yaml
@@ -36,6 +37,7 @@ REPLACED = {
     SCHEDULER: ("cert-dir", "master", "kubeconfig"),
     "etcd": ("name", *FIRST_START, "force-new-cluster", "discovery-srv"),
 }
+RANGES = ("cluster-cidr", "service-cluster-ip-range")
 OBSOLETE = ("proxy", "enable-v2", "unsupported-arch")  # etcd 3.6 ignores them as variables, and rejects them as flags
 CONNECTION = {"kube-api-qps": "qps", "kube-api-burst": "burst", "kube-api-content-type": "contentType"}
 VARIABLES = re.compile(r"(?i)(https?|no)_proxy|GO[A-Z0-9]+|KUBE_(?!.*(TOKEN|SECRET|PASS|KEY))\w+|TZ")  # others may be credentials
@@ -73,7 +75,7 @@ class Section:
         name, old = self.default["name"], self.predecessor["flags"]
         for flag, value in old.items():
             if not self._is_replaced(flag) and (value != "" or flag in self.default["settings"]):
-                self._flag(flag, value)
+                self._flag(flag, guarantees.canonical(str(value)) if flag in RANGES else value)
         for flag in OPTIONAL.get(name, ()):
             if flag not in old:
                 self._remove(flag)
@@ -83,6 +85,9 @@ class Section:
             self._remove("requestheader-allowed-names")
         if old.get("tls-min-version") == "TLS1.3":
             self._remove("cipher-suites")
+        if self.default["port"] < PRIVILEGED_PORTS:
+            for option in ("AmbientCapabilities", "CapabilityBoundingSet"):
+                self.entries["unit", "Service", option] = "CAP_NET_BIND_SERVICE"
         if name == SCHEDULER:
             self._scheduler()
         self._variables()

@@ -25,6 +25,7 @@ MOST_DAYS = 36500  # a date has no room for a year of five digits
 PATH_MAX = 4095
 LEAST_SERVICES = 8  # addresses that the API server wants to have for services
 FILE_NAME = r"[A-Za-z0-9][\w.-]*"
+CLUSTER_NAME = r"\w[\w.@:/-]*"
 NODE_NAME = r"[a-z0-9]([a-z0-9.-]{0,251}[a-z0-9])?"
 LABEL_VALUE = r"[A-Za-z0-9]([A-Za-z0-9_.-]{0,61}[A-Za-z0-9])?"
 DNS_LABEL = r"[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?"
@@ -303,7 +304,7 @@ option_name = matching("the name of an option of systemd", r"[A-Za-z][\w.-]*", "
 generation_file = matching("a file name that a generation can have", rf"(?!start$|unit$){FILE_NAME}", "not {words}", _text)
 material = matching("the name of certificate material", r"[\w{][\w.{}-]*", EXPECTED)
 account = matching("the name of an account", r"[A-Za-z_][\w.-]{0,30}")
-cluster_name = matching("a name", r"\w[\w.@:/-]*")
+cluster_name = matching("a name", CLUSTER_NAME)
 domain = matching(
     "a DNS domain, such as cluster.local", r"[A-Za-z0-9]([A-Za-z0-9.-]*[A-Za-z0-9])?", clean=lambda value: _word(value).strip(".")
 )

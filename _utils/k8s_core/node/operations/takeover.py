@@ -28,7 +28,7 @@ ADMIN_KUBECONFIG = "/etc/kubernetes/admin.conf"
 OWN_UNIT = "Written by the formula kubernetes_controller"
 
 
-def inspect() -> Inspection:
+def inspect(addresses: Collection[str] = ()) -> Inspection:
     """Needs no pillar. A predecessor that does not run is reported as it was recorded."""
     components, installed, errors, texts = dict[str, Predecessor](), list[str](), [], dict[str, str]()
     for name in (API, MANAGER, SCHEDULER, "etcd"):
@@ -47,6 +47,7 @@ def inspect() -> Inspection:
     named = [named_paths(*flag) for entry in components.values() for flag in entry["flags"].items()]
     return {
         "components": components,
+        "addresses": [*addresses],
         "installed": installed,
         "files": texts,
         "large": [path for paths in named for path in paths if os.path.isfile(path) and path not in texts],
