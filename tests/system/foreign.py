@@ -4,6 +4,7 @@ import base64
 import contextlib
 import json
 import os
+import re
 import secrets
 import subprocess
 import sys
@@ -197,6 +198,14 @@ class Foreign:
 
     def declare(self, *declarations):
         self.cluster.pillar(merge(OVERLAY, SHORT_REHEARSAL, *declarations))
+
+    def restore(self, path=None):
+        """Delete the Secret, and get it back from a backup, by default a new one."""
+        path = path or re.search(r"Wrote (\S+)", self.run("backup"))[1]
+        self.kubectl("delete", "secret", "kept")
+        token = re.search(r"confirm=(\w+)", self.run("restore", path))[1]
+        self.run("restore", path, f"confirm={token}")
+        self.assert_works()
 
     def adopted(self):
         """Return for each controller the components whose process is the formula's."""

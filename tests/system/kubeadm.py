@@ -10,6 +10,7 @@ import yaml
 from kclab import binaries, master, worker
 from kclab.shell import run
 from prepare import PREVIOUS_RELEASE
+from variants import merge
 
 PKI = "/etc/kubernetes/pki"
 SHARED = ["ca.crt", "ca.key", "sa.key", "sa.pub", "front-proxy-ca.crt", "front-proxy-ca.key", "etcd/ca.crt", "etcd/ca.key"]
@@ -64,14 +65,21 @@ exemptions: {namespaces: [kube-system]}
 ANYWAY = "--ignore-preflight-errors=all"
 
 
-def build(cluster, directory, count=3):
-    """Make a cluster of ``count`` controllers and a worker, without kube-proxy and CoreDNS. A single one has no endpoint."""
+def build(cluster, directory, count=3, address="", **changes):
+    """
+    Make a cluster of ``count`` controllers and a worker, without kube-proxy and CoreDNS. A single one has no endpoint.
+
+    The first controller advertises ``address``. ``changes`` are merged into the ClusterConfiguration.
+    """
     lab, programs = cluster.lab, foreign.programs(master.ETCD_RELEASE)
     first, *others = controllers = lab.nodes[:count]
     _pack(programs, directory / "images.tar")
     foreign.balance(lab)
     foreign.at_once(lambda node: _furnish(node, programs["kubelet"], directory / "images.tar"), [*controllers, *lab.workers])
-    first.write("/root/kubeadm.yaml", f"controlPlaneEndpoint: {foreign.ENDPOINT}:6443\n" * bool(others) + CONFIG)
+    config, kubelet = yaml.safe_load_all(CONFIG)
+    config = merge(config, {"controlPlaneEndpoint": f"{foreign.ENDPOINT}:6443"} if others else {}, changes)
+    init = {"apiVersion": config["apiVersion"], "kind": "InitConfiguration", "localAPIEndpoint": {"advertiseAddress": address}}
+    first.write("/root/kubeadm.yaml", yaml.safe_dump_all([init, config, kubelet]))
     first.exec(["kubeadm", "init", "--config=/root/kubeadm.yaml", "--skip-phases=addon", ANYWAY])
     for node in others:
         for name in SHARED:

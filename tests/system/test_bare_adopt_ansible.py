@@ -1,6 +1,5 @@
 """A cluster of the Ansible role is adopted, given back, adopted again, upgraded and restored. The tests go on from each other."""
 
-import re
 
 import ansible_role
 import foreign
@@ -97,8 +96,4 @@ def test_finish_upgrade_and_restore(built):
     cluster.declare({"release": RELEASE, "etcd": {"release": ETCD_RELEASE}})
     cluster.run("deploy")
     assert f"v{RELEASE}" in cluster.kubectl("get", "--raw", "/version")
-    path = re.search(r"Wrote (\S+)", cluster.run("backup"))[1]
-    cluster.kubectl("delete", "secret", "kept")
-    token = re.search(r"confirm=(\w+)", cluster.run("restore", path))[1]
-    cluster.run("restore", path, f"confirm={token}")
-    cluster.assert_works()
+    cluster.restore()

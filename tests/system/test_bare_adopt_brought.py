@@ -19,10 +19,7 @@ def test_certificates_are_brought_and_the_first_backup_restores(bare, tmp_path):
         backup = re.search(r"from before this change is (\S+?)\.? ", cluster.run("adopt", "confirm=True"))[1]
         assert (cluster.adopted(), cluster.etcd_identity()) == ([COMPONENTS] * 3, cluster.identity)
         assert (lab.master.root / PKI.lstrip("/") / "brought/apiserver.crt").read_text() == files["cert-k8s-apiserver.pem"]
-        cluster.kubectl("delete", "secret", "kept")
-        token = re.search(r"confirm=(\w+)", cluster.run("restore", backup))[1]
-        cluster.run("restore", backup, f"confirm={token}")
-        cluster.assert_works()
+        cluster.restore(backup)
         cluster.run("abandon", "adoption", "confirm=True")
         assert cluster.adopted() == [[]] * 3
         cluster.assert_works()

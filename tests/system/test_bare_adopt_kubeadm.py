@@ -1,7 +1,6 @@
 """A cluster of kubeadm is adopted, given back, adopted again, upgraded and restored. The tests go on from each other."""
 
 import json
-import re
 
 import foreign
 import kubeadm
@@ -179,9 +178,5 @@ def test_upgrade_defragment_repair_and_restore(cluster):
     cluster.run(
         "repair", "confirm=True", f"pillar={json.dumps({'kubernetes_controller': {'rollout': {'replace': ['controller-3']}}})}"
     )
-    path = re.search(r"Wrote (\S+)", cluster.run("backup"))[1]
-    cluster.kubectl("delete", "secret", "kept")
-    token = re.search(r"confirm=(\w+)", cluster.run("restore", path))[1]
-    cluster.run("restore", path, f"confirm={token}")
-    cluster.assert_works()
+    cluster.restore()
     cluster.run("status", "timeout_s=120")

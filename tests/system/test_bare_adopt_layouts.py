@@ -1,12 +1,12 @@
 """Clusters that are not three controllers with a member of etcd each."""
 
-import re
+import json
 
 import ansible_role
 import foreign
 import kubeadm
 from foreign import COMPONENTS
-from kclab.master import RELEASE
+from kclab.master import ADDRESS, RELEASE
 
 
 def test_single_controller_of_kubeadm(bare, tmp_path):
@@ -28,10 +28,27 @@ def test_single_controller_of_kubeadm(bare, tmp_path):
         assert (cluster.adopted(), cluster.etcd_identity()) == ([COMPONENTS], cluster.identity)
         cluster.declare({"release": RELEASE})
         cluster.run("deploy")
-        path = re.search(r"Wrote (\S+)", cluster.run("backup"))[1]
-        cluster.kubectl("delete", "secret", "kept")
-        token = re.search(r"confirm=(\w+)", cluster.run("restore", path))[1]
-        cluster.run("restore", path, f"confirm={token}")
+        cluster.restore()
+
+
+def test_ipv6_with_cipher_suites_for_rsa(bare, tmp_path):
+    node, suite = bare.nodes[0], "TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256"
+    changes = {
+        "networking": {"podSubnet": "fd10:200::1/48", "serviceSubnet": "fd10:32::/112"},
+        "apiServer": {"certSANs": [ADDRESS, node.address], "extraArgs": [{"name": "tls-cipher-suites", "value": suite}]},
+    }
+    with foreign.machines(bare.lab, workers=1, kubelets=True):
+        cluster = kubeadm.build(bare, tmp_path, count=1, address=node.ipv6, **changes)
+        cluster.populate()
+        _, pillar = cluster.generate()
+        assert (pillar["controllers"], pillar["cluster"]["pod_cidr"]) == ({node.name: node.ipv6}, "fd10:200::/48")
+        cluster.run("adopt", "confirm=True")
+        assert cluster.adopted() == [COMPONENTS]
+        node.exec(["curl", "-sSf", "--tls-max", "1.2", "--cacert", f"{kubeadm.PKI}/ca.crt", f"https://[{node.ipv6}]:6443/readyz"])
+        assert json.loads(cluster.run("status", "timeout_s=120", "--out=json"))["status"]["etcd"]["size"] > 0
+        cluster.restore()
+        cluster.run("abandon", "adoption", "confirm=True")
+        assert cluster.adopted() == [[]]
         cluster.assert_works()
 
 
