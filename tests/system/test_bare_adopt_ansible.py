@@ -1,6 +1,5 @@
 """A cluster of the Ansible role is adopted, given back, adopted again, upgraded and restored. The tests go on from each other."""
 
-
 import ansible_role
 import foreign
 import pytest
