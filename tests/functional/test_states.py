@@ -211,6 +211,18 @@ def test_a_file_in_the_place_of_a_link_is_found_before_anything_is_fetched(node,
         assert Path(f"{link}.before-adoption").read_text() == "somebody else's"
 
 
+@pytest.mark.parametrize("adopt", [False, True])
+def test_programs_of_an_external_etcd_stay(node, linked, tmp_path, adopt):
+    paths = {name: tmp_path / "people" / name for name in ("etcd", "etcdctl", "etcdutl")}
+    paths["etcd"].write_text("somebody else's")
+    paths["etcdctl"].symlink_to("/usr/lib/etcd/etcdctl")
+    links = {str(path): f"{linked['directory']}/{name}" for name, path in paths.items()}
+    row = linked | {"members": dict.fromkeys(paths, ""), "links": links, "runs": None, "adopt": adopt}
+    ret = node.state("k8s_binary.linked", "etcd", row=row)
+    assert (ret.result, [*ret.changes]) == (True, [str(paths["etcdutl"])])
+    assert (paths["etcd"].read_text(), os.readlink(paths["etcdctl"])) == ("somebody else's", "/usr/lib/etcd/etcdctl")
+
+
 # -- k8s_binary.pruned ------------------------------------------------------------------------------------------------
 
 

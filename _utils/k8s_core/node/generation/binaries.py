@@ -59,6 +59,8 @@ def open_up(download: Download) -> None:
 def links(download: Download) -> dict[str, str | None]:
     """Return the present target of each wrong link. Links are for people: nothing that runs goes through them."""
     present = {path: _leads_to(path) for path in download["links"]}
+    if download["members"] and not download["runs"]:  # an external etcd may start from there, and must keep its release
+        present = {path: target for path, target in present.items() if not target or holds(download["release_dir"], target)}
     return {path: target for path, target in present.items() if target != download["links"][path]}
 
 
