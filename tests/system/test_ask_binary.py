@@ -6,6 +6,8 @@ import socket
 
 import pytest
 
+from k8s_core.model.causes import Cause
+
 GOOD = {"errors": [], "warnings": []}
 COMPONENTS = ("kube-apiserver", "kube-controller-manager", "kube-scheduler", "etcd")
 
@@ -21,9 +23,11 @@ def ask(node, rows, real_binaries):
             os.symlink(real_binaries[name], row["binary"])
         directory = node.core["node.generation.build.draft"](row)
         try:
-            return node.core["node.preflight.accepted.problems"](row, directory)
+            findings = node.core["node.preflight.accepted.problems"](row, directory)
         finally:
             shutil.rmtree(directory)
+        causes = {"errors": Cause.REFUSED, "warnings": Cause.RISKY}
+        return {kind: [finding.detail for finding in findings if finding.cause == cause] for kind, cause in causes.items()}
 
     return asked
 
