@@ -17,6 +17,7 @@ PERIOD_S = 0.05
 # A kept connection that is closed between two requests is opened again, as every client does. A server that stops may answer 429
 # on it (kubeadm's: 503), with Retry-After: the client asks again (docs/endpoint.md, "Put a load balancer in front").
 RETRY = "Retry-After"
+DROPPED = "raft proposal dropped"
 CLOSED = (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError)
 
 
@@ -29,9 +30,11 @@ def ask(connection):
         else:
             connection.request("GET", "/api")
         answer = connection.getresponse()
-        answer.read()
+        body = answer.read()
         if answer.status != 200:
             connection.close()
+        if answer.status == 500 and DROPPED.encode() in body:
+            return DROPPED
         return None if answer.status == 200 else RETRY if answer.getheader("Retry-After") else answer.status
     except (OSError, http.client.HTTPException) as exc:
         connection.close()

@@ -14,6 +14,7 @@ from pathlib import Path
 
 import by_hand
 import yaml
+from endpoint_client import DROPPED
 from kclab import binaries, master, network, packages, worker
 from kclab.shell import run
 from prepare import PREVIOUS_RELEASE
@@ -166,7 +167,11 @@ class Foreign:
 
     @contextlib.contextmanager
     def load(self):
-        """Write through the load balancer, and fail if a request does."""
+        """
+        Write through the load balancer, and fail if a request does.
+
+        etcd rejects a write while it hands over its leadership (docs/endpoint.md), which each member may do once.
+        """
         arguments = [master.ADDRESS, "60", *(self.files[name] for name in ("ca", "crt", "key"))]
         client = [sys.executable, Path(__file__).with_name("endpoint_client.py"), *arguments]
         command = [*self._inside, *client, "/api/v1/namespaces/default/configmaps/load"]
@@ -176,7 +181,8 @@ class Foreign:
             finally:
                 result = json.loads(process.communicate("", timeout=60)[0])
                 print(f"load: {result}")
-        assert result["failed"] == [] and result["answered"] > 100
+        errors = [error for _, _, error in result["failed"]]
+        assert {*errors} <= {DROPPED} and len(errors) <= len(self.nodes) and result["answered"] > 100
 
     def run(self, command, *arguments, status=0):
         """Return the output of a command of the runner in one line."""
