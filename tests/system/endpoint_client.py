@@ -35,7 +35,7 @@ def ask(connection):
             connection.close()
         if answer.status == 500 and DROPPED.encode() in body:
             return DROPPED
-        return None if answer.status == 200 else RETRY if answer.getheader("Retry-After") else answer.status
+        return None if answer.status == 200 else RETRY if answer.getheader("Retry-After") else f"{answer.status} {body[:300]}"
     except (OSError, http.client.HTTPException) as exc:
         connection.close()
         return exc

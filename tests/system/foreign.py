@@ -182,7 +182,7 @@ class Foreign:
                 result = json.loads(process.communicate("", timeout=60)[0])
                 print(f"load: {result}")
         errors = [error for _, _, error in result["failed"]]
-        assert {*errors} <= {DROPPED} and len(errors) <= len(self.nodes) and result["answered"] > 100
+        assert {*errors} <= {DROPPED} and len(errors) <= len(self.nodes) and result["answered"] > 100, result
 
     def run(self, command, *arguments, status=0):
         """Return the output of a command of the runner in one line."""
