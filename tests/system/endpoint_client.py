@@ -8,6 +8,7 @@ were answered, what each other one met and when (seconds since the epoch), and t
 
 import http.client
 import json
+import re
 import ssl
 import sys
 import threading
@@ -17,7 +18,9 @@ PERIOD_S = 0.05
 # A kept connection that is closed between two requests is opened again, as every client does. A server that stops may answer 429
 # on it (kubeadm's: 503), with Retry-After: the client asks again (docs/endpoint.md, "Put a load balancer in front").
 RETRY = "Retry-After"
-DROPPED = "raft proposal dropped"
+# A leader of etcd that hands over drops writes. Its own client is told at once, and that of a follower times out after 7 s.
+DROPPED = "dropped by etcd"
+DROP_MESSAGE = re.compile(rb'raft proposal dropped"|etcdserver: request timed out(, possibly due to previous leader failure)?"')
 CLOSED = (http.client.RemoteDisconnected, ConnectionResetError, BrokenPipeError)
 
 
@@ -33,7 +36,7 @@ def ask(connection):
         body = answer.read()
         if answer.status != 200:
             connection.close()
-        if answer.status == 500 and DROPPED.encode() in body:
+        if answer.status == 500 and DROP_MESSAGE.search(body):
             return DROPPED
         return None if answer.status == 200 else RETRY if answer.getheader("Retry-After") else f"{answer.status} {body[:300]}"
     except (OSError, http.client.HTTPException) as exc:

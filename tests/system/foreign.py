@@ -9,6 +9,7 @@ import secrets
 import subprocess
 import sys
 import tarfile
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -170,7 +171,8 @@ class Foreign:
         """
         Write through the load balancer, and fail if a request does.
 
-        etcd rejects a write while it hands over its leadership (docs/endpoint.md), which each member may do once.
+        etcd drops a write while its leader hands over (docs/endpoint.md), which each member may do once. So each of the two
+        clients may lose that many. A lost quorum still fails: the load balancer then has no server for the next request.
         """
         arguments = [master.ADDRESS, "60", *(self.files[name] for name in ("ca", "crt", "key"))]
         client = [sys.executable, Path(__file__).with_name("endpoint_client.py"), *arguments]
@@ -181,8 +183,9 @@ class Foreign:
             finally:
                 result = json.loads(process.communicate("", timeout=60)[0])
                 print(f"load: {result}")
-        errors = [error for _, _, error in result["failed"]]
-        assert {*errors} <= {DROPPED} and len(errors) <= len(self.nodes) and result["answered"] > 100, result
+        assert result["answered"] > 100, result
+        for (_, error), count in Counter((name, error) for _, name, error in result["failed"]).items():
+            assert error == DROPPED and count <= len(self.nodes), result
 
     def run(self, command, *arguments, status=0):
         """Return the output of a command of the runner in one line."""
