@@ -156,7 +156,7 @@ def webhook(cluster):
     machine, files = cluster.lab.master, ["/root/webhook.crt", "/root/webhook.key"]
     subject = ["-subj", "/CN=webhook", "-addext", f"subjectAltName=IP:{machine.address}"]
     machine.exec(["openssl", "req", "-x509", "-newkey", "rsa:2048", "-noenc", *subject, "-out", files[0], "-keyout", files[1]])
-    serve(machine, "webhook", machine.address, str(WEBHOOK_PORT), *files)
+    serve(machine, "webhook_server", machine.address, str(WEBHOOK_PORT), *files)
     authority = base64.b64encode((machine.root / files[0][1:]).read_bytes()).decode()
 
     def kubeconfig(port=WEBHOOK_PORT):
@@ -186,7 +186,7 @@ def heard(node, name):
 def is_asked_about(cluster, user):
     """Ask for rights of a user whom nobody knows; tell whether the webhook was asked, too."""
     assert cluster.kubectl("auth", "can-i", "get", "pods", f"--as={user}", check=False).stdout == "no\n"
-    return f"SubjectAccessReview {user}" in heard(cluster.lab.master, "webhook")
+    return f"SubjectAccessReview {user}" in heard(cluster.lab.master, "webhook_server")
 
 
 def test_authorization_and_admission_are_configured_and_an_audit_webhook_may_be_silent(cluster, declare, docs, webhook):
