@@ -2,12 +2,13 @@
 
 import re
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
 from k8s_core.master.report import status
 from k8s_core.master.step import Report
-from k8s_core.master.steps.status import MoveDataAside
+from k8s_core.master.steps.status import MoveDataAside, diagnose
 from k8s_core.master.workflows import pending, repair
 from k8s_core.model import causes
 from k8s_core.model.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding
@@ -98,6 +99,20 @@ def test_a_member_that_leads_itself_is_no_part_of_that_quorum():
 def test_finding_of_a_node_with_an_older_formula():
     assert Finding.load(["Stopped", "a", "b"]) == Finding(Cause.STOPPED, "a", "b")
     assert Finding.load(["Stopped", "a", "b", API, [ETCD]]) == Finding(Cause.STOPPED, "a", "b", API, (ETCD,))
+
+
+@pytest.mark.parametrize(
+    ("error", "cause", "command"),
+    [
+        ("this minion has version 1.0.0 of the formula's modules; sync them.", "NotSynced", "deploy"),  # as that release says it
+        ("kubernetes_controller:relaese: unknown key.", "InvalidPillar", "plan"),
+    ],
+)
+def test_modules_of_another_version_are_no_invalid_pillar(error, cause, command):
+    run = Mock(config={"controllers": {"c1": "10.0.0.1"}}, request=Mock(cluster=None), transport=Mock(opts={}))
+    run.transport.call.return_value = {"c1": {"findings": [["InvalidPillar", error, ""]]}}
+    (problem,) = diagnose(run, None)[1]
+    assert (problem["cause"], problem["next"]) == (cause, f"salt-run k8s_rollout.{command}")
 
 
 def test_equal_findings_are_merged():

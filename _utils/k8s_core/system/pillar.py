@@ -34,6 +34,7 @@ OUTDATED = (
     "this salt-master caches pillars (pillar_cache: True), and gave this run an old one of {id}. That copy is deleted now: run "
     "this again."
 )
+UNSYNCED = "of the formula's modules; sync them."  # the master recognizes it, also in the errors of earlier releases
 OURS = "look at what you changed last, sync the modules (saltutil.sync_all), and report it if that does not help."
 
 
@@ -257,7 +258,7 @@ def _load(job: Job, defaults: dict[str, Any] | None, pillar: Mapping[str, Any], 
             return {"errors": [NOT_SERVED.format(saltenv=saltenv(job))]}
         defaults = job.functions["slsutil.deserialize"]("yaml", text)
     if defaults.get("version") != VERSION:
-        return {"errors": [f"this minion has version {VERSION} of the formula's modules; sync them."]}
+        return {"errors": [f"this minion has version {VERSION} {UNSYNCED}"]}
     node = None if of_cluster or job.opts.get("__role") == "master" else _node(job)
     try:
         with understood():

@@ -53,7 +53,8 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
 def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding]:
     response = responses.get(node)
     if isinstance(response, dict):
-        return [Finding.load(fields) for fields in response["findings"]]
+        findings = [Finding.load(fields) for fields in response["findings"]]
+        return [Finding(Cause.NOT_SYNCED) if finding.detail.endswith(pillar.UNSYNCED) else finding for finding in findings]
     if node in responses:
         missing = "is not available" in str(response)
         return [

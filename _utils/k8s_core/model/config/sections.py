@@ -396,7 +396,7 @@ class Shared(TypedDict):
     interface: Annotated[str, values.word, "tap0"]
     #: Where the API server's generations are. After a change, the next rollout needs `rollout:adopt`.
     conf_dir: Annotated[str, directory, "/var/lib/kubernetes"]
-    #: Gets links to the release that runs. A file in the place of one is an error. Those of an external etcd stay.
+    #: Gets links to the release that runs. A file in the place of one is an error, unless it is an external etcd's program.
     bin_dir: Annotated[str, directory, "/usr/local/bin"]
     release_dir: Annotated[str, directory, "/opt/kubernetes"]  #: Has `RELEASE/bin/`. A change restarts the components.
     log_dir: Annotated[str, directory, "/var/log/kubernetes"]  #: The audit log is below it. A change restarts the API server.
