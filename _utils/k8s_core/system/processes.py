@@ -130,7 +130,7 @@ def journal(name: str, since: float | None = None, pattern: str = "") -> list[st
     # Without --reverse, --since makes -n count from the oldest line.
     command = ["journalctl", "--no-pager", "--reverse", "-o", "cat", "-n", "300", "-u", f"{name}.service"]
     if since:
-        command.append(f"--since=@{int(time.time() - time.monotonic() + since)}")
+        command.append(f"--since=@{time.time() - time.monotonic() + since:.6f}")
     result = run.program([*command, f"--grep={pattern}"] if pattern else command)
     # A power cut leaves damaged files, which journalctl skips with a warning until they are rotated away.
     errors = [line for line in result.stderr.splitlines() if line.strip() and not line.endswith(", ignoring file.")]
