@@ -19,7 +19,7 @@ from k8s_core.model import messages
 from k8s_core.model.adoption import proposal
 from k8s_core.model.adoption.proposal import Proposal
 from k8s_core.model.adoption.settings import Entries
-from k8s_core.model.config import sections
+from k8s_core.model.config import certificates, sections
 from k8s_core.model.config.schema import API, API_CLIENTS, PILLAR
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
@@ -37,8 +37,9 @@ PHASES = [
 ]
 FINISH = (
     "Finishing ends the way back. The master keeps the static pods or units, and the CA keys that it has are deleted from the "
-    f"controllers. The controller managers restart, and sign with a CA of their own. {proposal.SERVING_CERTIFICATES}"
+    "controllers."
 )
+NEW_SIGNER = f"The controller managers restart, and sign with a CA of their own. {proposal.SERVING_CERTIFICATES}"
 
 
 def generate(declaration: Declaration, nodes: Sequence[str]) -> dict[str, Any]:
@@ -158,7 +159,7 @@ def _finish(run: Run) -> Iterator[Step]:
     ]:
         yield refusal(TITLE, f"Not adopted yet: {', '.join(left)}.\n  Next: {command(request, 'adopt')}")
     elif request.is_preview:
-        yield from (pending.check(config), question(TITLE, FINISH))
+        yield from (pending.check(config), question(TITLE, f"{FINISH} {NEW_SIGNER}" if certificates.signs(config) else FINISH))
     else:
         sources = {
             node: {path: source["text"] for own in inspection["components"].values() for path, source in own["sources"].items()}
