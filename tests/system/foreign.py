@@ -172,7 +172,7 @@ class Foreign:
         Write through the load balancer, and fail if a request does.
 
         etcd drops a write while its leader hands over (docs/endpoint.md), which each member may do once. So each of the two
-        clients may lose that many. A lost quorum still fails: the load balancer then has no server for the next request.
+        clients may lose that many. A quorum that is lost for less than etcd's timeout of 7 s can look the same.
         """
         arguments = [master.ADDRESS, "60", *(self.files[name] for name in ("ca", "crt", "key"))]
         client = [sys.executable, Path(__file__).with_name("endpoint_client.py"), *arguments]
