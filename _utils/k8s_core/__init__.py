@@ -55,8 +55,9 @@ def renew(caller: str) -> None:
             if 0 <= age < QUIET_S:
                 time.sleep(QUIET_S - age)
                 continue
-            for name in [name for name in sys.modules if name.startswith(f"{__name__}.")]:
-                del sys.modules[name]
+            for name in sys.modules.copy():  # other threads may be importing
+                if name.startswith(f"{__name__}."):
+                    del sys.modules[name]
             IMPORTED.clear()
             __path__[:] = [home]
             importlib.invalidate_caches()

@@ -105,3 +105,17 @@ def test_each_caller_gets_the_core_beside_it(core, tmp_path):
     assert core.load() == [1] * 3
     assert core.load(tmp_path / "runners/any.py") == [2] * 3
     assert core.load() == [1] * 3
+
+
+def test_another_thread_may_import_while_the_core_is_replaced(core, monkeypatch):
+    class Interrupting(str):
+        """A module's name that imports another module when it is examined, as a thread may at that moment."""
+
+        def startswith(self, prefix):
+            monkeypatch.setitem(sys.modules, "imported_by_another_thread", sys)
+            return super().startswith(prefix)
+
+    core.edit(1)
+    monkeypatch.setitem(sys.modules, Interrupting("interrupting"), sys)
+    assert core.load() == [1] * 3
+    assert "imported_by_another_thread" in sys.modules
