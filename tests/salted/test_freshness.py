@@ -95,14 +95,20 @@ def master(salt_factories, formula):
 
 
 @pytest.fixture(scope="module")
-def client(master):
+def client(master, formula):
     """What the CLI `salt` has, connected to a master with two minions."""
     facts = {"enable_fqdns_grains": False, "enable_gpu_grains": False}
     with contextlib.ExitStack() as stack:
         for name in MINIONS:
             minion = master.salt_minion_daemon(name, overrides={**facts, "multiprocessing": name == "processes"})
             stack.enter_context(minion.started())
-        yield stack.enter_context(salt.client.get_local_client(mopts=dict(master.config)))
+        client = stack.enter_context(salt.client.get_local_client(mopts=dict(master.config)))
+        # Salt's loaders add `utils` to sys.path and remove it without a common lock. So the first import of the core in a
+        # process can fail while another thread refreshes the modules.
+        edition = formula.edit()
+        client.cmd("threads", "saltutil.sync_all", kwarg={"refresh": False}, timeout=60)
+        assert client.cmd("threads", "k8s_rotation.status", [str(formula.directory / "job")], timeout=60) == {"threads": edition}
+        yield client
 
 
 def answers(returned):
@@ -138,7 +144,7 @@ def test_a_sync_counts_for_the_next_states_of_the_same_run_and_for_the_next_job(
 def test_a_run_that_is_under_way_goes_on_with_what_it_has_and_other_jobs_have_the_next(client, formula):
     former = ask(client, formula)["processes"]
     for name in MINIONS:
-        (formula.directory / name / "said").unlink()
+        (formula.directory / name / "said").unlink(missing_ok=True)
         (formula.directory / name / "wait").touch()
     client.cmd_async("*", "state.apply", ["ask_twice"])
     for name in MINIONS:
