@@ -168,6 +168,13 @@ def test_complaints_of_earlier_processes_expire(node, age_s, limited):
     assert any(word.startswith("--since=") for word in program.call_args.args[0]) is limited
 
 
+def test_journal_begins_within_the_second(node):
+    program = node.fake("system.run.program", return_value=SimpleNamespace(stdout="", stderr=""))
+    node.fake("system.processes.time", time=lambda: 1000.5, monotonic=lambda: 50.0)
+    node.core["system.processes.journal"]("etcd", since=40.25)
+    assert "--since=@990.750000" in program.call_args.args[0]
+
+
 @pytest.mark.parametrize(("restarts", "since"), [(0, 995), (1, 990)])
 def test_the_journal_of_the_replaced_process_is_not_quoted(node, world, restarts, since):
     world.answers, world.units = lambda second: False, lambda second: Process("active", pid=7, started=995, restarts=restarts)

@@ -146,6 +146,7 @@ def test_adoption_resumes_and_finishes(cluster, keys, originals):
         .partition("Run preflight and rehearsal")[2]
         .partition("Adopt etcd on controller-3")[0]
     )
+    assert "sign with a CA of their own" in cluster.run("adopt", "finish=True", status=1)
     cluster.run("adopt", "finish=True", "confirm=True")
     assert (cluster.adopted(), manifests(cluster)) == (ALL, [{}] * 3)
     for node, own in zip(cluster.nodes, originals, strict=True):
