@@ -11,6 +11,7 @@ import sys
 import tarfile
 from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
+from functools import partial
 from pathlib import Path
 
 import by_hand
@@ -219,9 +220,14 @@ class Foreign:
     def adopted(self):
         """Return for each controller the components whose process is the formula's."""
         script = "for pid in $(pgrep '^(etcd|kube-(api|con|sch))'); do readlink /proc/$pid/exe; done"
-        programs = {node.name: node.exec(["sh", "-c", script], check=False).stdout.split() for node in self.nodes}
-        assert all(sorted(Path(path).name for path in paths) == COMPONENTS for paths in programs.values()), programs
-        return [sorted(Path(path).name for path in paths if path.startswith("/opt/")) for paths in programs.values()]
+
+        def programs(node):
+            paths = node.exec(["sh", "-c", script], check=False).stdout.split()
+            return sorted(Path(path).name for path in paths) == COMPONENTS and paths
+
+        # A leader exits when its API server is away for 10 s, and the other tool starts it again after a pause.
+        running = [self.cluster.wait_for(f"all components on {node.name}", partial(programs, node), 60) for node in self.nodes]
+        return [sorted(Path(path).name for path in paths if path.startswith("/opt/")) for paths in running]
 
     def copies(self, node, key, *places):
         """Return the files of a node that have a line of this key."""
