@@ -15,7 +15,7 @@ from k8s_core.master.report import adoption as report
 from k8s_core.model.adoption import inspection, proposal
 from k8s_core.model.config import predictions, resolve
 from k8s_core.model.config.sections import TABLE
-from k8s_core.node.operations.takeover import seal
+from k8s_core.node.operations import takeover
 
 ROOT = Path(__file__).parents[2]
 sys.path[:0] = [str(ROOT / "tests/system"), str(ROOT / "lab")]
@@ -175,7 +175,12 @@ def test_secrets_stay_out_of_pillar_and_report(cluster, files, tmp_path):
     flags = {"audit-webhook-config-file": "/etc/hook/config", "token-auth-file": "/etc/tokens.csv"}
     change(cluster, API, flags, texts, environment=environment)
     proposed = propose(cluster)
-    output = report.pillar_file(proposed.pillar) + text(cluster, proposed) + repr(proposed) + json.dumps(seal(cluster, "ab" * 32))
+    output = (
+        report.pillar_file(proposed.pillar)
+        + text(cluster, proposed)
+        + repr(proposed)
+        + json.dumps(takeover.seal(cluster, "ab" * 32))
+    )
     assert "s3cr3t" not in output and SECRET not in output and "PRIVATE KEY" not in output
     assert "variable HTTPS_PROXY may be a secret" in output and "NO_PROXY" in str(components(proposed)[API]["unit"])
     imported = {Path(path).name: text for path, text in adoption.imports(pki(proposed, tmp_path), proposed.material)[0].items()}
@@ -339,3 +344,22 @@ def test_paths_of_a_container_become_those_of_the_host():
     values = ["/config/a.crt,/config/a.key:example.com", "unix:///config/kms/socket", "/configuration", "https://host/config"]
     expected = ["/etc/k8s/a.crt,/etc/k8s/a.key:example.com", "unix:///run/kms/socket", *values[2:]]
     assert inspection.on_host(mounts, values) == expected
+
+
+@pytest.mark.parametrize("name", ["etcd", API, MANAGER, SCHEDULER])
+def test_component_that_restarts_while_it_is_recorded_stops_the_adoption(cluster, name, tmp_path, monkeypatch):
+    running = cluster[NODES[0].name]["components"]
+    declared = {other: {"name": other, "home": str(tmp_path / other), "directories": []} for other in running}
+    monkeypatch.setattr(takeover.adoption, "HOME", str(tmp_path / "records"))
+    monkeypatch.setattr(takeover.service, "UNITS", str(tmp_path))
+    monkeypatch.setattr(takeover, "ADMIN_KUBECONFIG", str(tmp_path / "admin.conf"))
+    monkeypatch.setattr(takeover.installer, "read", lambda predecessor: {})
+    monkeypatch.setattr(takeover.installer, "discover", lambda other, api: running.get(other))
+    predecessor = running.pop(name)
+    with pytest.raises(FormulaError, match=f"^{name} does not run"):
+        takeover.record(declared)
+    assert takeover.adoption.stages(declared) == {}
+    running[name] = predecessor
+    assert takeover.record(declared) == [*declared]
+    del running[name]  # its record is enough for a resumed run
+    assert takeover.record(declared) == [*declared]

@@ -69,7 +69,9 @@ def record(components: Components) -> list[str]:
     inspection = inspect()
     if inspection["errors"]:
         raise FormulaError(" ".join(inspection["errors"]))
-    names = [name for name in components if name in inspection["components"] and not disk.is_installed(components[name])]
+    names = [name for name, component in components.items() if not disk.is_installed(component)]
+    if absent := [name for name in names if name not in inspection["components"]]:  # it ran when the master inspected the node
+        raise FormulaError(f"{', '.join(absent)} does not run now, so it would have no way back. Wait until it has restarted.")
     for name in names:
         predecessor = inspection["components"][name]
         statuses = {path: os.stat(path) for path in components[name]["directories"] if os.path.isdir(path)}
