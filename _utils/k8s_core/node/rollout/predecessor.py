@@ -21,6 +21,7 @@ from k8s_core.system import files, https, observations, pillar, processes, run
 STOP_S = 90
 LINGER_S = 10  # for requests in flight. Watches keep an API server alive for a minute after it has closed its port
 DRAIN_S = 2
+POD_START_S = 20  # a kubelet reads its manifests at least this often
 TABLE = "inet kubernetes_adoption"
 # The element expires, so a run that is killed here leaves the port open.
 REFUSE = f"""\
@@ -78,6 +79,8 @@ def restore(component: Component, record: Record) -> Check:
         processes.systemctl("enable", "--quiet", f"{record['unit']}.service")
     files.flush([service.UNITS])
     _start_units(component)
+    if name == "etcd" and not record["unit"]:
+        _unblock_kubelet(component, record)
     return _wait(component, record, began)
 
 
@@ -93,6 +96,21 @@ def _start_units(component: Component) -> None:
     for record in filter(None, map(adoption.predecessor, [component, *others])):
         if record["unit"]:
             processes.start(record["unit"])
+
+
+def _unblock_kubelet(component: Component, record: Record) -> None:
+    """
+    Restart the kubelet if it does not start etcd's pod. Its pods keep running.
+
+    An API server without etcd lets requests time out. The kubelet's main loop then waits half a minute for each attempt to delete
+    the mirror pod, and may not get to the manifest for minutes. A new kubelet deletes nothing before the API answers.
+    """
+    deadline = time.monotonic() + POD_START_S
+    while not _pid(component, record):
+        if time.monotonic() > deadline:
+            processes.systemctl("try-restart", "--no-block", "kubelet.service", check=False)
+            return
+        observations.pause(1)
 
 
 def _has_own_unit(component: Component) -> bool:

@@ -1,0 +1,29 @@
+"""The way back to a static pod or unit, on a clock of its own."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from k8s_core.node.rollout import predecessor
+
+
+@pytest.mark.parametrize(
+    ("name", "unit", "start_s", "restarts"),
+    [("etcd", "", 5, 0), ("etcd", "", 300, 1), ("etcd", "etcd", 300, 0), ("kube-apiserver", "", 300, 0)],
+)
+def test_kubelet_is_restarted_only_if_it_does_not_start_etcd(name, unit, start_s, restarts, tmp_path, monkeypatch):
+    pauses, systemctl, manifest = [], Mock(), tmp_path / "manifest.yaml"
+    monkeypatch.setattr(predecessor, "time", SimpleNamespace(monotonic=lambda: sum(pauses)))
+    monkeypatch.setattr(predecessor.observations, "pause", pauses.append)
+    monkeypatch.setattr(predecessor.processes, "systemctl", systemctl)
+    monkeypatch.setattr(predecessor.service, "UNITS", str(tmp_path))
+    monkeypatch.setattr(predecessor.files, "flush", Mock())
+    monkeypatch.setattr(predecessor, "_pid", lambda component, record: 7 * (sum(pauses) >= start_s))
+    for function in ("_start_units", "_wait"):
+        monkeypatch.setattr(predecessor, function, Mock())
+    record = {"unit": unit, "enabled": True, "owners": {}, "sources": {str(manifest): {"text": "kind: Pod", "mode": "0600"}}}
+    predecessor.restore({"name": name, "home": str(tmp_path)}, record)
+    assert manifest.read_text() == "kind: Pod"
+    assert sum("kubelet.service" in call.args for call in systemctl.call_args_list) == restarts
+    assert sum(pauses) <= predecessor.POD_START_S + 1
