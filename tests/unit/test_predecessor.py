@@ -5,6 +5,7 @@ from unittest.mock import Mock
 
 import pytest
 
+from k8s_core.model.causes import Check
 from k8s_core.node.rollout import predecessor
 
 
@@ -20,10 +21,12 @@ def test_kubelet_is_restarted_only_if_it_does_not_start_etcd(name, unit, start_s
     monkeypatch.setattr(predecessor.service, "UNITS", str(tmp_path))
     monkeypatch.setattr(predecessor.files, "flush", Mock())
     monkeypatch.setattr(predecessor, "_pid", lambda component, record: 7 * (sum(pauses) >= start_s))
-    for function in ("_start_units", "_wait"):
-        monkeypatch.setattr(predecessor, function, Mock())
+    monkeypatch.setattr(predecessor, "_start_units", Mock())
+    monkeypatch.setattr(predecessor, "_wait", Mock(return_value=Check("serves")))
     record = {"unit": unit, "enabled": True, "owners": {}, "sources": {str(manifest): {"text": "kind: Pod", "mode": "0600"}}}
-    predecessor.restore({"name": name, "home": str(tmp_path)}, record)
+    check = predecessor.restore({"name": name, "home": str(tmp_path)}, record)
     assert manifest.read_text() == "kind: Pod"
     assert sum("kubelet.service" in call.args for call in systemctl.call_args_list) == restarts
+    assert check.ok
+    assert check.message.count("was restarted") == restarts
     assert sum(pauses) <= predecessor.POD_START_S + 1

@@ -79,9 +79,9 @@ def restore(component: Component, record: Record) -> Check:
         processes.systemctl("enable", "--quiet", f"{record['unit']}.service")
     files.flush([service.UNITS])
     _start_units(component)
-    if name == "etcd" and not record["unit"]:
-        _unblock_kubelet(component, record)
-    return _wait(component, record, began)
+    note = _unblock_kubelet(component, record) if name == "etcd" and not record["unit"] else ""
+    check = _wait(component, record, began)
+    return check._replace(message=check.message + note)
 
 
 def release(component: Component) -> None:
@@ -98,9 +98,9 @@ def _start_units(component: Component) -> None:
             processes.start(record["unit"])
 
 
-def _unblock_kubelet(component: Component, record: Record) -> None:
+def _unblock_kubelet(component: Component, record: Record) -> str:
     """
-    Restart the kubelet if it does not start etcd's pod. Its pods keep running.
+    Restart the kubelet if it does not start etcd's pod, and return a note for the operator. Its pods keep running.
 
     An API server without etcd lets requests time out. The kubelet's main loop then waits half a minute for each attempt to delete
     the mirror pod, and may not get to the manifest for minutes. A new kubelet deletes nothing before the API answers.
@@ -108,9 +108,13 @@ def _unblock_kubelet(component: Component, record: Record) -> None:
     deadline = time.monotonic() + POD_START_S
     while not _pid(component, record):
         if time.monotonic() > deadline:
-            processes.systemctl("try-restart", "--no-block", "kubelet.service", check=False)
-            return
+            try:
+                processes.systemctl("try-restart", "--no-block", "kubelet.service")
+            except FormulaError as exc:
+                return f" (the kubelet was slow to start the pod, and cannot be restarted: {exc})"
+            return " (the kubelet was slow to start the pod, and was restarted)"
         observations.pause(1)
+    return ""
 
 
 def _has_own_unit(component: Component) -> bool:
