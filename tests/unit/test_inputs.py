@@ -5,6 +5,7 @@ import json
 import re
 import tempfile
 from pathlib import Path
+from unittest.mock import patch
 
 import jsonschema
 import pytest
@@ -15,7 +16,7 @@ from hypothesis import strategies as st
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.declaration import Declaration
-from k8s_core.model.config import kinds, normalise, resolve
+from k8s_core.model.config import consistency, kinds, normalise, resolve
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.request import with_overrides
 
@@ -78,6 +79,15 @@ def test_value_without_effect_gets_a_note(row):
 )
 def test_intended_value_gets_no_note(typed):
     assert load(typed)["notes"] == []
+
+
+def test_files_are_not_listed_again_for_each_file():
+    def listings(count):
+        with patch.object(consistency, "generation_files", wraps=consistency.generation_files) as generation_files:
+            load(json.dumps({"apiserver": {"files": {f"file-{number}": {"text": "a"} for number in range(count)}}}))
+        return generation_files.call_count
+
+    assert listings(50) == listings(5) > 0
 
 
 def test_extra_name_keeps_the_default_names():

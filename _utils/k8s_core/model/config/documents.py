@@ -19,15 +19,16 @@ def notes(cfg: Declared, pillar: Mapping[str, Any]) -> Iterator[str]:
         yield from _quoted(f"worker:files:{name}", document)
     for key in CONTROL_PLANE:
         declared, files = pillar.get(key, {}), cfg[key]["files"]
+        known = consistency.generation_files(files)
         for name, row in ((name, row) for name, row in declared.get("files", {}).items() if name in files):
             place, content = f"{key}:files:{name}", row.get("yaml") or row.get("text")
             yield from _additions(f"{place}:yaml", row.get("yaml"), files[name].get("yaml"))
             yield from _quoted(f"{place}:yaml", files[name].get("yaml"))
-            yield from _undeclared(place, content, key, files)
+            yield from _undeclared(place, content, key, files, known)
             if masking.has_private_key(content):
                 yield f"{PILLAR}:{place}: contains a private key, which reaches logs from here. Use the source `pillar` or `pki`."
         for part in ("config", "unit"):
-            yield from _undeclared(f"{key}:{part}", declared.get(part), key, files)
+            yield from _undeclared(f"{key}:{part}", declared.get(part), key, files, known)
 
 
 def _additions(place: str, document: Any, merged: Any) -> Iterator[str]:
@@ -51,13 +52,12 @@ def _quoted(place: str, document: Any) -> Iterator[str]:
             yield f"{PILLAR}:{place}:{key}: has a number or boolean in quotes, where Kubernetes takes no text. Remove the quotes."
 
 
-def _undeclared(place: str, content: Any, key: str, files: Mapping[str, Any]) -> Iterator[str]:
+def _undeclared(place: str, content: Any, key: str, files: Mapping[str, Any], known: set[str]) -> Iterator[str]:
     names = re.findall(r"(?<!\{)\{live\}/([\w.-]+)", json.dumps(content))
     is_admission = "AdmissionConfiguration" in str(content) and isinstance(document := election.parsed(content), dict)
     if is_admission and isinstance(plugins := document.get("plugins"), list):  # a relative path is beside the file
         paths = [str(plugin.get("path") or "") for plugin in plugins if isinstance(plugin, dict)]
         names += [match[1] for path in paths if (match := re.fullmatch(r"(?:\./)?([\w.-]+)", path))]
-    known = consistency.generation_files(files)
     for name in [name for name in dict.fromkeys(names) if name not in known][:5]:
         yield (
             f"{PILLAR}:{place}: names {name}, which is not a file of the generation{messages.hint(name, files)}. "
