@@ -39,15 +39,18 @@ defaults
   timeout connect 2s
   timeout client 1h
   timeout server 1h
-listen kubernetes
+backend listening
+  option redispatch 1
+{servers}listen kubernetes
   bind :6443
+  use_backend listening if {{ nbsrv(kubernetes) eq 0 }}
   balance roundrobin
   option httpchk GET /readyz
   option redispatch
   retries 3
   timeout check 5s
   default-server check check-ssl verify none inter 500ms fall 2 rise 2
-"""
+{servers}"""
 KUBELET = "[Service]\nExecStart=/usr/bin/kubelet {}\nRestart=always\nRestartSec=2\n[Install]\nWantedBy=multi-user.target\n"
 NETWORK = """{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "isGateway": true, "ipMasq": true, "ipam":
   {"type": "host-local", "ranges": [[{"subnet": "10.250.NUMBER.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}"""
@@ -94,7 +97,7 @@ def balance(lab):
     packages.offer(lab, ["haproxy", *worker.PACKAGES])
     lab.master.exec(["sh", "-ec", "apt-get -qq update; apt-get -qqy --no-install-recommends install haproxy"])
     servers = "".join(f"  server {node.name} {node.address}:6443\n" for node in lab.nodes)
-    lab.master.write("/etc/haproxy/haproxy.cfg", HAPROXY + servers)
+    lab.master.write("/etc/haproxy/haproxy.cfg", HAPROXY.format(servers=servers))
     lab.master.exec(["systemctl", "restart", "haproxy"])
     for node in lab.machines:
         node.write("/etc/hosts", (node.root / "etc/hosts").read_text() + HOST)
