@@ -33,24 +33,6 @@ resources:
   - resources: [secrets]
     providers: [{{aescbc: {{keys: [{{name: key1, secret: "{SECRET}"}}]}}}}, {{identity: {{}}}}]
 """
-HAPROXY = """\
-defaults
-  mode tcp
-  timeout connect 2s
-  timeout client 1h
-  timeout server 1h
-backend listening
-  option redispatch 1
-{servers}listen kubernetes
-  bind :6443
-  use_backend listening if {{ nbsrv(kubernetes) eq 0 }}
-  balance roundrobin
-  option httpchk GET /readyz
-  option redispatch
-  retries 3
-  timeout check 5s
-  default-server check check-ssl verify none inter 500ms fall 2 rise 2
-{servers}"""
 KUBELET = "[Service]\nExecStart=/usr/bin/kubelet {}\nRestart=always\nRestartSec=2\n[Install]\nWantedBy=multi-user.target\n"
 NETWORK = """{"cniVersion": "1.0.0", "name": "pods", "plugins": [{"type": "bridge", "isGateway": true, "ipMasq": true, "ipam":
   {"type": "host-local", "ranges": [[{"subnet": "10.250.NUMBER.0/24"}]], "routes": [{"dst": "0.0.0.0/0"}]}}]}"""
@@ -93,11 +75,12 @@ def at_once(function, nodes):
 
 
 def balance(lab):
-    """Run a load balancer on the master, and give it a name."""
+    """Run the manual's load balancer on the master, and give it a name. It starts before the cluster has a CA to verify."""
     packages.offer(lab, ["haproxy", *worker.PACKAGES])
     lab.master.exec(["sh", "-ec", "apt-get -qq update; apt-get -qqy --no-install-recommends install haproxy"])
-    servers = "".join(f"  server {node.name} {node.address}:6443\n" for node in lab.nodes)
-    lab.master.write("/etc/haproxy/haproxy.cfg", HAPROXY.format(servers=servers))
+    manual = (Path(__file__).parents[2] / "docs/endpoint.md").read_text()
+    configuration = re.search(r"^# /etc/haproxy/haproxy.cfg\n(.*?)^```$", manual, re.M | re.S)[1]
+    lab.master.write("/etc/haproxy/haproxy.cfg", re.sub(r"verify required ca-file \S+", "verify none", configuration))
     lab.master.exec(["systemctl", "restart", "haproxy"])
     for node in lab.machines:
         node.write("/etc/hosts", (node.root / "etc/hosts").read_text() + HOST)
