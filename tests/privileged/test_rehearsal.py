@@ -345,3 +345,25 @@ def test_a_controller_without_an_api_server_beside_it_is_not_rehearsed(node, row
     node.fake("system.pillar.load", return_value={"components": changed})
     assert due(node, changed) == []
     assert node.core["node.rehearsal.stamps.needed"](changed[S], node.core["node.generation.store.prepare"](changed[S])) is False
+
+
+def test_no_read_of_all_data_overlaps_with_a_leader(node, rows):
+    """A busy API server lets its clients' leases expire, and they exit."""
+    components, events = rows(), []
+    staged = {**components[A], "home": "/staged"}
+
+    def record(name, result=None):
+        node.fake(f"node.rehearsal.{name}", lambda *_, **__: events.append(name) or result)
+
+    for name in ("steps._start_etcd", "steps._wait", "steps._check_identity", "steps._leases", "exercises.controllers"):
+        node.fake(f"node.rehearsal.{name}")
+    node.fake("node.rehearsal.steps._start_apiserver", return_value=(staged, 7))
+    node.fake("node.rehearsal.sandbox.adapt", return_value={})
+    node.fake("node.rehearsal.release.changes", return_value=True)
+    for name in ("exercises.apiserver", "exercises.wildcards", "sandbox.start", "steps._watch"):
+        record(name)
+    record("release.read_all", [])
+    node.core["node.rehearsal.steps._run"](components, dict.fromkeys(components, "g"), [A, M, S], "/data", 0, lambda _: None)
+    assert events == [
+        "exercises.apiserver", "exercises.wildcards", "sandbox.start", "sandbox.start", "steps._watch", "release.read_all",
+    ]  # fmt: skip

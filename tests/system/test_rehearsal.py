@@ -3,6 +3,7 @@
 import base64
 import json
 import secrets
+import time
 
 import pytest
 from faults import deaths, inject
@@ -138,3 +139,31 @@ def test_a_wrong_encryption_key_fails_before_anything_that_runs_is_touched(clust
     assert "The rehearsal failed: kube-apiserver: stored secrets cannot be read: 500" in said
     assert "StorageError" in said
     assert "Nothing was touched." in said
+
+
+class Freeze(Watching):
+    """Freezes the rehearsal's API server once, for longer than a leader may take to renew its lease."""
+
+    def __init__(self, node):
+        super().__init__()
+        self.node, self.since, self.done = node, f"--since=@{time.time():.0f}", False
+
+    def look(self):
+        journal = ["journalctl", "-o", "cat", self.since, "-u", f"{SANDBOX}-kube-controller-manager"]
+        if not self.done and "successfully acquired lease" in self.node.exec(journal).stdout.lower():
+            self.done = True
+            time.sleep(10)  # the exercises end, and the window begins
+            for signal, seconds in (("STOP", 20), ("CONT", 0)):
+                self.node.exec(["systemctl", "kill", f"--signal={signal}", f"{SANDBOX}-kube-apiserver"], check=False)
+                time.sleep(seconds)
+
+
+def test_lost_lease_blames_the_load(cluster, world):
+    declared = {"controller_manager": flag()["scheduler"], "rollout": {"rehearsal": {"window_s": 35}}}
+    with Freeze(world.node) as freeze:
+        response = rehearse(cluster, world.node, declared)
+    assert freeze.done
+    assert not response.ok
+    errors = "\n".join(response.failures)
+    assert "kube-controller-manager: exited because it could not renew its leader lease" in errors
+    assert "Check its load, and run this again" in errors

@@ -21,6 +21,7 @@ from k8s_core.node.operations import preview
 from k8s_core.node.preflight import published
 from k8s_core.node.probe import gate
 from k8s_core.node.rehearsal import sandbox, steps
+from k8s_core.node.rehearsal.exercises import Failed
 from k8s_core.system import files, pillar, processes, run
 
 RESULT = "restored"
@@ -80,6 +81,8 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
         result = dict(steps.on_snapshot(components, path, inspect, [API] * joins))
     except steps.NoSandbox as exc:
         result = {"untried": str(exc)}
+    except Failed as exc:
+        raise FormulaError(f"{exc.component} fails on the snapshot: {exc}") from exc
     try:
         present = preview.listed(etcd, etcdctl.environment(etcd))
     except CommandExecutionError as exc:

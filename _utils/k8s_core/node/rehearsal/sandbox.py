@@ -28,7 +28,7 @@ from k8s_core.node.clients import etcdctl
 from k8s_core.node.etcd import snapshot as etcd_snapshot
 from k8s_core.node.generation import disk, owners, script
 from k8s_core.node.rehearsal import scratch
-from k8s_core.system import confined, files, observations, run
+from k8s_core.system import confined, files, observations, processes, run
 from k8s_core.system.pki import issue
 
 PLACE = "/run/kubernetes-rehearsal"
@@ -139,6 +139,11 @@ def out_of_memory() -> list[str]:
     names = [os.path.basename(path) for path in sorted(glob.glob(f"{UNITS}/{UNIT.format('*')}.service"))]
     results = {name: run.program(["systemctl", "show", "--value", "-p", "Result", name]).stdout.strip() for name in names}
     return [*_STATE.killed, *(name for name, result in results.items() if result == "oom-kill")]
+
+
+def lost_lease(name: str, since: float) -> bool:
+    """Tell whether a component has lost its leader lease after ``since`` (``time.monotonic``)."""
+    return any("leaderelection lost" in line.lower() for line in processes.journal(UNIT.format(name), since))
 
 
 def leave() -> None:

@@ -123,7 +123,8 @@ def _sandbox(components: Components, name: str, copy: Callable[[str], str | None
     """Hold the sandbox with the limits of the component ``name``. Yields the path of the data, and the deadline for starts."""
     settings, memory_max_mib = components[name]["rehearsal"], 0
     place = _build(_addresses(components), settings["timeout_s"] + settings["window_s"], settings["directory"])
-    deadline = time.monotonic() + settings["timeout_s"]
+    started = time.monotonic()
+    deadline = started + settings["timeout_s"]
     try:
         data = copy(place)
         memory_max_mib = settings["memory_max_mib"] or _default_memory_mib(data)
@@ -134,6 +135,8 @@ def _sandbox(components: Components, name: str, copy: Callable[[str], str | None
     except CommandExecutionError as exc:
         if killed := sandbox.out_of_memory():
             raise NoSandbox(_out_of_memory(killed, memory_max_mib)) from exc
+        if isinstance(exc, Failed) and sandbox.lost_lease(exc.component, started):
+            raise Failed(exc.component, "exited because it could not renew its leader lease", GATEWAY_TIMEOUT) from exc
         raise
     finally:
         sandbox.leave()
@@ -257,6 +260,7 @@ def _run(
     """Start the generations in their order and check each. Returns what passed, and warnings. Raises Failed with the reason."""
     staged: Components = {}
     ready, warnings, read_all = {}, list[str](), ""
+    clients = [name for name in API_CLIENTS if name in generations]
     environment = _start_etcd(components, generations, data, deadline, staged)
     ready["etcd"] = time.monotonic()
     if inspect:
@@ -266,9 +270,6 @@ def _run(
         live = components[API]
         api, revision = _start_apiserver(live, generations[API], environment, leases, deadline, staged)
         ready[API] = time.monotonic()
-        for name in [name for name in API_CLIENTS if name in generations]:
-            staged[name] = {**sandbox.adapt(components[name], generations[name], {}), "api": api}
-            sandbox.start(staged[name])
         if data:
             _check_identity(live, api)
         if data and not inspect:  # in a copy of the present data are the accounts that have tokens now
@@ -276,14 +277,18 @@ def _run(
         exercises.apiserver(api, _encrypted(live), revision)
         if inspect:  # a snapshot has to be readable as a whole
             exercises.wildcards(api, _encrypted(live, wildcards=True), revision)
-        for name in [name for name in API_CLIENTS if name in generations]:
+        # Only now, because a leader exits if the API server is too busy with reading to renew its lease.
+        for name in clients:
+            staged[name] = {**sandbox.adapt(components[name], generations[name], {}), "api": api}
+            sandbox.start(staged[name])
+        for name in clients:
             _wait(staged[name], deadline)
             ready[name] = time.monotonic()
         exercises.controllers(api, staged, deadline - time.monotonic())
-        if data and release.changes(api, live):
-            warnings = release.read_all(api, live, revision, deadline)
-            read_all = "; the new release read the stored objects" + " that could be checked" * bool(warnings)
     _watch(staged, names, max(ready[name] for name in names) + components[names[0]]["rehearsal"]["window_s"])
+    if API in generations and data and release.changes(api, live):  # last, so that a lost lease no longer counts
+        warnings = release.read_all(api, live, revision, deadline)
+        read_all = "; the new release read the stored objects" + " that could be checked" * bool(warnings)
     others = [name for name in generations if name not in names]
     companions = f", beside the live {', '.join(others)}" if others else ""
     return f"{', '.join(names)} passed on {'a copy of the data' if data else 'empty data'}{companions}{read_all}", warnings
