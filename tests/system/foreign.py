@@ -80,6 +80,7 @@ def balance(lab):
     lab.master.exec(["sh", "-ec", "apt-get -qq update; apt-get -qqy --no-install-recommends install haproxy"])
     manual = (Path(__file__).parents[2] / "docs/endpoint.md").read_text()
     configuration = re.search(r"^# /etc/haproxy/haproxy.cfg\n(.*?)^```$", manual, re.M | re.S)[1]
+    configuration = re.sub(r"maxconn \d+", "maxconn 1000", configuration)  # a container may not have the files for more
     lab.master.write("/etc/haproxy/haproxy.cfg", re.sub(r"verify required ca-file \S+", "verify none", configuration))
     lab.master.exec(["systemctl", "restart", "haproxy"])
     for node in lab.machines:
