@@ -47,4 +47,4 @@ def with_keys(components: Components, path: str, lack: str) -> Iterator[tuple[Co
     try:
         yield {name: component for name, component in components.items() if name == "etcd"} | {API: api}, require_keys
     except Failed as exc:
-        raise FormulaError(f"{exc.component} fails on its data and keys: {exc}") from exc
+        raise FormulaError(steps.explain_on("its data and keys", exc)) from exc

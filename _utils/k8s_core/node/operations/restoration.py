@@ -82,7 +82,7 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
     except steps.NoSandbox as exc:
         result = {"untried": str(exc)}
     except Failed as exc:
-        raise FormulaError(f"{exc.component} fails on the snapshot: {exc}") from exc
+        raise FormulaError(steps.explain_on("the snapshot", exc)) from exc
     try:
         present = preview.listed(etcd, etcdctl.environment(etcd))
     except CommandExecutionError as exc:

@@ -33,7 +33,7 @@ CORRECT = (
     "time, raise kubernetes_controller:rollout:rehearsal:timeout_s."
 )
 GATEWAY_TIMEOUT = 504
-BUSY = "The request timed out, which a node without a free processor core can cause. Check its load, and run this again."
+BUSY = "A node without a free processor core can cause this. Check its load, and run this again."
 SLOW_S = 12  # a copy of large data takes longer to be ready; at this interval, the cause is looked for
 
 
@@ -45,6 +45,11 @@ class Passed(TypedDict):
 
 class NoSandbox(FormulaError):
     """The machine could not run the rehearsal, so the generations were not tested."""
+
+
+class LostLease(Failed):
+    def __init__(self, component: str) -> None:
+        super().__init__(component, "exited because it could not renew its leader lease")
 
 
 def alone(component: Component) -> Passed:
@@ -136,7 +141,7 @@ def _sandbox(components: Components, name: str, copy: Callable[[str], str | None
         if killed := sandbox.out_of_memory():
             raise NoSandbox(_out_of_memory(killed, memory_max_mib)) from exc
         if isinstance(exc, Failed) and sandbox.lost_lease(exc.component, started):
-            raise Failed(exc.component, "exited because it could not renew its leader lease", GATEWAY_TIMEOUT) from exc
+            raise LostLease(exc.component) from exc
         raise
     finally:
         sandbox.leave()
@@ -174,8 +179,19 @@ def explain(error: Exception) -> str:
     """
     message = f"{str(error).rstrip('.')}. Nothing was touched."
     if isinstance(error, Failed):
-        return f"{error.component}: {message} {BUSY if error.status == GATEWAY_TIMEOUT else CORRECT}"
+        return f"{error.component}: {message} {BUSY if _timed_out(error) else CORRECT}"
     return f"{message} {messages.override({'rehearsal': {'enabled': False}})}" if isinstance(error, NoSandbox) else message
+
+
+def explain_on(data: str, error: Failed) -> str:
+    """Return why a component failed on the ``data`` of a backup. A timeout does not show that they are at fault."""
+    if _timed_out(error):
+        return f"{error.component} timed out on {data}: {str(error).rstrip('.')}. {BUSY}"
+    return f"{error.component} fails on {data}: {error}"
+
+
+def _timed_out(error: Failed) -> bool:
+    return isinstance(error, LostLease) or error.status == GATEWAY_TIMEOUT
 
 
 def data_mib(components: Components) -> int:
