@@ -33,7 +33,7 @@ HERE = Path(__file__).resolve().parent
 ROOT = HERE.parents[1]
 sys.path.insert(0, str(ROOT / "lab"))
 
-from kclab import network, packages  # noqa: E402
+from kclab import haproxy, network, packages  # noqa: E402
 from kclab.binaries import default_cache  # noqa: E402
 from kclab.lab import Lab  # noqa: E402
 from kclab.shell import LabError, run, say  # noqa: E402
@@ -296,16 +296,12 @@ class Balancer:
     SERVER = re.compile(r"Server \w+/(\S+) is (UP|DOWN)(?:[^.]*reason: ([^.]*?), check)?")
 
     def __init__(self, lab, scratch, authority):
-        text = re.search(r"^```\n# /etc/haproxy/haproxy.cfg\n(.*?)^```$", (ROOT / "docs/endpoint.md").read_text(), re.M | re.S)
-        if not text or "/etc/haproxy/kubernetes-ca.crt" not in text[1]:
-            raise LabError("docs/endpoint.md has no block that begins with # /etc/haproxy/haproxy.cfg and names its ca-file.")
+        text = haproxy.configuration(authority)
         for node in lab.nodes:
-            if f"server {node.name} {node.address}:{PORT}" not in text[1]:
+            if f"server {node.name} {node.address}:{PORT}" not in text:
                 raise LabError(f"The HAProxy configuration of docs/endpoint.md has no server {node.name} {node.address}:{PORT}.")
         path = scratch / "haproxy.cfg"
-        here = text[1].replace("/etc/haproxy/kubernetes-ca.crt", str(authority))
-        # As many connections as this machine may open files for, two each; a container may have fewer than HAProxy wants.
-        path.write_text(re.sub(r"maxconn \d+", "maxconn 1000", here))
+        path.write_text(text)
         self.events, self.said = [], []
         self.process = subprocess.Popen(
             inside(lab, ["haproxy", "-db", "-f", path]), stdin=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True

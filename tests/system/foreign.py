@@ -17,7 +17,7 @@ from pathlib import Path
 import by_hand
 import yaml
 from endpoint_client import DROPPED
-from kclab import binaries, master, network, packages, worker
+from kclab import binaries, haproxy, master, network, packages, worker
 from kclab.shell import run
 from prepare import PREVIOUS_RELEASE
 from variants import SHORT_REHEARSAL, merge
@@ -78,10 +78,7 @@ def balance(lab):
     """Run the manual's load balancer on the master, and give it a name. It starts before the cluster has a CA to verify."""
     packages.offer(lab, ["haproxy", *worker.PACKAGES])
     lab.master.exec(["sh", "-ec", "apt-get -qq update; apt-get -qqy --no-install-recommends install haproxy"])
-    manual = (Path(__file__).parents[2] / "docs/endpoint.md").read_text()
-    configuration = re.search(r"^# /etc/haproxy/haproxy.cfg\n(.*?)^```$", manual, re.M | re.S)[1]
-    configuration = re.sub(r"maxconn \d+", "maxconn 1000", configuration)  # a container may not have the files for more
-    lab.master.write("/etc/haproxy/haproxy.cfg", re.sub(r"verify required ca-file \S+", "verify none", configuration))
+    lab.master.write("/etc/haproxy/haproxy.cfg", haproxy.configuration())
     lab.master.exec(["systemctl", "restart", "haproxy"])
     for node in lab.machines:
         node.write("/etc/hosts", (node.root / "etc/hosts").read_text() + HOST)
