@@ -3,6 +3,8 @@
 import base64
 import json
 import re
+import subprocess
+from pathlib import Path
 
 import leaks
 import pytest
@@ -69,6 +71,9 @@ def backup(cluster):
     apply(cluster, definition("Widget"), definition("Gadget"))
     cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.shop.example", "crd/gadgets.shop.example")
     apply(cluster, *shop())
+    cluster.kubectl(
+        "create", "-f", "-", input=json.dumps(manifest("v1", "ConfigMap", "large", "default", data={"a": "b" * 300_000}))
+    )
     apply(cluster, definition("Gadget", "v2"))
     cluster.wait_for("the Pods", lambda: len(get(cluster, "pods")["items"]) == 2)
     cluster.wait_for("a bound claim", lambda: get(cluster, "pvc", "data")["status"]["phase"] == "Bound")
@@ -77,7 +82,9 @@ def backup(cluster):
     stored.runner(cluster, "k8s_rollout.backup")
     cluster.kubectl("patch", "crd/gadgets.shop.example", "--type=json", "-p", '[{"op": "remove", "path": "/spec/conversion"}]')
     yield stored.last_set(cluster)
-    cluster.kubectl("delete", "--ignore-not-found", "ns/shop", "pv/shop", "crd/widgets.shop.example", "crd/gadgets.shop.example")
+    cluster.kubectl(
+        "delete", "--ignore-not-found", "cm/large", "ns/shop", "pv/shop", "crd/widgets.shop.example", "crd/gadgets.shop.example"
+    )
 
 
 @pytest.fixture
@@ -95,6 +102,14 @@ def extract(cluster, backup, *arguments):
     return cluster.orchestrate(backup, *arguments, f"output={OUTPUT}", sls=["k8s_rollout.extract"])
 
 
+def follow(cluster, result, output):
+    """Run the printed command with the lab's kubectl, which sees the file at its path on this machine."""
+    command = re.search(r"Next: (.*)", result.stdout)[1].replace(OUTPUT, str(output))
+    function = f'kubectl() {{ {Path(__file__).parents[2]}/lab/lab --name {cluster.lab.name} kubectl "$@"; }}'
+    subprocess.run(["bash", "-c", f"{function}; {command}"], check=True, timeout=300)
+    return command
+
+
 def test_deleted_namespace_comes_back(cluster, backup, output):
     cluster.kubectl("delete", "namespace", "shop")
     cluster.wait_for("a released volume", lambda: get(cluster, "pv", "shop")["status"]["phase"] == "Released")
@@ -107,7 +122,7 @@ def test_deleted_namespace_comes_back(cluster, backup, output):
     assert re.search(r"controllers make them again: .*replicasets.apps 1", result.stdout)
     assert "tokens of service accounts: secrets 1" in result.stdout
 
-    print(cluster.kubectl("apply", "-f", output).stdout)
+    follow(cluster, result, output)
     output.unlink()
     leaks.nowhere(cluster, watch, {"the password": PASSWORD})
     assert base64.b64decode(get(cluster, "secret", "db")["data"]["password"]).decode() == PASSWORD
@@ -118,6 +133,16 @@ def test_deleted_namespace_comes_back(cluster, backup, output):
     cluster.wait_for("a bound claim", lambda: get(cluster, "pvc", "data")["status"]["phase"] == "Bound")
 
 
+def test_retained_volume_is_bound_by_a_server_side_apply(cluster, backup, output):
+    cluster.kubectl("-n", "shop", "delete", "pvc", "data")
+    cluster.kubectl("patch", "cm/large", "-p", '{"data": {"a": "edited"}}')
+    assert "--server-side" in follow(
+        cluster, extract(cluster, backup, "kind=cm,pvc,job,svc,deploy", "name=large,data,import,web"), output
+    )
+    cluster.wait_for("a bound claim", lambda: get(cluster, "pvc", "data")["status"]["phase"] == "Bound", 120)
+    assert get(cluster, "pv", "shop")["spec"]["claimRef"]["uid"] == get(cluster, "pvc", "data")["metadata"]["uid"]
+
+
 def test_deleted_definition_comes_with_its_objects(cluster, backup, output):
     cluster.kubectl("delete", "crd/widgets.shop.example")
     result = extract(cluster, backup, "kind=wid,cm", "name=007,blue")
@@ -126,10 +151,8 @@ def test_deleted_definition_comes_with_its_objects(cluster, backup, output):
         "ConfigMap",
         "Widget",
     ]
-    assert "apply the file again" in result.stdout
-    cluster.kubectl("apply", "-f", output, check=False)  # it passes if kubectl still has the kind in its cache
-    cluster.kubectl("wait", "--for=condition=Established", "crd/widgets.shop.example")
-    cluster.kubectl("apply", "-f", output)
+    follow(cluster, result, output)
+    assert get(cluster, "widgets.v1.shop.example", "blue")["spec"] == {"size": 3}
 
 
 def test_snapshot_without_keys_and_dead_conversion_webhook(cluster, backup, output):

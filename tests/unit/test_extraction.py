@@ -53,7 +53,7 @@ def extract(objects, live=LIVE, **selection):
             if item["kind"] == resource.kind and namespace in ("", metadata.get("namespace")) and name in ("", metadata["name"]):
                 yield item
 
-    extraction = Extraction(Selection(**selection), SERVED, read, lambda *_: live)
+    extraction = Extraction(Selection(**selection), SERVED, read, live if callable(live) else lambda *_: live)
     taken = [(f"{item['kind']}/{item['metadata']['name']}", item) for item in extraction.manifests()]
     assert len(dict(taken)) == len(taken)
     return dict(taken), extraction
@@ -150,6 +150,24 @@ def test_claim_finds_its_volume(policy, phase, claim, has_volume, is_bound):
     assert any("EMPTY" in note for note in extraction.notes) is not is_bound
     if has_volume:
         assert taken["PersistentVolume/v"]["spec"]["claimRef"].get("uid", "absent") == (None if live else "absent")
+
+
+@pytest.mark.parametrize(
+    ("policy", "claim", "kinds", "note"),
+    [
+        ("Retain", {}, ["PersistentVolume/v", "PersistentVolumeClaim/a"], ""),
+        ("Retain", {"metadata": {"deletionTimestamp": "now"}}, ["PersistentVolume/v", "PersistentVolumeClaim/a"], "wait until"),
+        ("Delete", {"metadata": {"deletionTimestamp": "now"}}, ["PersistentVolumeClaim/a"], "EMPTY"),
+        ("Retain", {**LIVE, "spec": {"volumeName": "new"}}, [], "with other volumes"),
+    ],
+)
+def test_volume_that_is_not_released_yet(policy, claim, kinds, note):
+    spec = {"claimRef": {"namespace": "shop", "name": "a", "uid": "1"}, "persistentVolumeReclaimPolicy": policy}
+    objects = [stored("PersistentVolume", "v", spec=spec), stored("PersistentVolumeClaim", spec={"volumeName": "v"})]
+    live = {"v": {**LIVE, "spec": spec, "status": {"phase": "Bound"}}, "shop/a": claim, "shop": LIVE}
+    taken, extraction = extract(objects, lambda _, name: live[name], kinds=("pvc",))
+    assert ([*taken], note in " ".join(extraction.notes)) == (kinds, True)
+    assert "PersistentVolume/v" not in taken or taken["PersistentVolume/v"]["spec"]["claimRef"]["uid"] is None
 
 
 def test_name_without_a_match_is_noted():

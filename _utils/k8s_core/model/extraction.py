@@ -14,7 +14,7 @@ DEFINITIONS = "customresourcedefinitions.apiextensions.k8s.io"
 EVENTS = "events.events.k8s.io"  # the same objects as the core group's
 NAMED = 5  # objects in a note
 Read = Callable[[Resource, str, str], Iterable[Object]]  # from the backup, by namespace and name; "" for any
-Live = Callable[[Resource, str], Object | None]  # a cluster-scoped object of the cluster: {} if absent, None if unknown
+Live = Callable[[Resource, str], Object | None]  # an object of the cluster, by [NAMESPACE/]NAME: {} if absent, None if unknown
 
 # Each is followed by the names that it concerns.
 AMBIGUOUS = "The kind also names these, which were not taken"
@@ -22,9 +22,12 @@ UNMATCHED = "The backup has nothing for"
 CONTENT = "To get the content of a namespace too, use namespace= instead of name="
 TERMINATING = "Still being deleted in the cluster, so wait until they are gone"
 UNKNOWN = "The cluster did not answer, so these are included although it may have newer ones"
-TWICE = "If kubectl reports `no matches for kind`, apply the file again. The first run creates these definitions"
+TWICE = "The first apply may report `no matches for kind`, so the command applies again once these are served"
 DEFINED = "These CustomResourceDefinitions are left out, as the cluster has them"
 EMPTY_VOLUME = "These claims get new, EMPTY volumes, as theirs were deleted"
+UNBOUND = "The cluster did not answer. If these claims stay Pending, extract them again once it does"
+TAKEN = "These claims will stay Pending, as their volumes have been given to other claims"
+REPLACED = "These claims are left out, as the cluster has them with other volumes. Delete them there, and extract them again"
 UNSERVED = "Stored in a version that is not served, so convert them before you apply them"
 NEW_TOKEN = "The cluster issues new tokens for"  # noqa: S105 (a sentence)
 
@@ -44,6 +47,11 @@ class Extraction:
     @property
     def notes(self) -> list[str]:
         return [f"{note}: {messages.some(subjects, NAMED)}." for note, subjects in self._subjects.items()]
+
+    @property
+    def definitions(self) -> list[str]:
+        """Return the CustomResourceDefinitions that must be served before all objects can be applied."""
+        return self._subjects.get(TWICE, [])
 
     def manifests(self) -> Iterator[Object]:
         """Raises FormulaError for a kind that the backup does not have."""
@@ -107,9 +115,15 @@ class Extraction:
             self._subjects[CONTENT].append(label)
         elif resource.name == "secrets" and stored.get("type") == manifests.TOKEN:
             self._subjects[NEW_TOKEN].append(label)
-        elif resource.name == VOLUMES and _is_released(self._live(resource, label), stored):
+        elif resource.name == VOLUMES and self._is_released(self._live(resource, label), stored):
             manifest["spec"]["claimRef"] |= {"uid": None, "resourceVersion": None}  # kubectl removes them, which frees the volume
         elif resource.name == CLAIMS and manifest["spec"].get("volumeName"):
+            claim = self._live(resource, label)
+            if claim and not _is_deleted(claim) and claim["spec"].get("volumeName") not in (None, manifest["spec"]["volumeName"]):
+                self._subjects[REPLACED].append(label)  # that field cannot be changed
+                return
+            if claim and _is_deleted(claim):
+                self._subjects[TERMINATING].append(f"{resource.kind} {label}")
             yield from self._take_volume(manifest, label)
         yield manifest
 
@@ -118,16 +132,33 @@ class Extraction:
         resource, name = self._by_name[VOLUMES], claim["spec"]["volumeName"]
         for volume in () if (VOLUMES, name) in self._taken else self._read(resource, "", name):
             live = self._live(resource, name)
-            if live == {} and volume["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
+            is_free = live == {} or self._is_released(live, volume)
+            # A released volume whose storage was not deleted yet can still be saved.
+            is_doomed = is_free and (not live or live.get("status", {}).get("phase") == "Bound")
+            if is_doomed and (live or volume)["spec"].get("persistentVolumeReclaimPolicy") == "Delete":
                 del claim["spec"]["volumeName"]
                 self._subjects[EMPTY_VOLUME].append(label)
-            elif not live or _is_released(live, volume):
+            elif is_free or live is None:
                 yield from self._take(resource, volume)
+            if live is None:
+                self._subjects[UNBOUND].append(label)
+            elif live and _claim_of(live) not in ("", label):
+                self._subjects[TAKEN].append(label)
+
+    def _is_released(self, live: Object | None, volume: Object) -> bool:
+        """Tell whether a volume of the cluster is reserved for its claim in the backup, which is deleted or being deleted."""
+        if not live or not _claim_of(live) or _claim_of(live) != _claim_of(volume):
+            return False
+        if live.get("status", {}).get("phase") in ("Released", "Failed"):
+            return True
+        claim = _claim_of(live)
+        owners = self._live(self._by_name[CLAIMS], claim), self._live(self._by_name[NAMESPACES], claim.partition("/")[0])
+        return any(owner is not None and _is_deleted(owner) for owner in owners)
 
     def _take_if_missing(self, resource: Resource, name: str) -> Iterator[Object]:
         """One that the cluster has is not taken unasked: an old definition would replace a newer one in all namespaces."""
         live, is_taken = self._live(resource, name), (resource.name, name) in self._taken
-        is_missing = not live or "deletionTimestamp" in live["metadata"]
+        is_missing = live is None or _is_deleted(live)
         if live and is_missing:
             self._subjects[TERMINATING].append(f"{resource.kind} {name}")
         if live is None and not is_taken:
@@ -148,9 +179,11 @@ def validate(selection: Selection) -> None:
                 raise ConfigError([f"{argument}: expected exact names, as in namespace=shop kind=secret name=db, got {word!r}."])
 
 
-def _is_released(live: Object | None, volume: Object) -> bool:
-    """Tell whether a volume of the cluster still waits for the deleted claim that it has in the backup."""
-    if not live or live.get("status", {}).get("phase") != "Released":
-        return False
-    now, then = ([spec.get("claimRef", {}).get(key) for key in ("namespace", "name")] for spec in (live["spec"], volume["spec"]))
-    return now == then
+def _is_deleted(live: Object) -> bool:
+    return not live or "deletionTimestamp" in live["metadata"]
+
+
+def _claim_of(volume: Object) -> str:
+    """Return NAMESPACE/NAME of the claim for which a volume is reserved; "" for none."""
+    reference = volume["spec"].get("claimRef")
+    return f"{reference.get('namespace')}/{reference.get('name')}" if reference else ""

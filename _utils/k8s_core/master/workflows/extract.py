@@ -50,19 +50,31 @@ class ExtractObjects(Step):
             heading = f"{origin} has no objects to extract with {self.selection}. Nothing was written."
             raise FormulaError("\n".join([heading, *unreadable, *remarks, *advice]))
         written = extraction.write(run, fetched, path)
-        count, option = written.kinds.total(), " --server-side" * (written.largest > ANNOTATION_BYTES - 4096)
+        count = written.kinds.total()
         lines = [
             f"{path} has {count} object{'s' * (count != 1)} from {origin}.",
             f"Extracted: {extraction.counted(written.kinds)}.",
             *remarks,
             *["The file has unencrypted Secrets, so delete it afterwards."] * ("Secret" in written.kinds),
             "Applying it also resets those of its objects that still exist.",
-            f"  Next: kubectl apply{option} -f {shlex.quote(path)}",
+            f"  Next: {_command(run, path, written.largest, report.get('definitions', []))}",
         ]
         fields = {"extraction": {"path": path, "objects": dict(written.kinds), "omitted": report["omitted"]}}
         if unreadable:
             return Result("\n".join([f"The file is INCOMPLETE. {unreadable[0]}", *lines]), Outcome.FAILED, fields=fields)
         return Result(f"{path} was written.", changes={path: "written"}, summary="\n".join(lines), fields=fields)
+
+
+def _command(run: Run, path: str, largest: int, definitions: list[str]) -> str:
+    """Return the command that applies the file. ``largest`` is the size of its largest object."""
+    # With several clusters, the operator's current context may be that of another one.
+    kubeconfig = run.config["admin"]["kubeconfig"] if run.request.cluster else ""
+    kubectl = ["kubectl", f"--kubeconfig={kubeconfig}"] if kubeconfig else ["kubectl"]
+    # Others own fields of the objects that still exist, as the controller manager owns the claimRef of a retained volume.
+    options = ["--server-side", "--force-conflicts"] if largest > ANNOTATION_BYTES - 4096 else []
+    apply = shlex.join([*kubectl, "apply", *options, "-f", path])
+    wait = shlex.join([*kubectl, "wait", "--for=condition=Established", *(f"crd/{name}" for name in definitions)])
+    return f"{apply} || ({wait} && {apply})" if definitions else apply
 
 
 def _output(run: Run) -> str:

@@ -53,6 +53,7 @@ def offer(components: Components, order: transfer.Order) -> dict[str, Any]:
         "count": count,
         "omitted": {reason: dict(counts) for reason, counts in extraction.omitted.items()},
         "notes": extraction.notes,
+        "definitions": extraction.definitions,
         "unreadable": messages.some(source.unreadable, NAMED),
     }
 
@@ -120,8 +121,13 @@ class _Cluster:
         self._client, self._responds = client, True
 
     def get(self, resource: Resource, name: str) -> Object | None:
+        namespace, _, name = name.rpartition("/")
         try:
-            return self._client.call(f"{resource.path(resource.versions[0])}/{name}", probe=True) if self._responds else None
+            return (
+                self._client.call(f"{resource.path(resource.versions[0], namespace)}/{name}", probe=True)
+                if self._responds
+                else None
+            )
         except CommandExecutionError as exc:
             log_ignored(exc)
             self._responds = isinstance(exc, ApiError) and exc.status == 404
