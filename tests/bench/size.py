@@ -188,8 +188,6 @@ def main():
     if not lab.nodes:
         raise LabError(f"There is no lab {lab.name}; `./lab/lab --name {lab.name} up` makes it.")
     if str(QUOTA) not in (lab.master.root / OVERLAY).read_text():
-        # A rehearsal fails if a new cluster creates this account after its data were copied.
-        lab.kubectl("--namespace=kube-system", "wait", "--for=create", "serviceaccount/default", "--timeout=60s")
         lab.pillar(json.dumps(declared(0)))
         lab.salt_run("k8s_rollout.deploy")
     for number, wanted in enumerate(arguments.mb, 1):

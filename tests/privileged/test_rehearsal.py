@@ -319,6 +319,8 @@ def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows
     live, judged = mock.Mock(return_value={"status": 201, "body": '{"status": {"token": "of before"}}'}), []
 
     def respond(api, path, body, **words):
+        if path.endswith("/default"):
+            return {"status": 200, "body": '{"metadata": {"uid": "1"}}'}
         if "home" in api:
             return live()
         judged.append(json.loads(body)["spec"])
@@ -336,6 +338,17 @@ def test_a_token_of_the_live_api_server_is_known_to_the_rehearsed_one(node, rows
     live.side_effect = https.NoAnswer(TimeoutError("timed out"))
     assert ask({"name": A}, row) is None, "a cluster that is down can always be repaired"
     assert len(judged) == 1
+
+
+@pytest.mark.parametrize("copied", [{"status": 404, "body": "{}"}, {"status": 200, "body": '{"metadata": {"uid": "former"}}'}])
+def test_account_that_is_newer_than_the_copy_fails_no_rehearsal(node, rows, copied):
+    def respond(api, path, body, **words):
+        if path.endswith("/default"):
+            return {"status": 200, "body": '{"metadata": {"uid": "1"}}'} if "home" in api else copied
+        return {"status": 201, "body": json.dumps({"status": {"token": "new", "error": 'serviceaccounts "default" not found'}})}
+
+    node.fake("node.clients.apiserver.request", respond)
+    assert node.core["node.rehearsal.exercises.tokens"]({"name": A}, rows()[A]) is None
 
 
 def test_a_controller_without_an_api_server_beside_it_is_not_rehearsed(node, rows):

@@ -116,7 +116,11 @@ def kms(api: Component) -> None:
 
 
 def tokens(api: Component, component: Component) -> None:
-    """Raise Failed if ``api`` rejects a new token of the live API server ``component``. Skipped if that issues none."""
+    """
+    Raise Failed if ``api`` rejects a new token of the live API server ``component``.
+
+    Skipped if that issues none, or if the token's account was created after the data were copied, as in a new cluster.
+    """
     if TOKEN_OVERRIDES & set(component["ignore"]):
         return
     try:
@@ -126,9 +130,16 @@ def tokens(api: Component, component: Component) -> None:
         return
     body = {"apiVersion": "authentication.k8s.io/v1", "kind": "TokenReview", "spec": {"token": token}}
     status = _request(api, "POST", REVIEWS, body, "a TokenReview cannot be created")["status"]
-    if not status.get("authenticated"):
+    if not status.get("authenticated") and _account_uid(api) == _account_uid(component):
         reason = status.get("error", "it is not known")
         raise Failed(api["name"], f"it refuses a service account token that the live one signed just now: {reason}")
+
+
+def _account_uid(api: Component) -> str:
+    """Return the UID of ACCOUNT; "" if it does not exist."""
+    with _failing(api, "a service account cannot be read"):
+        account = Client(api).find(ACCOUNT)
+    return str(account["metadata"]["uid"]) if account else ""
 
 
 def controllers(api: Component, components: Components, timeout_s: float) -> None:
