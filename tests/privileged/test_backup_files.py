@@ -572,6 +572,14 @@ def test_failed_command_is_recorded_and_the_next_controller_tries(take):
     assert take.etcd[records.TAKEN]["node"] == "controller-2"
 
 
+def test_failing_command_does_not_shorten_the_history(take):
+    assert take(schedule="2098-01-01", keep=2) == 0
+    (earlier,) = take.kept.glob("*.gz")
+    take.etcd.clear()
+    assert [take(f"controller-{number}", schedule="2099-01-01", keep=2, command="exit 3") for number in (1, 2, 3)] == [1] * 3
+    assert earlier.exists()
+
+
 def test_hanging_command_times_out_after_the_upload(take, master, identity, monkeypatch):
     (take.conf_dir / schedule.KEYS).write_bytes(master.archive)
     alarm = "sleep 1; kill -ALRM $PPID; exec sleep 600"  # the time is up, without the test depending on a clock

@@ -27,8 +27,8 @@ KINDS = {
 FOREIGN = ("bootstrapped anew", "restored elsewhere", "1.0.0", "no note", "unknown cluster")
 
 
-def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1", peers=3):
-    return Member(url, quorum, revision, cluster, etcd_cluster, peers * quorum)
+def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1", peers=3, digest=""):
+    return Member(url, quorum, revision, cluster, etcd_cluster, peers * quorum, digest)
 
 
 @pytest.mark.parametrize(
@@ -38,6 +38,11 @@ def member(url, quorum=True, revision=5, cluster="aa", etcd_cluster="e1", peers=
         ([member("own", quorum=False), member("b"), member("c")], KNOWN, "b", True),  # cut off
         ([member("own", etcd_cluster="e2", revision=99), member("b"), member("c")], KNOWN, "b", True),  # restored alone
         ([member("own", peers=1), member("b"), member("c")], KNOWN, "b", True),  # --force-new-cluster
+        ([member("own", peers=1)], KNOWN, "own", False),  # while the others are silent
+        ([member("own", peers=1, revision=99), member("b", quorum=False)], KNOWN, "b", False),
+        ([member("own", peers=1, etcd_cluster="e2")], {}, "own", False),
+        ([member("own", digest="1"), member("b", digest="2"), member("c", digest="2")], KNOWN, "b", True),  # damaged
+        ([member("own", digest="1"), member("b", digest="2")], KNOWN, "own", False),  # nobody knows which is right
         ([member("own"), member("b", peers=4)], KNOWN, "own", True),  # a member is just joining
         ([member("own", etcd_cluster="e2")], KNOWN, "own", False),  # and the others are silent
         ([member("own", cluster=""), member("b", cluster=""), member("c", quorum=False)], KNOWN, "c", False),  # two are empty
@@ -90,6 +95,14 @@ def expired(kinds, keep, newest=-1):
 )
 def test_retention(kinds, positions):
     assert expired(kinds, keep=2) == positions
+
+
+def test_backups_of_one_scheduled_time_count_once(monkeypatch):
+    kinds = [(period, node) for period in (1, 2, 3) for node in ("c1", "c2", "c3")]
+    for period, node in kinds:
+        monkeypatch.setitem(KINDS, (period, node), {**GOOD, "period": period, "node": node})
+    assert (expired(kinds, keep=3), expired(kinds, keep=2)) == ([], [0, 1, 2])
+    assert expired([kinds[0]] * 3, keep=2) == [0]  # started by hand
 
 
 def test_backups_from_the_future_push_none_out():

@@ -22,6 +22,7 @@ MIB = 1 << 20
 RESERVE = 64 * MIB  # of a disk, which a backup leaves free
 SAMPLE, SAMPLES = 2048, 8
 STAMP = "%Y%m%dT%H%M%SZ"
+DIVERGED = "does not have the data of the cluster's majority."
 NO_QUORUM = "was taken outside the cluster's quorum, so its data may be old. It is marked as such, and nothing was pruned."
 
 
@@ -56,6 +57,8 @@ class Member(NamedTuple):
     cluster: str | None  # the UID of the namespace kube-system; "" if that is missing, None if it is encrypted
     etcd_cluster: str
     peers: int = 0  # how many members it lists, if it has a quorum and says
+    digest: str = ""  # of its data, if the members were compared
+    diverged: bool = False  # its data are not those of the majority
 
 
 class Note(TypedDict, total=False):
@@ -68,6 +71,8 @@ class Note(TypedDict, total=False):
     quorum: bool
     complete: bool
     size: int
+    node: str  # the controller whose timer took it
+    period: int  # when the next one was due; the same for all controllers that act on one scheduled time
 
 
 class Listing(TypedDict):
@@ -100,24 +105,25 @@ def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> 
 
     A member that was restored or bootstrapped alone has a quorum of its own. So it must also have the cluster ID of most of the
     ``declared`` members, or else the ``known`` one, and the ``known`` namespace kube-system. One that was started with
-    --force-new-cluster keeps both, but lists fewer members than the others.
+    --force-new-cluster keeps both, but lists too few members. A damaged one differs only in its digest.
     """
+    declared = max(declared, len(members))
     etcd_cluster, count = collections.Counter(member.etcd_cluster for member in members).most_common(1)[0]
     etcd_cluster = etcd_cluster if count >= quorum(declared) else known.get("etcd_cluster", etcd_cluster)
     uid = known.get("kube_system")
+    related = [member for member in members if member.etcd_cluster == etcd_cluster and (not uid or member.cluster in (uid, None))]
+    needed = quorum(max([declared, *(member.peers for member in related)]))
+    digests = collections.Counter(member.digest for member in related if member.digest)
 
-    def belongs(member: Member) -> bool:
-        return member.etcd_cluster == etcd_cluster and (not uid or member.cluster in (uid, None))
+    def judge(member: Member) -> Member:
+        is_outvoted = len(digests) > 1 and digests[member.digest] < needed
+        diverged = member not in related or 0 < member.peers < needed or is_outvoted
+        cluster = uid if member.cluster is None else member.cluster
+        return member._replace(quorum=member.quorum and not diverged, diverged=diverged, cluster=cluster)
 
-    largest = max((member.peers for member in members if belongs(member)), default=0)
-    judged = [
-        member._replace(
-            quorum=member.quorum and belongs(member) and not 0 < member.peers < quorum(largest),
-            cluster=uid if member.cluster is None else member.cluster,
-        )
-        for member in members
-    ]
-    return sorted(judged, key=lambda member: (not member.quorum, not belongs(member), 0 if member.quorum else -member.revision))
+    return sorted(
+        map(judge, members), key=lambda member: (not member.quorum, member.diverged, 0 if member.quorum else -member.revision)
+    )
 
 
 def note(facts: Mapping[str, Any], release: str | None, complete: bool) -> Note:
@@ -207,7 +213,7 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     if not all(owner) or newest not in stored or not stored[newest]["quorum"]:
         return []
     complete = stored[newest]["complete"]
-    peers = [name for name, copy in stored.items() if copy["quorum"] and copy["complete"] == complete]
+    peers = _one_per_period([name for name, copy in stored.items() if copy["quorum"] and copy["complete"] == complete], notes)
     kept = {*[name for name in stored if name + PROOF in listing["sizes"]][-1:]}
     kept |= set() if complete else {name for name, copy in stored.items() if copy["complete"]}
     old = {name for name in names - kept if peers[keep - 1 :] and made(name) < made(peers[-keep])}
@@ -215,6 +221,17 @@ def expired(listing: Listing, keep: int, newest: str) -> list[str]:
     return sorted(
         files, key=lambda file: (file.endswith(INDEX), file)
     )  # without its note, a file that is left would never expire
+
+
+def _one_per_period(names: Sequence[str], notes: Mapping[str, Mapping[str, Any]]) -> list[str]:
+    """Leave out the backups that further controllers took for one scheduled time, as they do if the first is slow or fails."""
+    first_nodes: dict[str, object] = {}
+    counted = []
+    for name in names:
+        node, period = notes[name].get("node"), notes[name].get("period")
+        if not period or first_nodes.setdefault(str(period), node) == node:
+            counted.append(name)
+    return counted
 
 
 def describe_pruned(directory: str, files: Sequence[str]) -> list[str]:

@@ -13,7 +13,7 @@ from k8s_core.master import plan
 from k8s_core.master.backup import catalog, part, signing, transfer
 from k8s_core.master.step import Run, Stopped
 from k8s_core.master.task_log import TaskLog
-from k8s_core.model import backup, tasks
+from k8s_core.model import backup, net, tasks
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.status import ClusterStatus
@@ -81,9 +81,22 @@ def make(run: Run, resume: bool, prune: bool = True) -> Backup:
         path = _write(run, pending, encrypt, warnings)
     finally:
         _remove_unfinished(settings["sets"])
-    if not pending["offer"].get("quorum"):
+    offer = pending["offer"]
+    for url in offer.get("diverged", ()):
+        warnings.append(f"{_owner(run.config, url)}: its etcd member {backup.DIVERGED}")
+    if not offer.get("quorum"):
         warnings.append(f"{path} {backup.NO_QUORUM}")
-    return Backup(path, pending["node"], warnings, backups.prune(path, settings["keep"]) if prune else [])
+    return Backup(path, _origin(run.config, pending), warnings, backups.prune(path, settings["keep"]) if prune else [])
+
+
+def _origin(config: Config, pending: dict[str, Any]) -> str:
+    """Return the controller whose member gave the snapshot. Another controller may have fetched it from there."""
+    owner = _owner(config, pending["offer"].get("member", ""))
+    return owner if owner in config["controllers"] else str(pending["node"])
+
+
+def _owner(config: Config, url: str) -> str:
+    return next((node for node, address in config["controllers"].items() if address == net.host(url)), url)
 
 
 def upload(run: Run, path: str, urgent: bool = False) -> Upload:
@@ -154,7 +167,7 @@ def _write(run: Run, pending: dict[str, Any], encrypt: bool, warnings: list[str]
     warnings += signing.ensure_key(config["pki"]["directory"]) if encrypt else []
     own = part.collect(run, live)
     warnings += own.warnings
-    facts = {"made": tasks.moment(pending["at"]), "node": pending["node"]}
+    facts: dict[str, Any] = {"made": tasks.moment(pending["at"]), "node": _origin(config, pending)}
     facts |= {key: offer.get(key) for key in ("revision", "totalKey", "hash", "binaries", "cluster", "etcd_cluster", "quorum")}
     facts |= {**part.facts(config, offer.get("encryption", [])), "keys": run.cluster.keys}
     members = {

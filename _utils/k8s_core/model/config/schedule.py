@@ -4,6 +4,7 @@ import hashlib
 import json
 from typing import Any, TypedDict
 
+from k8s_core.model import net
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.sections import Backups, Shared
 from k8s_core.model.config.types import Components
@@ -20,6 +21,7 @@ class Settings(TypedDict):
     node: str
     place: int  # among the controllers, from 0
     controllers: int
+    neighbours: list[str]  # the URLs of the other controllers' members, if etcd is managed
     backups: Backups
     client: Any  # of the API server's row, what it takes to ask etcd
     components: Any  # of each row, what it takes to find the keys in use
@@ -52,7 +54,7 @@ def recipients_digest(recipients: list[str]) -> str:
 
 
 def _settings(cfg: Shared, minion: str, components: Components) -> Settings:
-    etcd = cfg["etcd"]
+    etcd, member = cfg["etcd"], components.get("etcd")
     client = {
         "name": API,
         "home": cfg["conf_dir"],
@@ -69,6 +71,7 @@ def _settings(cfg: Shared, minion: str, components: Components) -> Settings:
         "node": minion,
         "place": list(cfg["controllers"]).index(minion),
         "controllers": len(cfg["controllers"]),
+        "neighbours": [net.url(address, member["port"]) for address in member["neighbours"].values()] if member else [],
         "backups": cfg["backups"],
         "client": client,
         "components": holders,

@@ -1,6 +1,7 @@
 """The snapshot of a backup, for the master and for the timer: from which member it comes, and whose data it has."""
 
 import os
+from collections.abc import Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
@@ -10,21 +11,32 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import identity
-from k8s_core.node.etcd import snapshot
+from k8s_core.node.etcd import quota, snapshot, survey
 from k8s_core.node.generation import adoption
 from k8s_core.system import files, observations
 
 QUORUM_S = 5  # longer than an election
 
 
-def members(component: Component) -> list[Member]:
-    """Return the members that respond, the best source first. Raises FormulaError if there is none."""
+def members(component: Component, neighbours: Sequence[str] = (), scan: bool = False) -> list[Member]:
+    """
+    Return the members that respond, the best source first. Raises FormulaError if there is none.
+
+    ``neighbours`` has the URLs of the other controllers' members, which the flags of ``component`` may lack. To hash their data
+    pauses the members' writes, so that is done for a large etcd only with ``scan``.
+    """
     access = etcdctl.environment(component)
     servers = etcdctl.own_first(component, access)
-    responses = [*observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), servers).values()]
+    others = neighbours if len(servers) == 1 else ()
+    responses = [*observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), [*servers, *others]).values()]
     if not (sources := [response for response in responses if isinstance(response, Member)]):
         raise FormulaError(f"No member of etcd can provide a snapshot: {str(responses[0]).rstrip('.')}.")
-    return backup.rank(sources, len(servers), files.load(os.path.join(component["home"], identity.FILE)))
+    known = files.load(os.path.join(component["home"], identity.FILE))
+    revisions = {member.url: member.revision for member in backup.rank(sources, len(servers), known) if member.quorum}
+    if len(revisions) > 1:
+        digests = survey.digests(component, access, revisions, scan or quota.is_small(component))
+        sources = [member._replace(digest=digests.get(member.url, "")) for member in sources]
+    return backup.rank(sources, len(servers), known)
 
 
 def save(component: Component, path: str, sources: list[Member]) -> dict[str, Any]:
@@ -41,7 +53,8 @@ def save(component: Component, path: str, sources: list[Member]) -> dict[str, An
     facts = snapshot.facts(component, path)
     if not facts.get("totalKey"):
         raise FormulaError("the snapshot is empty")
-    return {**facts, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
+    origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
+    return facts | origin
 
 
 def _probe(component: Component, access: etcdctl.Access) -> Member | str:

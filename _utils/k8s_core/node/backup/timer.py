@@ -61,7 +61,7 @@ def main(conf_dir: str, masterless: bool = False) -> int:
     handlers = {number: signal.signal(number, interrupt) for number in (signal.SIGALRM, signal.SIGTERM)}
     signal.alarm(timeout_s)
     try:
-        job.run()
+        job.run(began)
         return 0
     except (CommandExecutionError, Interrupted) as exc:
         error = str(exc)
@@ -99,12 +99,12 @@ class Backup:
         self._sources: list[Member] = []
         self.activity = "taking the snapshot"
 
-    def run(self) -> None:
+    def run(self, began: float) -> None:
         """A backup with a flaw is still stored and copied. The error for it comes last."""
         declared = self._declared
         mounts.require(declared["directory"], f"{KEY}:directory")
         os.makedirs(declared["directory"], mode=0o700, exist_ok=True)
-        path, facts, flaws = self._store()
+        path, facts, flaws = self._store(began)
         _log(f"{path} has {backup.size(os.path.getsize(path))}, at revision {facts['revision']}.")
         _log(*backups.prune(path, declared["keep"]))
         errors = [*flaws]
@@ -130,18 +130,19 @@ class Backup:
         entry = {"at": int(time.time()), "node": self._settings["node"], **fields}
         records.write(self._component, name, entry, [member.url for member in self._sources if member.quorum])
 
-    def _store(self) -> tuple[str, dict[str, Any], list[str]]:
+    def _store(self, began: float) -> tuple[str, dict[str, Any], list[str]]:
         """Return the path of a new backup, the facts of its snapshot, and why it is not a good one."""
         directory, recipients = self._declared["directory"], self._declared["recipients"]
-        deadline = time.monotonic() + QUORUM_WAIT_S
+        deadline, neighbours = time.monotonic() + QUORUM_WAIT_S, self._settings.get("neighbours", ())
         while time.monotonic() < deadline:
             with suppress(FormulaError):
-                if (sources := source.members(self._component))[0].quorum:
+                if (sources := source.members(self._component, neighbours))[0].quorum:
                     break
             time.sleep(RETRY_S)
         else:
-            sources = source.members(self._component)
+            sources = source.members(self._component, neighbours)
         self._sources = sources
+        _log(*(f"The member at {member.url} {backup.DIVERGED}" for member in sources if member.diverged))
         with _scratch(directory) as scratch:
             stamp = backups.new_stamp(directory)
             facts = source.save(self._component, f"{scratch}/snapshot.db", sources)
@@ -152,6 +153,11 @@ class Backup:
                 document = {"made": made, "node": self._settings["node"], **facts}
                 members = {**members, backup.FACTS: archives.text(json.dumps(document, indent=1) + "\n")}
             note = backup.note(facts, disk.release(self._component["home"]), complete=bool(members) and not lack)
+            with suppress(FormulaError, IndexError):  # a schedule may end
+                note |= {
+                    "node": self._settings["node"],
+                    "period": int(calendar.occurrences(self._declared["schedule"], began)[0]),
+                }
             path = backups.store(directory, stamp, f"{scratch}/snapshot.db.gz", members, recipients, note)
         flaws = [] if facts["quorum"] else [f"{path} {backup.NO_QUORUM}"]
         if lack and not self._masterless:

@@ -1,5 +1,6 @@
 """Query every declared controller and every listed member: which respond, and whose data they have."""
 
+from collections.abc import Mapping
 from typing import Any
 
 from salt.exceptions import CommandExecutionError
@@ -41,6 +42,13 @@ def member_lists(etcd: Component, responses: Answers) -> dict[str, list[Member]]
     access = etcdctl.environment(etcd)
     lists = {url: _members(etcd, access, {url: response}) for url, response in responses.items()}
     return {url: sorted(members, key=lambda member: member["id"]) for url, members in lists.items() if members}
+
+
+def digests(component: Component, access: Access, revisions: Mapping[str, int], scan: bool) -> dict[str, str]:
+    """Return comparable hashes of the members at these URLs, as far as they give any. ``scan`` is as for ``survey``."""
+    responses: Answers = {url: {"revision": revision} for url, revision in revisions.items()}
+    (_hash if scan else _kept_hash)(component, access, responses, [*responses])
+    return {url: digest for url, response in responses.items() if (digest := response.get("hash"))}
 
 
 def _ask(etcd: Component, access: Access, urls: list[str]) -> Answers:

@@ -19,6 +19,7 @@ from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.job import Job
 from k8s_core.node.backup import part, scheduled, source, transfer
 from k8s_core.node.backup.transfer import Order
+from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import encrypted
 from k8s_core.node.etcd import exchange, members, snapshot
 from k8s_core.node.generation import disk
@@ -75,10 +76,12 @@ def save(components: Components, order: Order) -> dict[str, Any]:
         clients = stamps.sources(components)
         if not clients:
             raise FormulaError("no component of the formula is live here, so etcd cannot be asked")
-        sources = [member for member in source.members(clients[0]) if member.quorum or not order.get("quorum")]
+        candidates = source.members(clients[0], etcdctl.neighbours(components["etcd"]) if "etcd" in components else (), scan=True)
+        sources = [member for member in candidates if member.quorum or not order.get("quorum")]
         if not sources:
             raise FormulaError("it reaches no member of the cluster's quorum.")
         facts = source.save(clients[0], path, sources)
+        facts["diverged"] = [member.url for member in candidates if member.diverged]
     binaries = {name: disk.binary(component["home"]) for name, component in components.items()}
     with suppress(CommandExecutionError, KeyError):  # names of keys only; the pillar may be ahead of a rotation
         facts["encryption"] = encrypted.configured(components[API])
