@@ -54,7 +54,7 @@ INTACT = set()  # the labs that run the shared control plane as its rollout left
 
 def pytest_addoption(parser):
     parser.addoption("--scenarios", action="store_true", help="run exactly the tests of tests/scenarios.txt")
-    parser.addoption("--resume", action="store_true", help="leave out the files that have passed on this code")
+    parser.addoption("--resume", action="store_true", help="leave out the files that have passed for this version")
 
 
 @pytest.hookimpl(tryfirst=True)  # before -m and xdist read the markers

@@ -1,6 +1,7 @@
 """
-Remembers which files of tests on nodes have passed on which code, so that ``tests/run --long`` resumes.
+Remembers which files of tests on nodes have passed for which version, so that ``tests/run --long`` resumes.
 
+A fix does not void these results. Whoever makes it runs the files that it touches, and the summary counts the older results.
 The tests of a file may build on each other, so a file is run again unless all of them passed.
 """
 
@@ -13,6 +14,7 @@ from collections import Counter
 from pathlib import Path
 
 import pytest
+import yaml
 
 ROOT = Path(__file__).parents[2]
 PRODUCT = ("kubernetes_controller", "_modules", "_states", "_runners", "_utils", "_grains", "tools", "FORMULA")
@@ -30,10 +32,15 @@ def product_digest():
 
 
 @functools.cache
+def version():
+    return yaml.safe_load((ROOT / "kubernetes_controller/defaults.yaml").read_text())["version"]
+
+
+@functools.cache
 def code_of(file):
-    """Return what a result of this file holds for: the product, the file, and the system that the nodes run."""
+    """Return what a result of this file holds for: the version, the file, and the system that the nodes run."""
     system = [os.environ.get(f"KUBERNETES_CONTROLLER_LAB_{name}", "") for name in ("SUITE", "MINION_SALT")]
-    return "-".join(filter(None, [product_digest(), digest([Path(file)]), *system]))
+    return "-".join(filter(None, [version(), digest([Path(file)]), *system]))
 
 
 def file_of(nodeid):
@@ -70,7 +77,12 @@ class Results:
         for item in items:
             seconds[file_of(item.nodeid)] += latest.get(item.nodeid, 0)
         selected = [item for item in items if file_of(item.nodeid) in due]
-        self.counts = {"all": len(items), "before": len(items) - len(selected)}
+        kept = [results[item.nodeid, code_of(file_of(item.nodeid))] for item in items if file_of(item.nodeid) not in due]
+        self.counts = {
+            "all": len(items),
+            "before": len(kept),
+            "older": sum(result["product"] != product_digest() for result in kept),
+        }
         return sorted(selected, key=lambda item: -seconds[file_of(item.nodeid)])
 
     def pytest_runtest_logreport(self, report):
@@ -82,7 +94,9 @@ class Results:
         if report.when == "teardown":
             result = {"id": report.nodeid, "code": code_of(file_of(report.nodeid)), "passed": report.nodeid not in self.failed}
             with open(self.path, "a") as file:
-                file.write("\n" + json.dumps(result | {"seconds": round(self.seconds[report.nodeid], 1)}))
+                file.write(
+                    "\n" + json.dumps(result | {"product": product_digest(), "seconds": round(self.seconds[report.nodeid], 1)})
+                )
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_testnodedown(self, node):
@@ -98,6 +112,6 @@ class Results:
         if self.counts:
             before, now = self.counts["before"], len(set(self.seconds) - self.failed)
             terminalreporter.write_line(
-                f"{before + now} of {self.counts['all']} tests on nodes have passed on the code {product_digest()},"
-                f" {before} of them in earlier runs ({self.path})"
+                f"{before + now} of {self.counts['all']} tests on nodes have passed for version {version()}:"
+                f" {before} in earlier runs, {self.counts['older']} of these before the last change of the formula ({self.path})"
             )

@@ -34,7 +34,7 @@ FILES = {
 
 
 def publish(repository):
-    """Make a git repository of the formula in ``repository``, and return a function that adds the next release to it."""
+    """Make ``repository`` a git repository without tags. Returns its commit, and a function that adds a release."""
 
     def git(*words):
         identity = ["-c", "user.name=test", "-c", "user.email=test@example.invalid"]
@@ -55,15 +55,13 @@ def publish(repository):
         for name in ("_runners/k8s_rollout.py", "_modules/k8s_health.py"):
             with open(repository / name, "a") as file:
                 file.write("\nimport k8s_core.model.added\n")
-        release = commit("next")
+        release = commit(f"Release {NEXT}")
         (repository / "kubernetes_controller/defaults.yaml").write_text("Not released, so nobody may get it.")
         commit("work in progress")
         return release
 
     git("init", "--quiet", "--initial-branch=main")
-    commit("first")
-    git("tag", "first")
-    return next_release
+    return commit("first"), next_release
 
 
 @pytest.fixture
@@ -74,8 +72,8 @@ def site(bare, code_blocks):
     pages = ("docs/install.md", "docs/upgrade.md")
     blocks = {words.partition(" ")[2]: text for page in pages for words, text in code_blocks(page)}
 
-    def run(text, release="first"):
-        output = new_master.run(master, f"umask 077\nurl={URL}\n" + text.replace("RELEASE", release))
+    def run(text, release=None):
+        output = new_master.run(master, f"umask 077\nurl={URL}\n" + text.replace("RELEASE", release or first))
         print(f"$ {text}{output}")
         if "restart salt-master" in text:
             new_master.wait_for_minions(lab)
@@ -87,7 +85,7 @@ def site(bare, code_blocks):
             master.write(path, text)
         repository = master.root / "srv/git/kubernetes_controller"
         shutil.move(master.root / new_master.CLONE.lstrip("/"), repository)
-        next_release = publish(repository)
+        first, next_release = publish(repository)
         master.write("/etc/gitconfig", "[safe]\ndirectory = *\n")  # the repository is root's
         stack.callback(master.exec, ["rm", "-rf", "/etc/salt/spm.repos.d", "/var/cache/salt/spm"])
         master.exec(["mount", "-t", "tmpfs", "none", "/srv/checkout"])
@@ -141,7 +139,7 @@ def test_clone(site):
     roll_out(site)
     site.run("salt-run saltutil.sync_all")  # as many masters do; the synced runner now hides that of runner_dirs
     release = site.next_release()
-    site.run("git -C /srv/formulas/kubernetes_controller fetch --tags")
+    assert f"{release} Release {NEXT}" in site.run(site.blocks["clone: releases"])
     site.run(site.blocks["clone: update"], release)
     finish_update(site)
 
