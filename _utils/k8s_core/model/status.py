@@ -27,6 +27,7 @@ class MemberStatus(TypedDict, total=False):
     """The etcd member of a controller."""
 
     leads: bool
+    down: bool  # a probe has found that it does not respond
     isolated: bool  # it knows no leader
     full: bool  # etcd has the alarm NOSPACE
     ended: bool  # a certificate that it runs with has expired

@@ -12,6 +12,8 @@ import urllib.parse
 from collections.abc import Mapping, Sequence
 from typing import Any, Literal, TypedDict
 
+from k8s_core.system import outages
+
 TIMEOUT_S = 5  # to connect; by default also for a whole request, and for each silence in one that may take longer
 MIB = 1 << 20
 PIECE = 1 << 16  # bytes that are read at once
@@ -142,6 +144,8 @@ def greet(address: str, port: int, authority: str, pair: Sequence[str], timeout_
 
 def _open(address: str, port: int, authority: str | None, pair: Sequence[str] | None, until: float) -> _Socket:
     """Connect to a server; the socket is the caller's to close."""
+    if outage := outages.at((address, port)):
+        raise ConnectionError(outage.reason)
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)  # the default context reads all CAs of the system if it is given none
     context.verify_flags &= ~ssl.VERIFY_X509_STRICT  # brought CAs often lack the extensions that it asks for
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN  # as for Kubernetes, an intermediate may be the CA

@@ -21,7 +21,7 @@ from k8s_core.model.etcd.space import NO_SPACE
 from k8s_core.model.etcd.types import Answer, State
 from k8s_core.model.pki import pem
 from k8s_core.node.generation import adoption, cluster_mark, disk, live
-from k8s_core.system import files, https, observations, run
+from k8s_core.system import files, https, observations, outages, run
 
 TIMEOUT_S, MOMENT_S, AGAIN_S = 3, 0.3, 60
 WAITED: dict[str, float] = {}  # ``since``: when this process last began to wait for a member that does not run
@@ -194,6 +194,7 @@ def query(component: Component, arguments: run.Command, access: Access, **option
 
 def ask(component: Component, arguments: run.Command, access: Access, **options: Any) -> str:
     """Return etcdctl's output; see ``execute``. Raises EtcdError; PermissionDenied names the permissions that are needed."""
+    access = _without_dead(access, arguments)
     _expect_one(servers(access))
     is_read = tuple(arguments[:2]) == ("member", "list") or {*arguments[:1]} <= {"get", "endpoint"}
     program = _installed(component["etcdctl"])
@@ -252,6 +253,15 @@ def raise_if_denied(component: Component, access: Access, reason: str) -> None:
     )
 
 
+def _without_dead(access: Access, arguments: run.Command) -> Access:
+    """Leave out the servers of which it is known that they cannot answer this command. Raises EtcdError if none is left."""
+    is_local = "--consistency=s" in arguments or tuple(arguments[:2]) in (("endpoint", "status"), ("endpoint", "hashkv"))
+    dead = {url: outage for url in servers(access) if (outage := outages.at_url(url, needs_quorum=not is_local))}
+    if not (urls := [url for url in servers(access) if url not in dead]):
+        raise EtcdError("; ".join(f"{url}: {outage.reason}" for url, outage in dead.items()))
+    return at(access, *urls)
+
+
 def _expect_one(urls: list[str]) -> None:
     """
     Raise FormulaError if no process listens at any of these URLs. etcdctl would wait for each, one after another.
@@ -284,7 +294,9 @@ def complaints(component: Component, directory: str | None = None) -> dict[str, 
 @observations.observed
 def reach(server: str, timeout_s: float = TIMEOUT_S) -> Answer:
     """Tell whether a process listens at a URL, only its machine responds, or neither."""
-    parts = urllib.parse.urlsplit(server)
+    parts, outage = urllib.parse.urlsplit(server), outages.at_url(server)
+    if outage and outage.kind is outages.Kind.UNREACHABLE:
+        return {"state": State.SILENT, "reason": outage.reason}
     try:
         socket.create_connection((parts.hostname, parts.port or 2379), timeout=timeout_s).close()
     except ConnectionRefusedError as exc:
@@ -326,6 +338,8 @@ def _trouble(component: Component, server: str, access: Access) -> str | None:
     except EtcdError as exc:
         if NO_SPACE.search(exc.reason):
             return None
+        if outages.at_url(server, needs_quorum=True):
+            return exc.reason
         outcome, alert = greeting(server, access)  # of TLS; etcdctl often writes too soon to see it
         return alert if outcome == "refused" else str(exc)
     return None

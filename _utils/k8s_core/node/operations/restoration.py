@@ -6,7 +6,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import restore, tasks
 from k8s_core.model.config import schema
 from k8s_core.model.config.schema import API, ORDER
@@ -53,7 +53,7 @@ def known(components: Components, order: Order) -> dict[str, Any]:
     listens, declared = (_peer_urls(flags) for flags in (disk.flags(etcd["home"]), etcd["settings"]))
     whole = len(live) == len(components) and bool(listens & declared)
     joins = whole and API in components and encrypted.joins(components[API])
-    facts: dict[str, Any] = {"revision": _revision(etcd), "keys": keys.in_use(components)}
+    facts: dict[str, Any] = {"revision": 0 if order.get("preview") else _revision(etcd), "keys": keys.in_use(components)}
     facts["touched"] = exchange.is_touched(etcd, order["name"])
     return {**hold.noted(etcd, order["name"]), "live": live, "whole": whole, "joins": joins, **facts}
 
@@ -83,14 +83,19 @@ def rehearse(components: Components, order: Order) -> dict[str, Any]:
         result = {"untried": str(exc)}
     except Failed as exc:
         raise FormulaError(steps.explain_on("the snapshot", exc)) from exc
-    try:
-        present = preview.listed(etcd, etcdctl.environment(etcd))
-    except CommandExecutionError as exc:
-        log_ignored(exc)
-        present = None  # it does not run
+    present = None if order.get("member_down") else _present_keys(etcd)
     prefix = schema.prefix(disk.flags(api["home"]))
     known = bool(copied) and present is not None
     return {**result, "differing": preview.compared(present or {}, copied, prefix) if known else None}
+
+
+def _present_keys(etcd: Component) -> preview.Stored | None:
+    """Return the keys of this node's member; None if it fails a short read. The list itself may take minutes."""
+    with suppress(CommandExecutionError):
+        access = etcdctl.environment(etcd)
+        etcdctl.ask(etcd, ["get", "any", "--keys-only", "--consistency=s"], access)
+        return preview.listed(etcd, access)
+    return None
 
 
 def prepare(components: Components, order: Order) -> dict[str, Any]:

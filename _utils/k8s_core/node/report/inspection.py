@@ -24,11 +24,11 @@ from k8s_core.node.etcd import datadir, hold, leader, members, quota
 from k8s_core.node.etcd import survey as etcd_survey
 from k8s_core.node.generation import adoption, cluster_mark, disk, keys
 from k8s_core.node.operations import housekeeping
-from k8s_core.node.probe import foreign
+from k8s_core.node.probe import foreign, triage
 from k8s_core.node.report import drift
 from k8s_core.node.report.health import risks
 from k8s_core.node.rollout import decision
-from k8s_core.system import https, observations, pillar, processes, rendering, synced
+from k8s_core.system import https, observations, outages, pillar, processes, rendering, synced
 from k8s_core.system.pki import expiry
 
 STATE_RUN_S = 600
@@ -66,7 +66,8 @@ def survey(
     status["test"] = job.forbids_changes
     if not (test or status["test"] or status["errors"]):
         housekeeping.run(job, config["components"])
-    return {**status, **_observe(job, config, status, known, lost, compare, pending)}
+    with outages.known(triage.find_outages(config["components"]) if pending and known is None else {}):  # as before a restore
+        return {**status, **_observe(job, config, status, known, lost, compare, pending)}
 
 
 @observations.once()
@@ -82,7 +83,7 @@ def _observe(
     status = _components(config)
     if compare is not None and status["live"]:
         status["notes"] = [*status["notes"], *_risks(config, bool(status["health"]["serving"]))]
-    status["member"] = standing(job, known, lost) if known is not None else {}
+    status["member"] = standing(job, known, lost) if known is not None else {"down": _is_member_down(config["components"])}
     if compare is not None and not status["due"] and not base["errors"]:
         is_overridden = compare.get(OVERRIDES, {}) not in ({}, {"rollout": config["rollout"]})
         status["converged"] = drift.is_converged(
@@ -91,6 +92,11 @@ def _observe(
     if pending and status["live"] and not base["errors"]:
         status["pending"] = _pending(job, config, status["due"], bool(status["health"]["serving"]))
     return status
+
+
+def _is_member_down(components: Components) -> bool:
+    etcd = components.get("etcd")
+    return bool(etcd and outages.at((etcd["address"], etcd["port"])))
 
 
 def _pending(job: Job, config: NodeConfig, due: Collection[str], is_serving: bool) -> dict[str, str]:

@@ -12,7 +12,7 @@ from k8s_core.errors import suppress
 from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Check, Finding
 from k8s_core.model.config.schema import API
-from k8s_core.model.config.types import Component
+from k8s_core.model.config.types import Component, NodeConfig
 from k8s_core.model.etcd import space
 from k8s_core.model.job import Job
 from k8s_core.model.status import Diagnosis, EtcdStatus
@@ -21,10 +21,10 @@ from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import nodes
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import adoption, disk
-from k8s_core.node.probe import checks
+from k8s_core.node.probe import checks, triage
 from k8s_core.node.report import health
 from k8s_core.node.rollout import decision
-from k8s_core.system import backups, observations, pillar, processes, rendering
+from k8s_core.system import backups, observations, outages, pillar, processes, rendering
 from k8s_core.system.pki import expiry
 
 LEAST_S = 3  # for the checks, however long the pillar took
@@ -37,6 +37,11 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
     if errors:
         return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors]}
     cfg = pillar.valid(job, pillar=present)
+    with outages.known(triage.find_outages(cfg["components"])):
+        return _report(cfg, started, timeout_s)
+
+
+def _report(cfg: NodeConfig, started: float, timeout_s: float | None) -> Diagnosis:
     components, remaining_s = cfg["components"], timeout_s and max(timeout_s - (time.monotonic() - started), LEAST_S)
     with concurrent.futures.ThreadPoolExecutor(1) as pool:
         future = pool.submit(contextvars.copy_context().run, health.run, cfg, remaining_s, (remaining_s or math.inf) / 2)
