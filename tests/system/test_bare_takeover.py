@@ -1,6 +1,6 @@
 """
 Each release builds a cluster and leaves a CA rotation unfinished. From 1.0.0 on, it also leaves encrypted backups and an
-unfinished reboot. Then the formula is updated as docs/upgrade.md says.
+unfinished reboot, and from 1.1.0 on a worker with a pod. Then the formula is updated as docs/upgrade.md says.
 
 The tests of a release run in order on its cluster.
 """
@@ -18,7 +18,7 @@ import new_master
 import pytest
 import yaml
 from kclab import master as lab_master
-from kclab import packages
+from kclab import packages, worker
 from stored import last_set
 from variants import SHORT_REHEARSAL
 
@@ -43,8 +43,8 @@ def salt_run(cluster, *args, statuses=(0,)):
     return process.stdout
 
 
-def salt_run_json(cluster, *args):
-    stdout = salt_run(cluster, "--out=json", *args)
+def salt_run_json(cluster, *args, **options):
+    stdout = salt_run(cluster, "--out=json", *args, **options)
     return json.loads(stdout[re.search(r"^[{\[]", stdout, re.M).start() :])
 
 
@@ -157,6 +157,13 @@ def interrupt_reboot(cluster):
     return boot_id(node)
 
 
+def workload(cluster):
+    """Return the processes of the worker's services, and the containers of its pod."""
+    units = cluster.lab.workers[0].exec(["systemctl", "show", "-p", "MainPID", "containerd", "kubelet", "kube-proxy"]).stdout
+    (pod,) = json.loads(cluster.kubectl("get", "pods", "--selector=app=hello", "-o", "json").stdout)["items"]
+    return units, [(status["containerID"], status["state"]["running"]) for status in pod["status"]["containerStatuses"]]
+
+
 def case_id(case):
     return "{}-{}".format(*case)
 
@@ -180,7 +187,11 @@ def old(request, bare_shared):
     kubeconfig = lab.master.root / lab_master.KUBECONFIG[1:]
     if kubeconfig.exists():  # the cluster of the previous case
         lab.reset()
+    has_worker = "workers" in release["pillar"]
     try:
+        if has_worker:
+            lab.boot_with_mirror(workers=1)
+            worker.declare(lab)
         install(lab, release, cluster.nodes)
         old = SimpleNamespace(cluster=cluster, target=f"controller-[1-{size}]", version=version, backup=None, metrics=set())
         old.is_encrypted = "k8s_rollout.drill" in release["runners"]
@@ -191,6 +202,10 @@ def old(request, bare_shared):
         shutil.copy(kubeconfig, lab.master.root / OLD_KUBECONFIG)
         cluster.kubectl("create", "secret", "generic", "precious", "--from-literal=word=sesame")
         old.token = cluster.token()
+        if has_worker:
+            worker.connect(lab)
+            cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}")
+            cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
         if old.is_encrypted:
             make_backups(old)
         elif "k8s_rollout.backup" in release["runners"]:
@@ -199,8 +214,10 @@ def old(request, bare_shared):
         if release["metrics"]:
             old.metrics = metric_labels(cluster)
         old.health = call(cluster, "k8s_health.status")
-        old.boot_id = interrupt_reboot(cluster) if "k8s_rollout.reboot" in release["runners"] else None
         old.rotation = salt_run_json(cluster, "k8s_rollout.rotate_ca", "front-proxy", "trust")
+        old.boot_id = interrupt_reboot(cluster) if "k8s_rollout.reboot" in release["runners"] else None
+        old.last = json.loads((lab.master.root / RECORDS[1:] / "last.json").read_text())
+        old.workload = workload(cluster) if has_worker else None
         old.copies = list_backups(cluster) if old.is_encrypted else {}
         old.keys, old.processes = private_keys(cluster), cluster.processes()
         lab_master.link_formula(lab.master)
@@ -210,6 +227,8 @@ def old(request, bare_shared):
         lab_master.write_pillar(lab.master, lab.nodes)
         lab.pillar(None)
         forget_formula(lab)
+        if has_worker:
+            lab.boot(workers=0)
 
 
 @pytest.fixture(scope="module")
@@ -220,12 +239,12 @@ def deploy(old):
 
 
 def test_old_records_open(old):
-    last = salt_run_json(old.cluster, "k8s_rollout.last")
-    assert {field: last[field] for field in old.rotation} == old.rotation
+    last = salt_run_json(old.cluster, "k8s_rollout.last", statuses=(old.last["retcode"],))
+    assert {field: last[field] for field in old.last} == old.last
 
     salt_run(old.cluster, "k8s_rollout.report", old.first_record, "/root/report.html")
     page = (old.cluster.lab.master.root / "root/report.html").read_text()
-    assert len(old.deploy["rows"]) == 4 * len(old.cluster.nodes)
+    assert len(old.deploy["rows"]) == 4 * len(old.cluster.nodes) + len(old.cluster.lab.workers)
     assert [row for row in old.deploy["rows"] if row["node"] not in page or row["component"] not in page] == []
 
 
@@ -237,6 +256,14 @@ def test_deploy_restarts_only_what_is_announced(old, deploy):
     assert sorted((row["node"], row["component"]) for row in rows) == sorted(old.cluster.renewed(old.processes))  # each once
     assert private_keys(old.cluster) == old.keys
     salt_run(old.cluster, "k8s_rollout.plan")  # status 0: nothing is left to do
+
+
+@since("k8s_rollout.adopt")
+def test_worker_and_tasks_are_kept(old, deploy):
+    assert workload(old.cluster) == old.workload
+    record = salt_run_json(old.cluster, "k8s_rollout.status", "timeout_s=120", statuses=(1,))
+    assert [problem["cause"] for problem in record["problems"]] == ["OperationUnfinished"]  # the reboot
+    assert record["status"]["kubelets"]["worker-1"]["ready"] and record["status"]["tasks"]["drill"]["succeeded"]
 
 
 def test_data_and_credentials_work(old, deploy):
