@@ -13,6 +13,7 @@ from k8s_core.model.config import schema
 from k8s_core.model.status import Diagnosis, Health, NodeStatus, TrustReport
 from k8s_core.node.cluster import pods as running
 from k8s_core.node.generation import disk
+from k8s_core.node.preflight import early
 from k8s_core.node.preflight import trust as trusted
 from k8s_core.node.report import inspection
 from k8s_core.node.report import status as diagnosis
@@ -111,3 +112,9 @@ def kubelets(places: dict[str, tuple[str, int]]) -> dict[str, dict[str, str]]:
 def issuers(home: str) -> list[str]:
     """Internal. The issuers of tokens that the API server in the directory ``home`` accepts. The first one signs."""
     return schema.listed(disk.flags(home).get("service-account-issuer", []))
+
+
+def refusals(overrides: dict[str, Any], flags_only: bool = False) -> list[str]:
+    """Internal. What the preflight will refuse of the pillar with these ``overrides``, as far as this node alone can tell."""
+    config = pillar.valid(JOB, pillar={**pillar.refresh(JOB), **overrides})
+    return early.refusals(config["components"], flags_only)

@@ -86,6 +86,17 @@ def evict(names: list[str], force: bool, uids: list[str] | None = None) -> dict[
     return nodes.evict(_api(), names, force, uids)
 
 
+def unmanaged(names: list[str]) -> dict[str, list[Blocker]]:
+    """Internal. On a controller: the pods on these nodes that no controller would recreate."""
+    return nodes.unmanaged(_api(), names)
+
+
+def cordon(names: list[str]) -> dict[str, Any]:
+    """Internal. On a controller: cordon nodes without evicting their pods."""
+    nodes.cordon(_api(), names)
+    return {}
+
+
 def uncordon(names: list[str]) -> dict[str, list[str]]:
     """Internal. On a controller: uncordon those of the nodes that ``evict`` has cordoned."""
     return {"uncordoned": nodes.uncordon(_api(), names)}

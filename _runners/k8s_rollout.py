@@ -79,6 +79,7 @@ def deploy(
     saltenv: OptionalName = None,
     pillarenv: OptionalName = None,
     confirm: Switch = False,
+    remove: OptionalNames = None,
 ) -> Record:
     """
     Roll out the control plane, then the declared workers. Prints a line for each node and step as it runs, then a summary table.
@@ -93,7 +94,10 @@ def deploy(
     saltenv, pillarenv
         Salt environments of the formula and the pillar, for the master and the controllers (default: each machine's own).
     confirm
-        True: drain and remove the nodes that are no longer declared. Otherwise they stay, with a warning.
+        True: like ``remove`` for all nodes that are no longer declared. Refused if the pillar declares no worker at all.
+    remove
+        Nodes to drain and remove (list or comma-separated). They must no longer be declared. Undeclared nodes that you do not
+        name stay, with a warning.
 
     Equivalent to ``state.orchestrate kubernetes_controller.orchestrate.deploy``. Returns the run's record and saves it as JSON in
     ``rollout:record_dir`` on the master. The record lists every certificate of the controllers and the master, with its days
@@ -107,9 +111,12 @@ def deploy(
 
         salt-run k8s_rollout.deploy
         salt-run k8s_rollout.deploy test=True
+        salt-run k8s_rollout.deploy remove=worker-3
         salt-run k8s_rollout.deploy pillar='{"kubernetes_controller": {"rollout": {"adopt": true}}}'
     """
-    options = {"confirm": True} if confirm else {}  # without it, ``pillar`` may have the argument
+    options = {
+        name: value for name, value in (("confirm", confirm), ("remove", remove)) if value
+    }  # ``pillar`` may have the others
     return _run(Workflow.DEPLOY, cluster=cluster, pillar=pillar, test=test, saltenv=saltenv, pillarenv=pillarenv, **options)
 
 
@@ -914,12 +921,13 @@ def scheduled(
     task
         ``renewal`` or ``drill`` (default: each task whose time has passed since it last succeeded).
     cluster
-        Cluster name (default: all clusters, one after another).
+        Cluster name (default: all clusters, each in its own process and with its own time limit).
     test, saltenv, pillarenv
         See ``deploy``.
 
-    Unlike ``renew``, it honours ``rollout:mode: manual``, never bootstraps a cluster, and waits for minions to reconnect. Status
-    and metrics report a failure until a later run succeeds. Exits with 1 if a run fails.
+    Unlike ``renew``, it honours ``rollout:mode: manual``, and waits for minions to reconnect. It never bootstraps a cluster,
+    drains a node, or finishes a rollout that was stopped. Status and metrics report a failure until a later run succeeds. Exits
+    with 1 if a run fails.
 
     CLI Example:
 

@@ -2,12 +2,14 @@
 
 import json
 import os
+import pickle
 import signal
 import time
 from types import SimpleNamespace
 
 import pytest
 
+from k8s_core.errors import ConfigError
 from k8s_core.master import commands, engine, task_log
 from k8s_core.master.backup import offsite
 from k8s_core.master.task_log import TaskLog
@@ -38,6 +40,27 @@ def test_allowed_age_follows_from_the_schedule(schedule, allowed_s, zone, monkey
     assert calendar.deadline(schedule, FRIDAY) == FRIDAY - 30 + allowed_s
 
 
+class Log:
+    """A list in a file, to which the processes of all clusters can append."""
+
+    def __init__(self, path):
+        self.path = path
+        self.clear()
+
+    def clear(self):
+        self.path.write_text("")
+
+    def append(self, item):
+        with self.path.open("a") as file:
+            file.write(pickle.dumps(item).hex() + "\n")
+
+    def __len__(self):
+        return len(self.path.read_text().split())
+
+    def __getitem__(self, index):
+        return pickle.loads(bytes.fromhex(self.path.read_text().split()[index]))  # noqa: S301 (this test wrote it)
+
+
 @pytest.fixture
 def master(node, resolve, tmp_path, monkeypatch):
     """A master of two clusters, whose daily schedules are three days old. ``results`` has how each cluster's run ends."""
@@ -51,7 +74,8 @@ def master(node, resolve, tmp_path, monkeypatch):
         declared=lambda cluster: {"controllers": {"c1": "", "c2": ""}, "backups": {"recipients": recipients[cluster]}},
         record_dir=lambda cluster: str(tmp_path / cluster),
     )  # fmt: skip
-    results, requests, published = {"a": "ok", "b": "ok"}, [], []
+    declaration.unchecked = declaration.declared
+    results, requests, published = {"a": "ok", "b": "ok"}, Log(tmp_path / "requests"), Log(tmp_path / "published")
 
     def run(request, _):
         requests.append(request)
@@ -107,7 +131,7 @@ def test_failure_shows_until_a_run_succeeds_and_stops_no_other_cluster(master):
 )
 def test_dry_runs_named_backups_and_failures_by_hand_do_not_count(master, fields, result):
     task_log.record(Request(Workflow.DRILL, "a", **fields), master.declaration, {"result": result})
-    assert (master.causes("a", "drill"), master.published) == ([Cause.DRILL], [])
+    assert (master.causes("a", "drill"), [*master.published]) == ([Cause.DRILL], [])
 
 
 def test_killed_run_shows_after_its_timeout(master):
@@ -125,12 +149,39 @@ def test_schedule_never_bootstraps(master, tmp_path):
 def test_stop_of_one_run_starts_no_other(master, monkeypatch):
     def run(request, _):
         master.requests.append(request)
-        with engine.stop_signals():
-            os.kill(os.getpid(), signal.SIGTERM)
+        with engine.stop_signals() as stop:
+            os.kill(os.getppid(), signal.SIGTERM)
+            assert stop.wait(120)
         return {"result": "failed"}
 
     monkeypatch.setattr(commands, "run", run)
     assert master.start() == (1, [("a", "renew")])
+
+
+def test_invalid_pillar_is_recorded_and_stops_no_other_cluster(master):
+    def declared(cluster):
+        if cluster == "a":
+            raise ConfigError(["no key kubernetes_controller"])
+        return master.declaration.unchecked(cluster)
+
+    master.declaration.declared, master.results["a"] = declared, "failed"
+    assert master.start("renewal") == (1, [("a", "renew"), ("b", "renew")])
+    assert (Cause.RENEWAL_FAILED in master.causes("a"), master.causes("b")) == (True, [])
+
+
+def test_cluster_that_hangs_and_crashes_holds_up_no_other(master, monkeypatch):
+    def run(request, declaration, run=commands.run):
+        if request.cluster == "b":
+            return run(request, declaration)
+        deadline = time.monotonic() + 120
+        while not master.requests and time.monotonic() < deadline:
+            time.sleep(0.1)
+        master.requests.append(request)
+        os._exit(3)
+
+    monkeypatch.setattr(commands, "run", run)
+    monkeypatch.setattr(scheduled, "STAGGER_S", 0.1)
+    assert (master.start("renewal"), master.causes("b")) == ((1, [("b", "renew"), ("a", "renew")]), [])
 
 
 def test_deploy_publishes_only_a_change(master):

@@ -196,7 +196,7 @@ def test_bad_change_is_rolled_back_on_the_first_node(cluster, service, change, r
     output = run(cluster, "deploy", status=1)
     assert f"worker-1: {reason}" in output and "Its log: " in output and "It was rolled back" in output
     assert (restarted(cluster, before), pods(cluster)) == (["worker-1"], running)
-    assert "only a run by hand tries it again" in run(cluster, "deploy", 'pillar={"scheduled": true}', status=1)
+    assert "scheduled runs only renew certificates" in run(cluster, "deploy", 'pillar={"scheduled": true}')
     cluster.pillar()
     assert "Nothing to do" in run(cluster, "deploy")
 
@@ -207,6 +207,8 @@ def test_killed_change_resumes_and_keeps_pods(cluster, service):
     assert "restart (kubelet.yaml) [worker-1, worker-2, controller-1, controller-2]" in run(cluster, "plan", status=2)
     signalled(cluster, ["k8s_rollout.deploy"], after="kubelet on worker-2: starts", signal="KILL")
     first = pids(cluster, ["worker-1"])
+    assert "scheduled runs only renew certificates" in run(cluster, "scheduled", "renewal")
+    assert {*restarted(cluster, before)} <= {*WORKERS}
     assert "Drain" not in run(cluster, "deploy")
     assert (restarted(cluster, before), restarted(cluster, first), pods(cluster)) == (NODES, [], running)
     assert {*max_pods(cluster).values()} == {"50"}
@@ -243,7 +245,7 @@ def test_drain_spares_an_unmanaged_pod_and_the_operators_cordon(cluster, service
 
 
 def test_undeclared_nodes_are_removed_only_on_confirmation(cluster, service):
-    advice = "controller-1, controller-2: no longer declared. To drain and remove: salt-run k8s_rollout.deploy confirm=True"
+    advice = "no longer declared. To drain and remove: salt-run k8s_rollout.deploy remove=controller-1,controller-2"
     assert advice in run(cluster, "plan", status=2)
     before, control_plane = pids(cluster, NODES[:2]), cluster.processes()
     assert advice in run(cluster, "deploy")

@@ -1,11 +1,14 @@
 """Faults of etcd's members and of RBAC: each case follows only what ``k8s_rollout.status`` says, and ends healthy."""
 
 import concurrent.futures
+import gzip
 import json
 import re
+import tarfile
 
 import new_master
 import pytest
+import stored
 from advice import ETCDCTL, await_health, documented, etcdctl, follow, problem, repair, run, status
 from variants import UNREHEARSED
 
@@ -71,8 +74,20 @@ def test_removed_member_returns(cluster):
     repair(cluster, problem(cluster, "MemberRemoved"))
 
 
-def test_member_restored_alone_is_rebuilt(cluster):
-    node = cluster.lab.node("controller-3")
+def written_keys(path):
+    """Return which side of the split the snapshot in a backup has."""
+    if path.suffix == ".tar":
+        with tarfile.open(path) as archive:
+            data = gzip.decompress(archive.extractfile("etcd.db.gz").read())
+    else:
+        data = gzip.decompress(path.read_bytes())
+    return [key for key in ("/only-here", "/of-the-majority") if key.encode() in data]
+
+
+def test_member_restored_alone_gives_no_backup_and_is_rebuilt(cluster):
+    node, sets = cluster.nodes[0], cluster.lab.master.root / stored.SETS[1:]
+    cluster.pillar({"backups": {"schedule": "2099-01-01", "directory": "/var/backups/scheduled"}})
+    assert cluster.apply(sls="kubernetes_controller.backups", target=node.name)[node.name].ok
     peer = f"https://{node.address}:2380"
     etcdctl(node, "snapshot save /root/alone.db")
     script = f"""
@@ -85,11 +100,27 @@ def test_member_restored_alone_is_rebuilt(cluster):
     """
     new_master.run(node, script)
     cluster.wait_for("the member", lambda: not node.exec(["systemctl", "is-active", "etcd"], check=False).returncode)
+    cluster.pillar()
     entry = cluster.wait_for("a problem", lambda: status(cluster)["problems"], 120)[0]
     assert (entry["nodes"], entry["next"]) == ([node.name], "salt-run k8s_rollout.repair")
     etcdctl(node, "put /only-here written-during-the-split")
+    etcdctl(cluster.nodes[1], "put /of-the-majority written-during-the-split")
+    output = run(cluster, "backup").stdout
+    assert re.search("snapshot from controller-[23]", output) and f"{node.name}: its etcd member does not have the data" in output
+    node.exec(["systemctl", "start", "kubernetes-backup.service"])
+    (scheduled,) = (node.root / "var/backups/scheduled").glob("*.db.gz")
+    assert [*map(written_keys, (scheduled, max(sets.glob("*.tar"))))] == [["/of-the-majority"]] * 2
+
+    before = {*sets.glob("*.tar")}
+    cluster.pillar({"scheduler": {"settings": {"no-such-flag": 1}}})
+    assert "has no such flag" in run(cluster, "repair", "confirm=True").stdout
+    cluster.pillar({"cluster": {"pod_cidr": "10.201.0.0/16"}})
+    assert "10.200.0.0/16 is live" in run(cluster, "repair", "confirm=True").stdout
+    assert etcdctl(node, "get /only-here").strip()
+    cluster.pillar()
     assert "would be missing from the cluster" in run(cluster, "repair").stdout
     (place,) = set(re.findall(r"previous etcd data are in (\S+)\. Writes that only", repair(cluster, entry)))
+    assert [*map(written_keys, {*sets.glob("*.tar")} - before)] == [["/of-the-majority"]]
     assert place.startswith("/var/lib/etcd.before-repair-")
     assert not etcdctl(node, "get /only-here").strip()
     new_master.run(node, f"grep -q written-during-the-split {place}/member/snap/db && rm -r {place}")

@@ -3,6 +3,7 @@ An operator on a bad day, as a state machine of Hypothesis: any command, interru
 failures, long pauses and the loss of the master. At the end, only the ``Next:`` commands that the product prints are followed.
 """
 
+import contextlib
 import copy
 import itertools
 import re
@@ -11,6 +12,7 @@ import shutil
 import sys
 import tempfile
 from pathlib import Path
+from unittest import mock
 
 from hypothesis import HealthCheck, Phase, seed, settings
 from hypothesis import strategies as st
@@ -23,6 +25,7 @@ from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.operation import EXPIRY_S
 from k8s_core.model.request import READ_ONLY, Reboot, Request, Selection, User, Worker, Workflow
 from k8s_core.model.result import Outcome
+from k8s_core.system.pki import kubeconfig
 
 NODES, MONTH_S = ["c1", "c2", "c3"], 30 * 86400
 SLACK_S = 600  # of the simulated clock, which also runs while a command does
@@ -33,6 +36,33 @@ ROLLOUT_STEPS = ["Apply", "IssueCertificates", "CheckHealth", "WriteKubeconfig"]
 OUTAGE_STEPS = ["StopControlPlane", "ExchangeData", "StartControlPlane"]
 RESTORE_STEPS = [*OUTAGE_STEPS, "PrepareData", "FinishRestore", "AdoptKeys", "Apply"]
 REPLACEMENT_STEPS = ["StopAll", "StartAll", "ReplaceKeys", "IssueCertificates", "AdvanceRotation", "BackUpFirst"]
+MISTAKES = {  # in the pillar, which every rollout refuses
+    "unknown flag": {"scheduler": {"settings": {"no-such-flag": 1}}},
+    "endpoint without an address": {"endpoint": {"host": "typo.invalid"}},
+    "missing file": {"pki": {"authorities": {"front-proxy": {"managed": False}}}},
+    "no way back from an adoption": {"worker": {"on_controllers": True}},
+}
+# These steps only check, or only change the master. If one fails, that is a refusal.
+CHECKS = ("Report", "CheckUpgrade", "CheckConfirmation", "CheckReachable", "IssueCertificates", "ReplaceKeys")
+
+
+@contextlib.contextmanager
+def mistaken(cluster, mistake):
+    pillar, machine = cluster.pillar, cluster.machines[cluster.nodes[0]]
+    cluster.declare(**MISTAKES[mistake])
+    machine.is_adopted = "adoption" in mistake
+    with mock.patch.object(kubeconfig, "dns_error", lambda server: "no such name" if ".invalid" in server else ""):
+        yield
+    cluster.pillar, machine.is_adopted = pillar, False
+    cluster.declare()
+
+
+def disruptions(machines):
+    """Return what changes when a command disturbs a machine."""
+    return {
+        name: (machine.live, machine.running, machine.data, machine.boots, machine.kubelet.restarts, machine.kubelet.files)
+        for name, machine in machines.items()
+    }
 
 
 def interruptions(steps, always=False):
@@ -77,8 +107,14 @@ class Operator(RuleBasedStateMachine):
         self.rolled_out = dict(self.cluster.pillar), list(NODES)  # what the operator takes the pillar back to
         self.names, self.previews, self.evicted, self.keys, self.log = itertools.count(4), {}, set(), set(), []
         self.serving, self.has_failed = self.cluster.etcd, False
+        self.has_stopped = False  # the operator has stopped a rollout, and not run another since
         self.rebooted = {}  # when each node last booted
         self._count_keys()
+        # Another cluster's controller, linked into this cluster's directory as on a master with named clusters.
+        host = self.root / "neighbour/hosts/other"
+        shutil.copytree(self.cluster.directory / "hosts/c1", host)
+        (self.cluster.directory / "hosts/other").symlink_to(host)
+        self.neighbour = tree(self.root / "neighbour")
 
     # -- one command, and all that has to be true of it
 
@@ -99,6 +135,8 @@ class Operator(RuleBasedStateMachine):
             assert self._state() == before, "a preview changed something"
         if served and was_whole and (not interruption or interruption.kind in ("stop", "fail") or len(cluster.nodes) > 2):
             assert cluster.serves or trace.outcome is None, "the API was left down"
+        self._check_refusals(trace, machines, interruption)
+        self._check_stop(request, trace, pending)
         self._check_changes(request, trace, machines, pending, was_whole and cluster.backups == backups)
         if trace.outcome is Outcome.OK and not request.is_preview:
             assert not was_restoring or workflow not in CHANGES, "a command ran in the middle of a restore"
@@ -118,6 +156,22 @@ class Operator(RuleBasedStateMachine):
         record = cluster.state / "operation.json"
         return tree(cluster.directory), machines, {*cluster.rejected}, record.exists() and record.read_text()
 
+    def _check_refusals(self, trace, machines, interruption):
+        """Every refusal comes before the first disruptive step."""
+        failed = [step for step, result in zip(trace.steps, trace.results, strict=False) if result.outcome is Outcome.FAILED]
+        if not interruption and any(
+            type(step).__name__ in CHECKS or getattr(step, "sls", ()) == ["rehearsal"] for step in failed
+        ):
+            assert disruptions(self.cluster.machines) == disruptions(machines), "a refusal came after a disruptive step"
+
+    def _check_stop(self, request, trace, pending):
+        """A timer does not finish what the operator has stopped."""
+        if request.scheduled and self.has_stopped:
+            assert {node: self.cluster.pending(node) for node in pending} == pending, "a timer finished a stopped rollout"
+        elif request.workflow in ("deploy", "renew") and not (request.scheduled or request.test):
+            is_stopped = trace.outcome in (Outcome.STOPPED, None) and bool(trace.results)
+            self.has_stopped = is_stopped or (self.has_stopped and trace.outcome is not Outcome.OK)
+
     def _check_changes(self, request, trace, machines, pending, lacks_backup):
         """A command does what it is named for."""
         cluster = self.cluster
@@ -136,7 +190,8 @@ class Operator(RuleBasedStateMachine):
         cluster, workflow = self.cluster, request.workflow
         if workflow in ("deploy", "renew", "restore", "evict", "rotate_ca", "rotate_service_account") and not request.until:
             self._assert_healthy()
-            self.rolled_out = dict(cluster.pillar), list(cluster.nodes)
+            if "only renew certificates" not in trace.text:
+                self.rolled_out = dict(cluster.pillar), list(cluster.nodes)
         if workflow == "restore":
             assert cluster.etcd.restore == request.token, "the restored data do not serve"
         if workflow == "evict":
@@ -174,6 +229,10 @@ class Operator(RuleBasedStateMachine):
     @invariant()
     def quorum_is_kept(self):
         assert self.cluster.violations == []
+
+    @invariant()
+    def neighbour_is_untouched(self):
+        assert tree(self.root / "neighbour") == self.neighbour, "a file of another cluster has changed"
 
     @invariant()
     def no_evicted_key_is_trusted(self):
@@ -309,6 +368,30 @@ class Operator(RuleBasedStateMachine):
         if self.run("abandon").outcome is Outcome.UNCONFIRMED:
             self.run("abandon", interruption, confirm=True)
 
+    @rule(mistake=st.sampled_from([*MISTAKES]))
+    def every_command_meets_a_mistake(self, mistake):
+        cluster, source = self.cluster, {"file": self._backups()[-1]}
+        if not self.follow_status(20) or self.run("deploy").errors:
+            return
+        token = re.search(r"To restore: .* confirm=(\w+)", self.run("restore", source=source).text)
+        with mistaken(cluster, mistake):
+            cluster.lacks_rbac = True
+            self.run("repair", confirm=True)
+            cluster.lacks_rbac = False
+            self.run("restore", source=source, token=token and token[1])
+            for workflow in ("deploy", "renew", *ROTATIONS[1:]):
+                self.run(workflow)
+            for overlap in (True, False):
+                self.run("rotate_ca", authority=["etcd"], overlap=overlap, confirm=True)
+            if len(cluster.nodes) > 2 and not self.has_failed:
+                self.evict(None)
+
+    @rule(step=st.sampled_from(ROLLOUT_STEPS), kind=st.sampled_from(["stop", "kill"]))
+    def timer_follows_a_stop(self, step, kind):
+        self.edit_pillar("flag")
+        self.run("deploy", Interruption(kind, step))
+        self.run("renew", scheduled=True)
+
     @rule(commands=st.sampled_from([1, 20]))
     def look_at_the_status(self, commands):
         self.follow_status(commands)
@@ -374,6 +457,7 @@ class Operator(RuleBasedStateMachine):
         """The new one has the keys and backups, which the controllers keep current, and nothing else."""
         backups = {path: Path(path).read_bytes() for path in self._backups()}
         shutil.rmtree(self.cluster.state)
+        self.has_stopped = False
         (self.cluster.state / "sets").mkdir(parents=True)
         for path, data in backups.items():
             Path(path).write_bytes(data)

@@ -3,7 +3,8 @@
 import json
 from dataclasses import dataclass, field
 
-from k8s_core.model import nodes
+from k8s_core.model import drain, nodes
+from k8s_core.model.config import workers
 from k8s_core.model.config.releases import minor
 
 
@@ -22,6 +23,7 @@ class Kubelet:
     marks: dict | None = None  # None: it has no Node
     cordon: str = ""
     has_pods: bool = True
+    has_unmanaged_pod: bool = False
     blockers: list = field(default_factory=list)
 
 
@@ -79,11 +81,24 @@ def handlers(cluster, address):
         return {}
 
     def evict(_, names, force, uids):
-        if others := [name for name in cluster.machines if kubelet(name).cordon == "formula" and name not in names]:
+        if not force and (blockers := unmanaged(_, names)):
+            return blockers
+        if others := [
+            name for name in workers.declared(cluster.config) if kubelet(name).cordon == "formula" and name not in names
+        ]:
             cluster.violations.append(f"{names} were drained while {others} were still cordoned")
         for own in map(kubelet, names):
             own.cordon, own.has_pods = own.cordon or "formula", bool(own.blockers)
         return {name: kubelet(name).blockers for name in names if kubelet(name).blockers}
+
+    def unmanaged(_, names):
+        pod = {"pod": "default/debug", "uid": "1", "reason": drain.UNMANAGED}
+        return {name: [pod] for name in names if kubelet(name).has_unmanaged_pod}
+
+    def cordon(_, names):
+        for own in map(kubelet, names):
+            own.cordon = own.cordon or "formula"
+        return {}
 
     def uncordon(_, names):
         ours = [name for name in names if kubelet(name).cordon == "formula"]
@@ -108,6 +123,8 @@ def handlers(cluster, address):
         "listed": listed,
         "mark": mark,
         "evict": evict,
+        "unmanaged": unmanaged,
+        "cordon": cordon,
         "uncordon": uncordon,
         "delete": lambda _, name: setattr(kubelet(name), "marks", None) or {},
     }

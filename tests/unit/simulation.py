@@ -96,6 +96,7 @@ class Machine:
     responds: bool = True
     is_on: bool = True  # its kubelet runs, whether or not its minion responds
     kubelet: Kubelet = field(default_factory=Kubelet)
+    is_adopted: bool = False  # and can still be given back
     boots: int = 0
     on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
     requires_reboot: bool | None = None  # None: always
@@ -207,6 +208,7 @@ class Cluster:
             record_dir=lambda cluster: str(self.state),
             stored={"kubernetes_controller": self.pillar},
             declared=lambda *_: self.pillar,
+            unchecked=lambda *_: self.pillar,
         )
         self.state.mkdir(exist_ok=True)
         run = Run(request, copy.deepcopy(self.config), declaration, self, lambda: trace.is_due("stop"))
@@ -404,6 +406,7 @@ class Cluster:
             "service.status": lambda node, name, **_: name in self.machines[node].running,
             "k8s_component.start": lambda node, **_: self.boot(node) or [],
             "k8s_controller.survey": self._survey,
+            "k8s_controller.refusals": lambda node, *_, **__: self._unknown_flags(),
             "k8s_adoption.inspect": self._inspect,
             "k8s_reboot.status": lambda node, **_: {"boot_id": str(self.machines[node].boots), "pending": False},
             "k8s_reboot.start": lambda node, **_: self.boot(node) or True,
@@ -425,6 +428,9 @@ class Cluster:
         installed = [name for name in self.machines[node].live if name in ORDER]
         nothing = {"components": {}, "files": {}, "large": [], "server": "", "admin_expiry": "", "errors": []}
         return takeover.seal({**nothing, "addresses": [], "installed": installed}, recipient)
+
+    def _unknown_flags(self):
+        return ["kube-scheduler has no such flag."] if "no-such-flag" in self.config["scheduler"]["settings"] else []
 
     def _live_settings(self, node):
         return json.loads(self.machines[node].live[API].settings) if API in self.machines[node].live else [{}, [[], {}]]
@@ -506,6 +512,7 @@ class Cluster:
             "data": machine.data is not None,
             "keys": self.keys(node),
             "restore": dict(machine.note),
+            "adoption": dict.fromkeys(machine.live if machine.is_adopted else (), "adopted"),
             **({"pending": self.pending(node)} if pending else {}),
             "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
             "due": due,
@@ -541,6 +548,8 @@ class Cluster:
         rollout = with_overrides(self.config, overrides)["rollout"]
         declared = {node: self.declared(node, overrides) for node in nodes}
         if sls == "rehearsal":
+            if unknown := self._unknown_flags():
+                raise Refused(unknown[0])
             if "overlap" not in rollout["ignore"]:
                 self._check_trust(declared)
             self.rehearsed |= declared

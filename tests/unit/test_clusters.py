@@ -7,6 +7,8 @@ import pytest
 import yaml
 
 from k8s_core.errors import ConfigError
+from k8s_core.master import engine
+from k8s_core.master.parallel import Processes
 from k8s_core.master.pki import links
 from k8s_core.master.workflows import fleet
 from k8s_core.model.config import clusters
@@ -98,7 +100,8 @@ def test_a_pillar_that_does_not_render_is_left_to_salt():
 
 @pytest.mark.parametrize("name", ["../pki", "a/b", ".", "", "a b", "x" * 64])
 def test_a_name_that_is_no_directory_is_refused(name):
-    assert "is not the name of a cluster" in refused({KEY: {name: EU, "prod-us": US}}, "prod-us")
+    assert "is not the name of a cluster" in refused({KEY: {name: EU}}, name)
+    assert clusters.declared({KEY: {name: EU, "prod-us": US}}, "prod-us") == clusters.declared(TWO, "prod-us")
 
 
 @pytest.mark.parametrize("given", ["prod-eu", ["prod-eu"]])
@@ -119,6 +122,19 @@ def test_a_minion_in_two_clusters_is_refused_for_both_and_for_no_third():
     assert refused(pillar, "a").startswith("m-2 is a controller of a and of b. A minion belongs to one cluster")
     assert refused(pillar, "b").startswith("m-2 is a controller of b and of a.")
     assert clusters.declared(pillar, "c")
+
+
+def test_worker_of_another_cluster_is_refused():
+    workers = {"workers": {"m-2": "10.8.0.201"}}
+    assert refused({KEY: {"a": of("m-1", **workers), "b": of("m-3", **workers)}}, "a").startswith(
+        "m-2 is a worker of a and of b."
+    )
+    assert "a worker of a and a controller of b" in refused({KEY: {"a": of("m-1", **workers), "b": of("m-2")}}, "a")
+
+
+def test_directory_that_contains_another_clusters_keys_is_refused():
+    pillar = {KEY: {"a": of("m-1", pki={"directory": "/x"}), "b": of("m-2", pki={"directory": "/x/b"})}}
+    assert "/x/b of b is inside the pki:directory of a" in refused(pillar, "a")
 
 
 @pytest.mark.parametrize(
@@ -277,3 +293,12 @@ def test_clusters_are_rolled_out_at_the_same_time_as_many_as_asked():
 
 def test_a_process_that_dies_is_a_failure():
     assert fleet.roll(["killed", "b"], 1, deploy, print) == {"killed": (False, "its process ended without an answer (status 3)")}
+
+
+def test_process_that_ignores_its_timeout_is_killed():
+    with engine.stop_signals():  # whose handler the process inherits
+        processes = Processes(lambda name, reason: reason, timeout_s=0.1, grace_s=0.1)
+        processes.start("a", lambda name: time.sleep(600))
+        while not (results := processes.collect(stop=False)):
+            pass
+    assert results == {"a": "its process was killed, as it did not end within 0.1 s"}

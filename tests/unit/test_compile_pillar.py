@@ -3,6 +3,8 @@
 import pytest
 import salt.config
 
+from k8s_core.errors import ConfigError
+from k8s_core.model.config import clusters
 from k8s_core.system import rendering
 
 BROKEN = {
@@ -74,3 +76,20 @@ def test_pillarenv(compile_files):
 def test_minion_reports_no_text():
     (error,) = rendering.faults({rendering.ERRORS: ["Rendering SLS 'own' failed, render error:\ntoken: s3cret"]}, [])
     assert "'own'" in error and "s3cret" not in error
+
+
+def named(*names):
+    return "include:\n" + "".join(f"  - {name}: {{key: '{clusters.CLUSTERS}:{name}'}}\n" for name in names)
+
+
+@pytest.mark.parametrize("kind", ["tab", "undefined name"])
+def test_broken_file_blocks_only_the_clusters_that_include_it(compile_files, kind):
+    own, shared = "kubernetes_controller: {interface: lo}\n", "include: [common]\n"
+    files = {"base/a": own + shared, "base/b": own, "base/c": own + shared, "base/common": BROKEN[kind][0]}
+    pillar = compile_files({"base/cluster": named("a", "b", "c", "missing"), **files})
+    assert clusters.declared(pillar, "b")["interface"] == "lo"
+    for name, error in {"a": "common.sls, line", "c": "common.sls, line", "missing": "'missing'"}.items():
+        with pytest.raises(ConfigError, match=error):
+            clusters.declared(pillar, name)
+    with pytest.raises(rendering.Unrendered):
+        compile_files({"base/cluster": named("a", "b") + "  - common\n"})

@@ -90,7 +90,77 @@ def test_failed_change_reaches_no_further_node(cluster):
     assert {*of_kubelets(cluster, "cordon").values()} == {""}
     assert batches(cluster.run("deploy")) == [["w3"]]
     trace = cluster.run("deploy", scheduled=True)
-    assert (trace.outcome, batches(trace)) == (Outcome.FAILED, [])
+    assert batches(trace) == [] and "scheduled runs only renew certificates" in trace.text
+
+
+def test_timer_does_not_repeat_its_own_failed_change(cluster):
+    cluster.machines["w1"].kubelet.fails = True
+    cluster.declare(worker=MORE_PODS)
+    traces = [cluster.run("renew", scheduled=True) for _ in range(2)]
+    assert [(trace.outcome, batches(trace)) for trace in traces] == [(Outcome.FAILED, [["w1"]]), (Outcome.FAILED, [])]
+
+
+@pytest.mark.parametrize(
+    ("kind", "step"), [("stop", "Survey"), ("stop", "Apply"), ("stop", "UpdateNodes"), ("kill", "UpdateNodes")]
+)
+def test_timer_does_not_finish_a_stopped_rollout(cluster, kind, step):
+    cluster.declare(worker=MORE_PODS, scheduler={"settings": {"v": 3}})
+    cluster.run("deploy", Interruption(kind, step))
+    before = repr(cluster.machines)
+    for _ in range(2):
+        cluster.wait(30 * 86400)
+        trace = cluster.run("renew", scheduled=True)
+        assert (trace.errors, repr(cluster.machines)) == ([], before)
+    assert "Next: `salt-run k8s_rollout.deploy`" in trace.text
+    credentials = of_kubelets(cluster, "credentials")
+    assert cluster.run("renew", scheduled=True, force=True).errors == []
+    assert all(renewed != credentials[name] for name, renewed in of_kubelets(cluster, "credentials").items())
+    assert cluster.run("deploy").errors == []
+    cluster.declare(scheduler={"settings": {"v": 4}})
+    assert (cluster.run("renew", scheduled=True).errors, cluster.pending("c1")) == ([], {})
+
+
+def test_timer_adds_no_controller_after_a_stop(cluster):
+    cluster.declare(["c1", "c2", "c3"])
+    cluster.run("deploy", Interruption("stop", "Begin"))
+    cluster.run("renew", scheduled=True)
+    assert cluster.machines["c3"].live == {}
+    assert cluster.run("deploy").errors == []
+
+
+def test_timer_drains_no_node(cluster):
+    cluster.declare(release=NEW)
+    trace = cluster.run("renew", scheduled=True)
+    assert (trace.errors, batches(trace), "k8s_node.evict" in cluster.jobs) == ([], [], False)
+    assert "not updated, as a scheduled run drains no node" in trace.text
+
+
+@pytest.mark.parametrize(
+    "fault", [{"facts": {"swap": ["/swap"]}}, {"facts": {"server_error": "No route"}}, {"has_unmanaged_pod": True}], ids=str
+)
+def test_node_is_refused_before_the_control_plane_changes(cluster, fault):
+    vars(cluster.machines["w4"].kubelet).update(fault)
+    cluster.declare(release=NEW)
+    before, trace = repr(cluster.machines), cluster.run("deploy")
+    assert (trace.outcome, repr(cluster.machines), '"ignore": ["nodes"]' in trace.text) == (Outcome.FAILED, before, True)
+    cluster.declare(["c1", "c2", "c3"], rollout={"ignore": ["nodes"]})
+    trace = cluster.run("deploy")
+    assert (trace.outcome, batches(trace), cluster.due("c3"), trace.advice) == (Outcome.FAILED, [], [], [])
+
+
+def test_node_blocks_no_repair_of_the_control_plane(cluster):
+    cluster.machines["w4"].kubelet.facts = {"swap": ["/swap"]}
+    cluster.machines["c1"].running.discard("kube-apiserver")
+    cluster.declare(worker=MORE_PODS)
+    assert (cluster.run("deploy").outcome, cluster.serving("c1")) == (Outcome.FAILED, True)
+
+
+def test_reboot_is_refused_before_the_first_machine(cluster):
+    cluster.machines["w4"].kubelet.has_unmanaged_pod = True
+    assert "w4: pod default/debug" in cluster.run("reboot", confirm=True).text
+    assert {machine.boots for machine in cluster.machines.values()} == {0}
+    cluster.machines["w4"].requires_reboot = False
+    assert cluster.run("reboot", confirm=True, reboot=Reboot(if_required=True)).errors == []
 
 
 def test_change_that_takes_a_minion_down_reaches_no_further_node(cluster):
@@ -178,6 +248,8 @@ def test_dead_worker_blocks_nothing_and_catches_up(cluster, workflow, arguments)
 
 def test_rotation_does_not_cut_off_a_kubelet_whose_minion_is_silent(cluster):
     cluster.machines["w2"].responds = False
+    assert "would be cut off. Nothing was changed" in cluster.run("rotate_ca", authority="kubernetes").text
+    assert cluster.run("rotate_ca", authority="kubernetes", until="trust").errors == []
     assert "Both CAs are still trusted" in cluster.run("rotate_ca", authority="kubernetes").text
     cluster.machines["w2"].responds = True
     assert cluster.run("rotate_ca", authority="kubernetes").errors == []
@@ -200,6 +272,28 @@ def test_removal_needs_a_confirmation_by_hand(cluster):
     assert cluster.run("deploy", confirm=True).errors == []
     own = cluster.machines["w4"].kubelet
     assert (own.files, own.marks, own.has_pods, "w4" in shares.names(cluster.config["pki"])) == ({}, None, False, False)
+
+
+def test_confirmation_names_the_nodes(cluster):
+    cluster.declare(workers={"w4": None})
+    assert "To drain and remove: salt-run k8s_rollout.deploy remove=w4" in cluster.run("deploy").text
+    cluster.declare(workers=dict.fromkeys(WORKERS))  # as if the key rendered empty
+    before = repr(cluster.machines)
+    assert "To remove them: salt-run k8s_rollout.deploy remove=w1,w2,w3,w4" in cluster.run("deploy", confirm=True).errors[0][0]
+    assert "c1 is still declared" in cluster.run("deploy", remove=["w4", "c1"]).errors[0][0]
+    assert "w44 is not a node" in cluster.run("deploy", remove=["w44"]).errors[0][0]
+    assert repr(cluster.machines) == before
+    for _ in range(2):
+        assert cluster.run("deploy", remove=["w4"], confirm=True).errors == []
+        assert [name for name, files in of_kubelets(cluster, "files").items() if not files] == ["w4"]
+
+
+@pytest.mark.parametrize(("kind", "cordoned"), [("kill", ["w3", "w4"]), ("stop", ["w3"])])
+def test_leaving_nodes_get_no_evicted_pods(cluster, kind, cordoned):
+    cluster.declare(workers={"w3": None, "w4": None})
+    cluster.run("deploy", Interruption(kind, "RemoveNode"), confirm=True)
+    assert [name for name, cordon in of_kubelets(cluster, "cordon").items() if cordon] == cordoned
+    assert (cluster.run("deploy", remove=["w3", "w4"]).errors, cluster.machines["w4"].kubelet.marks) == ([], None)
 
 
 def test_newer_kubelets_are_refused_before_anything_is_touched(cluster):

@@ -186,3 +186,29 @@ def test_rotation_is_abandoned_only_before_it_signs(cluster, until, outcome):
     assert (cluster.run("rotate_ca", authority=["etcd"], until=until).errors, problems(cluster)) == ([], [])
     assert cluster.run("abandon", confirm=True).outcome is outcome
     assert (cluster.machines["c1"].live["etcd"].files["etcd-ca.crt"] == before) is (outcome is Outcome.OK)
+
+
+@pytest.mark.parametrize("interruption", [None, Interruption("kill", "Apply")])
+def test_restore_with_new_controllers_ends_the_way_back_and_says_so_first(cluster, interruption):
+    cluster.machines["c1"].is_adopted = True
+    for node in ("c2", "c3"):
+        cluster.machines[node] = Machine(responds=False)
+    cluster.declare(["c1", "c4", "c5"])
+    assert "the adoption cannot be abandoned afterwards" in cluster.run("restore", source=OWN).text
+    cluster.wait(2)
+    assert cluster.run("restore", interruption, source=OWN, token=preview(cluster)).errors == []
+    assert (cluster.run("deploy").errors, cluster.serves) == ([], True)
+    assert "A restore has changed the controllers" in cluster.run("abandon", confirm=True).errors[0][0]
+
+
+@pytest.mark.parametrize("mistake", operator_machine.MISTAKES)
+def test_mistake_is_refused_before_a_restore_or_repair(cluster, mistake):
+    cluster.machines["c3"].damaged = True
+    cluster.machines["c3"].running.discard("etcd")
+    token = preview(cluster)
+    with operator_machine.mistaken(cluster, mistake):
+        before = repr(cluster.machines)
+        traces = [cluster.run("restore", source=OWN, token=token) for token in (None, token)] + [
+            cluster.run("repair", confirm=True)
+        ]
+        assert ({trace.outcome for trace in traces}, repr(cluster.machines)) == ({Outcome.FAILED}, before)

@@ -7,7 +7,7 @@ import pytest
 from k8s_core.master import cluster, plan
 from k8s_core.master.pki import workers
 from k8s_core.master.steps.nodes import Apply, Survey
-from k8s_core.master.workflows import deploy
+from k8s_core.master.workflows import deploy, refusals
 from k8s_core.model.config.schema import ORDER
 
 NODES = ["controller-1", "controller-2", "controller-3"]
@@ -336,7 +336,9 @@ def test_controller_that_workers_need_is_not_removed(planned, surveyed, new_run,
 
     add_worker()
     removed = {"state": STATE, "controllers": {"controller-1": None}}
-    (refusal,) = deploy.refusals(*surveyed(**removed), scheduled=False)
+    run = new_run()
+    run.config, run.cluster = surveyed(**removed)
+    (refusal,) = refusals.of_rollout(run)
     assert all(fact in refusal.result.message for fact in ("controller-1", "(worker-1)", '"ignore": ["names"]'))
     harmless = [
         {"rollout": {"ignore": ["names"]}},

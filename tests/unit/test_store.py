@@ -69,7 +69,7 @@ def test_durations_are_of_the_last_successful_change(tmp_path):
     assert store.durations(str(tmp_path)) == {"kube-scheduler restart": 1.04}
 
 
-@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "1.0.0"])
+@pytest.mark.parametrize("version", ["0.1.0", "0.2.0", "1.0.0", "1.1.0"])
 def test_released_records_open(helpers, tmp_path, version):
     text = (helpers.root / f"tests/contract/releases/{version}.record.json").read_text()
     (tmp_path / "rollout-1.json").write_text(text)

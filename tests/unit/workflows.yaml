@@ -116,6 +116,7 @@ deploy:
       - etcd on c3 (replace=c3)
       - [apiserver on c3 (replace=c3), apiserver on c1 (replace=c3), apiserver on c2 (replace=c3), clients on c3 (replace=c3)]
       - [endpoint on c3 (replace=c3 introduced), health on c1 c2 c3 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
+      - End
   stopped member starts before another joins:
     founded: [c1, c2, c4]
     nodes: [c1, c2, c3, c4]
@@ -125,6 +126,7 @@ deploy:
       - [etcd on c4 (replace=c3), etcd on c3 (replace=c3), apiserver on c3 (replace=c3), apiserver on c1 (replace=c3)]
       - [apiserver on c2 (replace=c3), apiserver on c4 (replace=c3), clients on c3 (replace=c3)]
       - [health on c1 c2 c3 c4 (replace=c3 repaired), RecordCluster, WriteKubeconfig]
+      - End
   lost controller:
     lost: [c1]
     steps:
@@ -132,6 +134,7 @@ deploy:
       - members on c2 (replace=c1)
       - [etcd on c1 (replace=c1), apiserver on c1 (replace=c1), apiserver on c2 (replace=c1), apiserver on c3 (replace=c1)]
       - [clients on c1 (replace=c1), health on c1 c2 c3 (replace=c1 repaired), RecordCluster, WriteKubeconfig]
+      - End
   leaving controller:
     before: *endpoint
     nodes: [c1, c2]
@@ -140,6 +143,7 @@ deploy:
       - handover on c3 (vacated=c3)
       - [apiserver on c1 (vacated=c3), apiserver on c2 (vacated=c3), clean on c3 (vacated=c3)]
       - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, WriteKubeconfig]
+      - End
   dead controller leaves:
     nodes: [c1, c2]
     silent: [c3]
@@ -148,6 +152,7 @@ deploy:
       - [*certificates, Report, Report, rehearsal on c1 c2, BackUpFirst, KeepCertificates, Begin]
       - [members on c1, apiserver on c1, apiserver on c2]
       - [members on c1 (remove_members), health on c1 c2 (repaired), RecordCluster, WriteKubeconfig]
+      - End
   workers depend on the leaving controller:
     workers: [w1]
     nodes: [c2, c3]

@@ -9,7 +9,7 @@ from typing import Any
 import salt.loader
 import salt.utils.minions
 
-from k8s_core.errors import ConfigError
+from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.formula import Formula
 from k8s_core.model.config import clusters, consistency, normalise, resolve
 from k8s_core.model.config.types import Config
@@ -49,6 +49,12 @@ class Declaration:
         """Return the key ``kubernetes_controller`` of one cluster. Raises ConfigError if it is not clear which one is meant."""
         return clusters.declared(with_overrides(normalise.of_whole(self.stored), normalise.of_whole(overrides or {})), cluster)
 
+    def unchecked(self, cluster: str | None) -> Any:
+        """Return what a cluster declares, as far as that is known, even if it does not render or conflicts with another one."""
+        with suppress(ConfigError):
+            return self.declared(cluster)
+        return clusters.unchecked(normalise.of_whole(self.stored), cluster)
+
     def resolve(self, declared: Any) -> Config:
         """Return the configuration of the cluster. Raises ConfigError with every mistake."""
         if self.formula.defaults.get("version") != pillar.VERSION:
@@ -66,7 +72,7 @@ class Declaration:
 
         Overrides do not count. The run lock is in there, and a run with another one would not wait.
         """
-        declared = self.declared(cluster)
+        declared = self.unchecked(cluster)
         rollout = declared.get("rollout") if isinstance(declared, Mapping) else None
         directory = rollout.get("record_dir") if isinstance(rollout, Mapping) else None
         return directory if isinstance(directory, str) and directory.startswith("/") else RECORD_DIR

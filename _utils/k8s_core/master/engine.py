@@ -13,7 +13,7 @@ import salt.utils.msgpack
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, origin, suppress
-from k8s_core.master import operations, survey
+from k8s_core.master import hold, operations, survey
 from k8s_core.master.backup import restoring
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.lock import run_lock
@@ -21,6 +21,7 @@ from k8s_core.master.report.reporter import Reporter
 from k8s_core.master.step import Plan, Run, Step, refusal, warning
 from k8s_core.master.transport import Transport
 from k8s_core.model.config.types import Config
+from k8s_core.model.operation import ROLLOUTS
 from k8s_core.model.request import READ_ONLY, Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files
@@ -39,6 +40,7 @@ class Observer(Protocol):
 def run(workflow: Steps, request: Request, declaration: Declaration, reporter: Reporter) -> None:
     """Run a workflow. ``reporter`` has the result then."""
     try:
+        declaration.declared(request.cluster)
         directory = declaration.record_dir(request.cluster)
     except FormulaError as exc:  # nobody knows whose record it would be
         reporter.refused(refusal(VALID_PILLAR, str(exc)))
@@ -88,7 +90,7 @@ def flush(config: Mapping[str, Any]) -> None:
 
 def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
     """Execute a workflow unless an unfinished operation refuses it, and keep the record of operations."""
-    is_refused = False
+    is_refused, holds = False, hold.read(run)
 
     def admit(_: Run) -> Iterator[Step]:
         nonlocal is_refused
@@ -100,11 +102,17 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
         if not run.test:
             with suppress(OSError):  # what an expired preview has staged
                 restoring.clear(run.config["backups"]["sets"])
-        if text := operations.introduction(run, unfinished):
+        hold.begin(run)
+        if holds and run.request.scheduled and run.request.workflow in ROLLOUTS:
+            run.config["rollout"]["mode"] = "manual"
+            yield warning("Check for a stopped rollout", hold.describe(run))
+        elif text := operations.introduction(run, unfinished):
             yield warning("Resume the unfinished operation", text)
         yield from workflow(run.config, run.request)
 
     outcome = execute([Plan("Plan the workflow", admit)], run, observer)
+    if not is_refused:
+        hold.conclude(run, outcome, holds)
     try:
         warnings = [] if is_refused else operations.conclude(run, outcome in (Outcome.OK, Outcome.PAUSED))
     except (CommandExecutionError, OSError) as exc:
@@ -152,6 +160,7 @@ def _execute_queue(queue: collections.deque[Step], run: Run, observer: Observer)
 def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
     observer.started(step)
     if step.changes_nodes and not run.test:
+        run.has_reached_nodes = True
         run.health.clear()
     try:
         result = step.attempt(run)

@@ -11,6 +11,7 @@ from k8s_core.model.config import certificates
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.pki import pem
 from k8s_core.system import files
+from k8s_core.system.pki import tree
 
 # What is refused as soon as each pair is exchanged, and the way on.
 ENDS = {
@@ -150,5 +151,5 @@ def question(minion: str, names: list[str], controllers: list[str], more: list[s
 def _handed(pki: Pki, minion: str, name: str = "*") -> list[str]:
     """Return the copies (paths) of a file that a minion has or had of the master, under the name that the pillar gives it."""
     root, named = glob.escape(pki["directory"]), glob.escape(pki["files"].get(name, name)) if name != "*" else name
-    places = (f"{root}/{place}hosts/{glob.escape(minion)}/*/{named}" for place in ("", "kept/*/"))
-    return [path for place in places for path in glob.glob(place)]
+    places = ("", "kept/*/") if minion in tree.machines(pki["directory"]) else ("kept/*/",)
+    return [path for place in places for path in glob.glob(f"{root}/{place}hosts/{glob.escape(minion)}/*/{named}")]

@@ -146,6 +146,19 @@ class Begin(Step):
         return Result()
 
 
+@dataclass(frozen=True)
+class End(Step):
+    """Ends an operation before the end of its run."""
+
+    operation: Operation
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        with suppress(OSError):  # as in ``Begin``
+            end(run, self.operation)
+        return Result()
+
+
 def begin(kind: Kind, title: str, resume: str, subject: str = "", **data: Any) -> Begin:
     return Begin(f"Record the {title}", Operation(kind, title, resume, subject, data=data))
 

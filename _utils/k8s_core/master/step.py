@@ -10,8 +10,10 @@ from salt.exceptions import CommandExecutionError, SaltInvocationError
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.declaration import Declaration
+from k8s_core.master.pki import links
 from k8s_core.master.transport import Transport
 from k8s_core.model.backup import Contents
+from k8s_core.model.config import clusters
 from k8s_core.model.config.types import Config
 from k8s_core.model.nodes import NodesStatus
 from k8s_core.model.operation import Operation
@@ -51,6 +53,7 @@ class Run:
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
     outage: "Step | None" = None  # while this run has stopped all API servers: what starts them if it fails
     operation: Operation | None = None  # that this run has begun or resumed
+    has_reached_nodes: bool = False  # a step that may change a node has begun
     backed_up: bool = False  # it has taken a backup before its changes, or has tried to
     planned_paths: set[str] = field(default_factory=set)  # a test run: the files that the master would have made by now,
     planned_files: dict[str, Any] = field(default_factory=dict)  # and what controllers are told of them
@@ -76,6 +79,11 @@ class Run:
     def changed(self) -> Outcome:
         """The outcome of a step that has something to change."""
         return Outcome.PLANNED if self.test else Outcome.OK
+
+    def foreign(self, minions: Iterable[str]) -> list[str]:
+        """Return the minions that another cluster of this master declares, or hands files to."""
+        declared = clusters.foreign_machines(self.declaration.stored, self.request.cluster) if self.request.cluster else ()
+        return [minion for minion in minions if minion in declared or links.other_cluster(self.config["pki"], minion)]
 
     def call(self, node: str, function: str, expected: type[Response], *arguments: Any, **keywords: Any) -> Response:
         """Return the response of a function on one node. Salt returns an error as text, which raises FormulaError."""

@@ -7,7 +7,7 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master import minion_keys
 from k8s_core.master.formula import Formula
-from k8s_core.master.pki import workers
+from k8s_core.master.pki import links, workers
 from k8s_core.master.step import Run
 from k8s_core.model import bootstrap, messages, salt_settings
 from k8s_core.model.bootstrap import Mark
@@ -66,6 +66,7 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
     traces = bootstrap.traces(state) if state.get("state") == bootstrap.FOUNDED else {}
     addresses = {*config["controllers"].values()}
     nodes = [node for node, known in traces.items() if node not in config["controllers"] and addresses.isdisjoint(known)]
+    nodes = [node for node in nodes if not links.other_cluster(config["pki"], node)]
     if not nodes:
         return {}
     responding = [node for node, response in call(nodes, "test.ping", timeout_s=FORMER_S).items() if response is True]

@@ -12,7 +12,7 @@ from typing import Any
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import suppress
+from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.backup import transfer
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.report import summary
@@ -79,7 +79,10 @@ class TaskLog:
         states = {name: self.state(name) for name in WORKFLOWS}
         if only_changes and states == (before.get("tasks") or {name: tasks.task() for name in WORKFLOWS}):
             return
-        nodes = [*map(str, self._declared("controllers"))] or before.get("nodes", [])
+        nodes = before.get("nodes", [])
+        with suppress(ConfigError):  # then the declared controllers may be those of another cluster
+            self._declaration.declared(self._request.cluster)
+            nodes = [*map(str, self._declared("controllers"))] or nodes
         transport, errors = Transport(self._declaration.opts, self._request.saltenv, self._request.pillarenv), []
         try:
             for node in nodes:
@@ -95,7 +98,7 @@ class TaskLog:
         log.info("The controllers' metrics do not show the master's tasks: %s", " ".join(errors))
 
     def _declared(self, key: str) -> Mapping[str, Any]:
-        declared = self._declaration.declared(self._request.cluster)
+        declared = self._declaration.unchecked(self._request.cluster)
         section = declared.get(key) if isinstance(declared, Mapping) else None
         return section if isinstance(section, Mapping) else {}
 

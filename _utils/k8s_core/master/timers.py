@@ -66,7 +66,8 @@ def _units(declared: Mapping[str, Any], command: list[str]) -> dict[str, str]:
         options: list[tuple[str, object]] = [
             ("Type", "oneshot"),
             ("ExecStart", systemd.command([*command, *arguments, "test=False"])),
-            *{"TimeoutStartSec": declared["timeout_s"], "TimeoutStopSec": STOP_S, "KillMode": "mixed"}.items(),
+            ("TimeoutStartSec", 2 * (declared["timeout_s"] + STOP_S)),  # a last resort: the command limits each cluster itself
+            *{"TimeoutStopSec": STOP_S, "KillMode": "mixed"}.items(),
         ]
         return systemd.unit(COMMENT, {"Unit": [("Description", description), ("After", MASTER)], "Service": options, **sections})
 

@@ -2,7 +2,7 @@
 
 import enum
 import shlex
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
@@ -22,6 +22,7 @@ ARGUMENTS: dict[str, arguments.Parser] = {
     "confirm": arguments.boolean,
     "evict": arguments.exact_name,
     "ignore_pods": arguments.boolean,
+    "remove": arguments.names,
 }
 # The sections that one run may override: these reach the controllers, or only the master reads them.
 OVERRIDABLE = {"rollout", "pki", "admin", "backups", "worker"}
@@ -133,6 +134,7 @@ class Request:
     operation: str = ""  # the kind that is to be abandoned
     nodes: tuple[str, ...] = ()  # that are to be adopted, as the operator expects
     finish: bool = False  # an adoption
+    remove: Sequence[str] = ()  # undeclared nodes whose removal the operator confirms
 
     @property
     def is_preview(self) -> bool:

@@ -11,6 +11,7 @@ from typing import IO
 from k8s_core.model import backup
 from k8s_core.model.backup import File
 from k8s_core.system import files
+from k8s_core.system.pki import tree
 
 
 @contextlib.contextmanager
@@ -36,16 +37,13 @@ def text(content: str) -> File:
     return File(0o600, content.encode())
 
 
-def read_directory(directory: str, parents: tuple[str, ...] = ()) -> dict[str, File]:
-    """Return the files below a directory, with what its links lead to: a link would lead nowhere on a new master."""
-    members, parents = {}, (*parents, os.path.realpath(directory))
-    for name in sorted(os.listdir(directory)):
-        path = os.path.join(directory, name)
-        if os.path.isfile(path) and not name.startswith(files.SCRATCH):
-            with open(path, "rb") as file:
-                members[name] = File(os.stat(path).st_mode & 0o777, file.read())
-        elif os.path.isdir(path) and os.path.realpath(path) not in parents:
-            members |= {f"{name}/{inner}": file for inner, file in read_directory(path, parents).items()}
+def read_directory(directory: str) -> dict[str, File]:
+    """Return a cluster's own files in its directory, with what links lead to: a link would lead nowhere on a new master."""
+    members = {}
+    for path in tree.own_files(directory, strict=True):
+        if not os.path.basename(path).startswith(files.SCRATCH):
+            with open(os.path.join(directory, path), "rb") as file:
+                members[path] = File(os.fstat(file.fileno()).st_mode & 0o777, file.read())
     return members
 
 

@@ -55,7 +55,11 @@ class Unrendered(ConfigError):
 def compile_pillar(
     opts: Mapping[str, Any], grains: Mapping[str, Any], minion_id: str, saltenv: str | None = None, pillarenv: str | None = None
 ) -> dict[str, Any]:
-    """Compile a pillar on the master, bypassing the pillar cache. Raises ``Unrendered`` with a sentence for each broken file."""
+    """
+    Compile a pillar on the master, bypassing the pillar cache. Raises ``Unrendered`` with a sentence for each broken file.
+
+    A broken file that is included only for named clusters does not raise. Their pillars have the sentences as ``ERRORS`` then.
+    """
     # Salt writes into the options, and starts from the pillar that they hold.
     options = {**opts, "pillar": {}, "pillar_safe_render_error": True}
     compiler = _Compiler(options, dict(grains), minion_id, saltenv, pillarenv=pillarenv)
@@ -66,6 +70,8 @@ def compile_pillar(
         compiler.destroy()
     if pillar.get(ERRORS):
         raise Unrendered(faults(pillar, compiler.guard.errors))
+    if compiler.broken and isinstance(named := pillar.get(CLUSTERS) or {}, dict):
+        pillar[CLUSTERS] = {**named, **{name: {ERRORS: errors} for name, errors in compiler.broken.items()}}
     return pillar
 
 
@@ -74,6 +80,8 @@ class _Compiler(salt.pillar.Pillar):  # type: ignore[misc]  # Salt has no types
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         self.guard = _Guard()
+        self.broken: dict[str, list[str]] = {}  # errors by cluster
+        self._including: list[str] = []  # the SLS that are being rendered
         super().__init__(*args, **kwargs)
         get_file = self.client.get_file  # finds SLS, and what Jinja imports
         self.client.get_file = lambda *args, **kwargs: self.guard.admit(get_file(*args, **kwargs))
@@ -87,10 +95,21 @@ class _Compiler(salt.pillar.Pillar):  # type: ignore[misc]  # Salt has no types
         self._renderers = _Renderers(loader, self.guard)
 
     def render_pstate(self, sls: str, saltenv: str, mods: Any, *args: Any, **kwargs: Any) -> Any:
+        names = _clusters_of(sls, self.guard.includes.get(self._including[-1], [])) if self._including else []
+        count = len(self.guard.errors)
+        self._including.append(sls)
         try:
-            return super().render_pstate(sls, saltenv, mods, *args, **kwargs)
+            state, mods, errors = super().render_pstate(sls, saltenv, mods, *args, **kwargs)
         except ConfigError as exc:  # go on, to report the other files too
-            return None, mods, exc.errors
+            state, errors = None, exc.errors
+        finally:
+            self._including.pop()
+        if errors:
+            mods.pop(sls, None)  # or the next SLS that includes it would get a part of it, and no error
+        if errors and names:
+            self.broken |= dict.fromkeys(names, faults({ERRORS: errors}, self.guard.errors[count:]))
+            return None, mods, []
+        return state, mods, errors
 
 
 class _Renderers:
@@ -119,6 +138,7 @@ class _Guard:
     def __init__(self) -> None:
         self.errors: list[str] = []
         self.nested: list[str] = []  # patterns of the SLS that `include` puts below the formula's key
+        self.includes: dict[str, list[tuple[str, str]]] = {}  # by SLS: see ``_includes``
         self.template = ""  # the text that Jinja is rendering, if it declares something of the formula
         self.imports: dict[str, bool] = {}  # of the present renderer: whether each begins with a byte order mark
         self.checked = ""
@@ -164,7 +184,8 @@ class _Guard:
             if isinstance(result, Mapping):
                 for key in LIMITED:
                     limits.check(result.get(key), f"{path}: {key}")
-                self.nested += _included_below(result.get("include"), is_nested)
+                self.includes[sls] = [*_includes(result.get("include"))]
+                self.nested += [pattern for pattern, key in self.includes[sls] if is_nested or key.partition(":")[0] == PILLAR]
             elif self.template and any(self.imports.values()) and re.search(rf"(?i){BOM}|\\ufeff", _text(result)[1:]):
                 for file in filter(self.imports.get, self.imports):
                     log.warning("%s: its byte order mark becomes part of the imported text. Save it as UTF-8 without BOM.", file)
@@ -181,12 +202,18 @@ def _text(source: object) -> str:
     return source.getvalue() if isinstance(source, io.StringIO) else source if isinstance(source, str) else ""
 
 
-def _included_below(includes: object, is_nested: bool) -> Iterator[str]:
-    """Yield a pattern for each SLS of an ``include`` that lands below the formula's key."""
+def _clusters_of(sls: str, includes: list[tuple[str, str]]) -> list[str]:
+    """Return the names of the clusters below which these ``includes`` put an SLS; none if it also lands elsewhere."""
+    keys = [key for pattern, key in includes if fnmatch.fnmatch(sls, pattern)]
+    return [key.split(":")[1] for key in keys] if all(key.startswith(f"{CLUSTERS}:") for key in keys) else []
+
+
+def _includes(includes: object) -> Iterator[tuple[str, str]]:
+    """Yield a pattern for each SLS of an ``include``, and the key below which it lands."""
     for entry in includes if isinstance(includes, list) else ():
         for sls, options in entry.items() if isinstance(entry, Mapping) else [(entry, None)]:
-            if is_nested or (isinstance(options, Mapping) and str(options.get("key")).partition(":")[0] == PILLAR):
-                yield re.sub(r"^\.", "*", str(sls)).replace("/", ".")
+            key = options.get("key") if isinstance(options, Mapping) else None
+            yield re.sub(r"^\.", "*", str(sls)).replace("/", "."), str(key or "")
 
 
 def _check_size(path: str, whole: bool) -> None:

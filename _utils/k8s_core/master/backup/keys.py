@@ -7,6 +7,7 @@ from typing import Any
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.pki import archive, material
+from k8s_core.master.step import Run
 from k8s_core.model import messages
 from k8s_core.model.backup import Contents, File
 from k8s_core.model.config.certificates import encryption_keys
@@ -17,7 +18,7 @@ from k8s_core.model.pki import pem
 from k8s_core.model.pki.pairs import InUse, managed, paths_of
 from k8s_core.model.result import Result
 from k8s_core.system import archives, files
-from k8s_core.system.pki import fingerprints
+from k8s_core.system.pki import fingerprints, tree
 
 
 def require(contents: Contents) -> None:
@@ -43,6 +44,13 @@ def require_either(contents: Contents | None, pki: Pki) -> None:
             "bootstrap a new cluster instead:\n  salt-run k8s_rollout.deploy"
         )
     require(contents)
+
+
+def without_foreign(run: Run, members: Mapping[str, File]) -> dict[str, File]:
+    """Leave out the files of other clusters' machines, which backups up to release 1.1.0 may contain."""
+    minions = {*filter(None, map(tree.machine_of, members))}
+    foreign = {*run.foreign(minions), *(minion for minion in minions if tree.is_foreign(run.config["pki"]["directory"], minion))}
+    return {path: file for path, file in members.items() if tree.machine_of(path) not in foreign}
 
 
 def adopt(members: Mapping[str, File], pki: Pki, label: str) -> Result:

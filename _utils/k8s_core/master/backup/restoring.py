@@ -57,6 +57,11 @@ def snapshot_path(directory: str, name: str) -> str:
     return os.path.join(directory, f"restore-{name}.db.gz")
 
 
+def has_staged_keys(directory: str, name: str | None) -> bool:
+    """Tell whether a restore has keys that the master has not completely imported yet."""
+    return bool(name and os.path.isdir(keys_path(directory, name)))
+
+
 def keys_path(directory: str, name: str) -> str:
     return os.path.join(directory, f"restore-{name}.pki")
 

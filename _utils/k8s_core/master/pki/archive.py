@@ -20,6 +20,7 @@ from k8s_core.errors import FormulaError, log_ignored
 from k8s_core.model import encoding
 from k8s_core.model.pki import pem
 from k8s_core.system import files
+from k8s_core.system.pki import tree
 from k8s_core.system.pki.kept import KEPT, keep, listed, locked, make_directories, now, read, sweep
 
 __all__ = ["keep", "listed", "locked", "now", "sweep"]  # the master uses these through this module, too
@@ -79,7 +80,7 @@ def candidates(directory: str, name: str) -> list[str]:
     ``authorities/kubernetes-ca.key``. If its other half is lost, too, none can be proven to fit.
     """
     paths = listed(directory, name)
-    paths += sorted(glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name)))))
+    paths += _handed_out(directory, name)
     return [path for path in paths if _witness(directory, name) and not _misfit(directory, name, read(path))]
 
 
@@ -138,12 +139,15 @@ def _forgo(directory: str, path: str, former: str, stamp: str | None) -> None:
     os.unlink(former)
 
 
+def _handed_out(directory: str, name: str) -> list[str]:
+    return tree.host_files(directory, f"*/{glob.escape(os.path.basename(name))}")
+
+
 def _witness(directory: str, name: str) -> str | None:
     """Return what shows which file the lost one was: its other half, or a minion's share of it; None when nothing does."""
     base, kind = os.path.splitext(os.path.join(directory, name))
     if kind not in (".key", ".crt", ".pub"):
-        shares = glob.glob(os.path.join(glob.escape(directory), "hosts/*/*", glob.escape(os.path.basename(name))))
-        return next(iter(sorted(shares)), None)
+        return next(iter(_handed_out(directory, name)), None)
     halves = (f"{base}.key",) if kind != ".key" else (f"{base}.crt", f"{base}.pub")
     return next((half for half in halves if os.path.exists(half)), None)
 

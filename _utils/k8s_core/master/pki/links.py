@@ -7,35 +7,51 @@ So one entry of ``ext_pillar`` is enough for all clusters of a master, and each 
 import functools
 import glob
 import os
-import shutil
 from collections.abc import Callable, Iterable, Iterator
 
 from k8s_core.errors import FormulaError
 from k8s_core.model.config.types import Pki
+from k8s_core.system.pki import tree
+
+
+def other_cluster(pki: Pki, minion: str) -> str:
+    """Return the directory from which another cluster hands files to a minion; "" if there is none."""
+    own = os.path.join(pki["directory"], tree.HOSTS, minion)
+    served = os.path.join(pki["file_tree"] or pki["directory"], tree.HOSTS, minion)
+    if not tree.is_foreign(pki["directory"], minion) and os.path.realpath(served) == os.path.realpath(own):
+        return ""
+    paths = filter(os.path.isfile, glob.iglob(f"{glob.escape(served)}/*/*"))
+    return next((os.path.realpath(os.path.dirname(path)) for path in paths), "")
+
+
+def refuse_foreign(pki: Pki, minions: Iterable[str]) -> None:
+    """Raise FormulaError if one of these minions belongs to another cluster."""
+    for minion in minions:
+        if directory := other_cluster(pki, minion):
+            raise FormulaError(
+                f"{minion} belongs to another cluster: its files are in {directory}. Remove it from that cluster and roll it "
+                "out, or remove that directory if the cluster is gone."
+            )
 
 
 def lacking(pki: Pki, shares: Iterable[str]) -> Iterator[tuple[str, Callable[[], None]]]:
-    """Yield each missing link to a share with its action. Raises FormulaError for a minion of another cluster."""
-    hosts = os.path.join(pki["directory"], "hosts")
-    for own in sorted({os.path.dirname(share) for share in shares}):
-        if not pki["file_tree"] or os.path.dirname(own) != hosts:
-            continue
-        link = os.path.join(pki["file_tree"], "hosts", os.path.basename(own))
-        if os.path.realpath(link) == os.path.realpath(own):
-            continue
-        if foreign := [os.path.realpath(path) for path in glob.glob(f"{glob.escape(link)}/*/*") if os.path.isfile(path)]:
-            raise FormulaError(
-                f"{os.path.basename(own)} belongs to another cluster: its files are in {os.path.dirname(foreign[0])}. Remove "
-                "it from that cluster and roll it out, or remove that directory if the cluster is gone."
-            )
-        yield link, functools.partial(_link, link, own)
+    """Yield each path that does not lead Salt to its share, with the fix. Raises FormulaError for a minion of another cluster."""
+    hosts = os.path.join(pki["directory"], tree.HOSTS)
+    minions = sorted({share.split("/")[-2] for share in shares if os.path.dirname(os.path.dirname(share)) == hosts})
+    refuse_foreign(pki, minions)
+    for minion in minions:
+        own, link = os.path.join(hosts, minion), os.path.join(pki["file_tree"] or pki["directory"], tree.HOSTS, minion)
+        if tree.is_foreign(pki["directory"], minion):  # it has left that cluster
+            yield own, functools.partial(os.unlink, own)
+        if os.path.realpath(link) != os.path.realpath(own):
+            yield link, functools.partial(_link, link, own)
 
 
 def _link(link: str, own: str) -> None:
-    """Let ``link`` lead to ``own``. What is there has no files."""
+    """Let ``link`` lead to ``own``. Raises OSError if a directory in its place has a file, which may be the operator's."""
     os.makedirs(os.path.dirname(link), mode=0o700, exist_ok=True)
     if os.path.islink(link):
         os.unlink(link)
-    elif os.path.isdir(link):
-        shutil.rmtree(link)
+    for directory, _, _ in os.walk(link, topdown=False):
+        os.rmdir(directory)
     os.symlink(own, link)

@@ -7,11 +7,12 @@ Salt's own x509 states do the same, but need about 30 ms for each file, and a cl
 import base64
 import contextlib
 import datetime
+import fnmatch
 import functools
 import glob
 import os
 import secrets
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Literal, NamedTuple
 
 from cryptography import x509
@@ -24,7 +25,7 @@ from k8s_core.model.config import certificates
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
 from k8s_core.model.pki import contents, pem
 from k8s_core.system import files
-from k8s_core.system.pki import fingerprints, issue
+from k8s_core.system.pki import fingerprints, issue, tree
 
 END = "-----END CERTIFICATE-----\n"
 ANOTHER_CA = "another CA signed it"
@@ -142,8 +143,8 @@ def _take(pki: Pki, steps: Callable[[Pki], Iterator[Step]]) -> dict[str, Change]
 
 def begun(pki: Pki) -> bool:
     """Tell whether the directory has anything of a cluster: a CA, a shared key, or what was handed to a minion."""
-    places = (os.path.join(glob.escape(pki["directory"]), place) for place in ("authorities", "shared", "hosts/*/*"))
-    return any(os.path.isfile(path) for place in places for path in glob.iglob(f"{place}/*"))
+    paths = [path for place in ("authorities", "shared") for path in glob.glob(f"{glob.escape(pki['directory'])}/{place}/*")]
+    return any(map(os.path.isfile, paths)) or any(map(os.path.isfile, tree.host_files(pki["directory"])))
 
 
 def key_names(cfg: Config) -> set[str]:
@@ -152,8 +153,8 @@ def key_names(cfg: Config) -> set[str]:
     kept. Former keys are among them.
     """
     directory, reference = cfg["pki"]["directory"], {name: known for known, name in cfg["pki"]["files"].items()}
-    places = ("shared/*", "brought/*", "brought/*/*", "hosts/*/*/*", "kept/*/shared/*", "kept/*/hosts/*/*/*")
-    names = [os.path.basename(path) for place in places for path in glob.glob(f"{glob.escape(directory)}/{place}")]
+    places = ("shared", "brought", tree.HOSTS)
+    names = [os.path.basename(path) for path in tree.own_files(directory) if tree.original(path).partition("/")[0] in places]
     return {*certificates.encryption_keys(cfg["encryption"]), *names, *(reference.get(name, name) for name in names)}
 
 
@@ -161,8 +162,7 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     files.refuse_closed(os.path.join(pki["directory"], name) for name in DIRECTORIES)
     _refuse_if_lost(pki, exists)
     deliveries = [row for row in pki["deliveries"] if row["name"] != bootstrap.FILE]
-    for delivery in deliveries:  # before anything is written
-        _bundle(_source(delivery), delivery)
+    check_sources(deliveries)  # before anything is written
     of_workers = {workers.share(pki, worker) for worker in workers.names(pki)}
     yield from _directories(pki, {os.path.dirname(row["target"]) for row in pki["deliveries"]} | of_workers)
     for name, authority in pki["authorities"].items():
@@ -183,7 +183,14 @@ def _steps(pki: Pki, force: bool, exists: str, dropped: bool, mark: Mark | None)
     yield from _undeclared(pki, dropped)
 
 
+def check_sources(deliveries: Iterable[Delivery]) -> None:
+    """Raise FormulaError if a file that is to be handed out is missing or invalid."""
+    for delivery in deliveries:
+        _bundle(_source(delivery), delivery)
+
+
 def _directories(pki: Pki, shares: set[str]) -> Iterator[Step]:
+    yield from (Step(link, "missing", act) for link, act in links.lacking(pki, shares))
     names = [os.path.join(pki["directory"], name).rstrip("/") for name in DIRECTORIES]
     names += sorted(shares | {os.path.dirname(share) for share in shares})
     for path in dict.fromkeys(names):
@@ -191,7 +198,6 @@ def _directories(pki: Pki, shares: set[str]) -> Iterator[Step]:
             yield Step(path, "missing", functools.partial(os.makedirs, path, mode=0o700))
         elif os.stat(path).st_mode & 0o077:
             yield Step(path, "readable by others", functools.partial(os.chmod, path, 0o700))
-    yield from (Step(link, "missing", act) for link, act in links.lacking(pki, shares))
 
 
 def _pair(pki: Pki, name: str) -> Iterator[Step]:
@@ -353,7 +359,7 @@ def _undeclared(pki: Pki, dropped: bool) -> Iterator[Step]:
     declared = {row[part] for row in pki["certificates"] for part in ("path", "key")}
     declared |= {row["target"] for row in pki["deliveries"]}
     shares = {os.path.dirname(path) for path in declared}
-    for path in sorted(glob.glob(f"{glob.escape(pki['directory'])}/hosts/*/{pki['pillar']}/*")):
+    for path in tree.host_files(pki["directory"], f"{pki['pillar']}/*"):
         if path in declared or os.path.basename(path) in pki["by_hand"] or not os.path.isfile(path):
             continue
         if dropped or os.path.dirname(path) not in shares or "-----BEGIN " in files.text(path):
@@ -450,11 +456,14 @@ def _refuse_if_known(pki: Pki, path: str, half: str | None = None) -> None:
 
 def _copies(pki: Pki, name: str) -> list[str]:
     """Return the copies of a file of ``authorities/`` or ``shared/``: in the shares of minions, and in the archive."""
-    share, copies = f"hosts/*/{pki['pillar']}", []
-    for place in (share, f"kept/*/{share}", "kept/*/authorities", "kept/*/shared"):
-        for file in dict.fromkeys((name, pki["files"].get(name, name))):
-            copies += sorted(glob.glob(f"{glob.escape(pki['directory'])}/{place}/{glob.escape(file)}"))
-    return copies
+    names, places = (name, pki["files"].get(name, name)), (f"hosts/*/{pki['pillar']}", "authorities", "shared")
+    return [
+        os.path.join(pki["directory"], path)
+        for path in tree.own_files(pki["directory"])
+        if os.path.basename(path) in names
+        and path.startswith(("hosts/", "kept/"))
+        and any(fnmatch.fnmatch(os.path.dirname(tree.original(path)), place) for place in places)
+    ]
 
 
 def _is_brought(pki: Pki, path: str) -> bool:

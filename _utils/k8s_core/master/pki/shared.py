@@ -19,7 +19,7 @@ def refuse_strangers(pki: Pki) -> None:
     """
     texts: Texts = {}
     for row in [] if pki["encryption"]["managed"] and pki["service_account"]["managed"] else pki["deliveries"]:
-        path = next(filter(os.path.isfile, _brought(pki, row)), None)
+        path = next(filter(os.path.isfile, brought(pki, row)), None)
         if row["minion"] and path:
             texts.setdefault(row["minion"], {})[row["name"]] = path, material.read(path, row)
     errors = [] if pki["encryption"]["managed"] else _of_secrets(pki, texts)
@@ -41,7 +41,7 @@ def former(pki: Pki, new: Collection[str], live: Collection[str]) -> list[str]:
     ]
 
 
-def _brought(pki: Pki, row: Delivery) -> list[str]:
+def brought(pki: Pki, row: Delivery) -> list[str]:
     return [path for path in row["sources"] if path.startswith(f"{pki['directory']}/brought/")]
 
 

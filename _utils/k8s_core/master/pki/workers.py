@@ -12,14 +12,14 @@ import shlex
 from collections.abc import Collection
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.pki import archive, rotation
+from k8s_core.master.pki import archive, links, rotation
 from k8s_core.model import net, nodes
 from k8s_core.model.config import values
 from k8s_core.model.config import workers as declaration
 from k8s_core.model.config.types import Certificate, Config, Delivery, Pki
 from k8s_core.model.pki import pem
 from k8s_core.system import files
-from k8s_core.system.pki import issue
+from k8s_core.system.pki import issue, tree
 
 KEY = nodes.SHARE  # of the pillar that file_tree makes of the share
 MARKS = "marks.json"  # in the share of a declared node: the labels and taints that its Node last got
@@ -113,14 +113,20 @@ def managed(pki: Pki) -> list[str]:
     return _having(pki, nodes.MANIFEST)
 
 
+def was_removed(pki: Pki, worker: str) -> bool:
+    """Tell whether the archive has the files of a node that rollouts managed."""
+    return bool(archive.listed(pki["directory"], f"{tree.HOSTS}/{worker}/{KEY}/{nodes.MANIFEST}"))
+
+
 def unmanaged(pki: Pki) -> list[str]:
     """Return the workers of ``k8s_rollout.worker``."""
     return sorted({*names(pki)} - {*managed(pki)})
 
 
 def _having(pki: Pki, file: str) -> list[str]:
-    places = share({**pki, "directory": glob.escape(pki["directory"])}, "*")
-    return sorted(path.split("/")[-3] for path in glob.glob(f"{places}/{file}"))
+    minions = [path.split("/")[-3] for path in tree.host_files(pki["directory"], f"{KEY}/{file}")]
+    # A copy that was restored beside its original has the files of the original's workers.
+    return sorted(minion for minion in minions if not links.other_cluster(pki, minion))
 
 
 def credentials(pki: Pki, worker: str) -> dict[str, str]:
@@ -159,7 +165,7 @@ def led_to(pki: Pki, addresses: Collection[str]) -> list[str]:
 
 def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:
     """Archive and remove the files of a worker that gets no new ones. Returns their paths."""
-    paths = sorted(glob.glob(f"{glob.escape(share(pki, worker))}/*"))
+    paths = [] if tree.is_foreign(pki["directory"], worker) else sorted(glob.glob(f"{glob.escape(share(pki, worker))}/*"))
     if paths and not dry_run:
         with archive.locked(pki["directory"]):
             for path in paths:

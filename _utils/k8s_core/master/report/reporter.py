@@ -2,7 +2,6 @@
 
 import concurrent.futures
 import contextlib
-import glob
 import os
 import time
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -18,7 +17,7 @@ from k8s_core.model.record import Record, label
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files
-from k8s_core.system.pki import expiry
+from k8s_core.system.pki import expiry, tree
 
 Printer = Callable[[str], None]
 QUIET_S = 15  # without a line, until one tells what is being waited for
@@ -197,7 +196,7 @@ def _ending(result: Result) -> str:
 
 
 def master_certificates(root: str) -> dict[str, Any]:
-    shares = glob.glob(f"hosts/*/{workers.KEY}", root_dir=root)
+    shares = [os.path.relpath(path, root) for path in tree.host_files(root, workers.KEY)]
     parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *shares)}
     parts["admin"].pop("emergency", None)  # meant to expire, so it would hide the next one that matters
     return {part: certificates for part, certificates in parts.items() if certificates}

@@ -1,7 +1,7 @@
 """Steps that take the pods off nodes, through whichever controller's API server responds."""
 
 import time
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -45,6 +45,22 @@ def listed_if_possible(run: Run) -> dict[str, NodeObject] | None:
         return None
 
 
+def obstacles(run: Run, names: Sequence[str], objects: Mapping[str, NodeObject]) -> dict[str, str]:
+    """Return by node why its drain would be refused."""
+    names = [name for name in names if name in objects and nodes.can_drain(objects[name])]
+    if not names or {"drain", "unmanaged-pods"} & {*run.config["rollout"]["ignore"]}:
+        return {}
+    return {
+        name: f"pod {messages.some([pod['pod'] for pod in pods], rules.MAX_PODS)}: {rules.UNMANAGED}. {_unmanaged_advice(run)}"
+        for name, pods in ask(run, "unmanaged", names).items()
+    }
+
+
+def _unmanaged_advice(run: Run) -> str:
+    override = messages.override({"ignore": [*run.config["rollout"]["ignore"], "unmanaged-pods"]})
+    return f"Delete or move it, and run this again. {override}"
+
+
 def drain(names: Sequence[str]) -> Step:
     return Drain(f"Drain {messages.some(names, MAX_NAMES)}", names)
 
@@ -63,6 +79,7 @@ class Drain(Step):
     """The pods of a node whose kubelet does not work cannot terminate, so it is left as it is."""
 
     names: Sequence[str]
+    waiting: Sequence[str] = ()  # nodes that must not get the evicted pods, and are cordoned, too
     part, activity, changes_nodes = "drain", "evict pods", True
 
     def execute(self, run: Run) -> Result:
@@ -72,13 +89,14 @@ class Drain(Step):
         if run.test:
             return Result("Its pods would be evicted.", Outcome.PLANNED)
         give_up, explained, names = run.give_up_after(timeout_s), time.monotonic(), self._await_kubelets(run, timeout_s)
-        keep_cordoned(run, but=names)
+        keep_cordoned(run, but=[*names, *self.waiting])
+        if self.waiting:
+            ask(run, "cordon", list(self.waiting))
         uids: list[str] | None = None
         while names and (blockers := ask(run, "evict", names, "unmanaged-pods" in ignore, uids)):
             lines, uids = rules.describe(blockers), [pod["uid"] for pods in blockers.values() for pod in pods]
             if any(pod["reason"] == rules.UNMANAGED for pods in blockers.values() for pod in pods):  # then no other is listed
-                advice = f"Delete or move it, and run this again. {messages.override({'ignore': [*ignore, 'unmanaged-pods']})}"
-                raise FormulaError("\n".join([*lines, advice]))
+                raise FormulaError("\n".join([*lines, _unmanaged_advice(run)]))
             if give_up():
                 run.stop_if_requested()
                 advice = (

@@ -8,7 +8,7 @@ from typing import Any, cast
 from k8s_core.errors import FormulaError
 from k8s_core.master import minion_keys, node_plan, survey
 from k8s_core.master.node_plan import Change, Target
-from k8s_core.master.pki import material, workers
+from k8s_core.master.pki import links, material, workers
 from k8s_core.master.step import Run, Step, error_of
 from k8s_core.master.steps import drain
 from k8s_core.master.steps.certificates import PkiStep
@@ -72,6 +72,7 @@ class SurveyNodes(Step):
     part, activity = "nodes", "respond, or to finish a change"
 
     def execute(self, run: Run) -> Result:
+        links.refuse_foreign(run.config["pki"], self.names)
         with run.transport.limited(_change_s(run)):  # a survey waits for a change that is under way
             responses = self._ask(run, self.names)
             outdated = [name for name, response in responses.items() if isinstance(response, str)]
@@ -147,20 +148,33 @@ class RenewCredentials(Step):
         if (allowed := [name for name in due if name not in errors]) and not run.test:
             errors |= _errors(allowed, _call(run, "k8s_node.renew", {name: expected[name] for name in allowed}))
         if self.required:
-            self._refuse_to_cut_off(run, errors | run.nodes.unavailable)
+            _refuse_to_cut_off(run, errors, "Both CAs are still trusted.")
         warnings = [f"{line.rstrip('.')}. It still needs its new credentials." for line in by_reason(errors)]
         if not (renewed := [name for name in due if name not in errors]):
             return Result("Up to date.", warnings=warnings)
         message = f"{some(renewed)} {'would get' if run.test else 'got'} new credentials."
         return Result(message, run.changed, dict.fromkeys(renewed, "credentials"), warnings)
 
-    @staticmethod
-    def _refuse_to_cut_off(run: Run, errors: Mapping[str, str]) -> None:
-        """A node that is down loses nothing: the first rollout that reaches it brings its credentials."""
-        objects = run.nodes.objects or {}
-        if serving := {name: error for name, error in errors.items() if name in objects and objects[name]["reports"]}:
-            advice = "Its kubelet runs, and would be cut off. Both CAs are still trusted. Fix that, and run this again."
-            raise FormulaError("\n".join([*by_reason(serving), advice]))
+
+@dataclass(frozen=True)
+class CheckReachable(Step):
+    """Fails if a running kubelet could not get new credentials."""
+
+    title: str = "Check that the nodes can get new credentials"
+    part = "nodes"
+
+    def execute(self, run: Run) -> Result:
+        errors = {name: FORBIDDEN for name, machine in run.nodes.machines.items() if is_forbidden(run, machine)}
+        _refuse_to_cut_off(run, errors, "Nothing was changed.")
+        return Result("Passed.")
+
+
+def _refuse_to_cut_off(run: Run, errors: Mapping[str, str], state: str) -> None:
+    """Raise FormulaError for running kubelets that have errors or are unavailable. A node that is down catches up later."""
+    objects, reasons = run.nodes.objects or {}, {**errors, **run.nodes.unavailable}
+    if serving := {name: error for name, error in reasons.items() if name in objects and objects[name]["reports"]}:
+        advice = f"Its kubelet runs, and would be cut off. {state} Fix that, and run this again."
+        raise FormulaError("\n".join([*by_reason(serving), advice]))
 
 
 FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
@@ -264,13 +278,14 @@ class RemoveNode(Step):
     """The master's files go last, so an interrupted removal is found again."""
 
     name: str
+    waiting: Sequence[str] = ()  # cordoned nodes that are removed later
     part, changes_nodes = "nodes", True
 
     def execute(self, run: Run) -> Result:
         name, is_reachable = self.name, self.name not in run.nodes.unavailable
         if run.test:
             return Result(f"{name} would be drained and removed.", Outcome.PLANNED, {name: "removed"})
-        drain.keep_cordoned(run)
+        drain.keep_cordoned(run, but=self.waiting)
         if is_reachable:
             run.call(name, "k8s_node.remove", bool)
         drain.ask(run, "delete", name)

@@ -6,7 +6,7 @@ from typing import Any, ClassVar
 
 from k8s_core.errors import FormulaError
 from k8s_core.master import cluster, operations, plan, survey
-from k8s_core.master.pki import rotation, workers
+from k8s_core.master.pki import links, rotation, workers
 from k8s_core.master.step import Run, Step
 from k8s_core.model import result
 from k8s_core.model.config.types import Config
@@ -37,6 +37,7 @@ class Survey(Step):
         if errors := survey.master_errors(run):
             raise FormulaError("\n".join(errors))
         config, directory = run.config, run.config["pki"]["directory"]
+        links.refuse_foreign(config["pki"], config["controllers"])
         state = cluster.read(directory)
         compare = self.compare.pillar() if self.compare else None
         question: dict[str, Any] = {"pending": True} if self.pending else {}

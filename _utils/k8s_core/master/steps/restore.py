@@ -4,7 +4,7 @@ import os
 import shutil
 import time
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 from k8s_core.errors import FormulaError
@@ -86,10 +86,23 @@ class AdoptKeys(RestoreStep):
         staged = restoring.keys_path(run.config["backups"]["sets"], self.name)
         if not os.path.isdir(staged):
             return Result("The master has its keys.")
-        result = keys.adopt(archives.read_directory(staged), run.config["pki"], self.plan(run)["source"]["file"])
+        members = keys.without_foreign(run, archives.read_directory(staged))
+        result = keys.adopt(members, run.config["pki"], self.plan(run)["source"]["file"])
         os.rename(staged, f"{staged}.adopted")  # a directory that is half removed would be adopted again
         shutil.rmtree(f"{staged}.adopted")
         return result
+
+
+@dataclass(frozen=True)
+class EndWayBack(RestoreStep):
+    """Marks an unfinished adoption as irreversible: the former installer does not know the new controllers."""
+
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        if adoption := operations.find(run, Kind.ADOPTION):
+            operations.save(run, replace(adoption, data={"must_finish": True, "restored": self.name}))
+        return Result()
 
 
 @dataclass(frozen=True)

@@ -11,6 +11,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, restoring, transfer
 from k8s_core.master.pki import material
 from k8s_core.master.step import Run, Step
+from k8s_core.master.steps.nodes import Apply
 from k8s_core.model import request
 from k8s_core.model.backup import Contents
 from k8s_core.model.config.types import Config
@@ -57,7 +58,14 @@ class UnpackCertificates(OpenBackup):
         result, pki = super().execute(run), run.config["pki"]
         if run.test or material.begun(pki) or not run.backup:
             return result
-        return keys.adopt(run.backup.pki, pki, self.file)
+        return keys.adopt(keys.without_foreign(run, run.backup.pki), pki, self.file)
+
+
+@dataclass(frozen=True)
+class InstallBinaries(Apply):
+    """Adds the declared releases. That changes nothing that runs, so the controllers need not report their health again."""
+
+    changes_nodes = False
 
 
 @dataclass(frozen=True)
@@ -115,19 +123,21 @@ class TrySnapshot(PreviewStep):
         facts = {"taken": contents.taken, "size": contents.size} if contents else _fetch_own(run, name, self.source, path)
         deliver(run, {**facts, "name": name, "path": path}, nodes)
         facts |= transfer.ask(transport, nodes, "check", order)[nodes[0]]
-        states = transfer.ask(transport, nodes, "known", order)
+        states = transfer.ask(transport, nodes, "known", {**order, "preview": True})
         in_use = {node: state["keys"] for node, state in states.items() if "keys" in state}
         if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
             keys.refuse_older(contents, config["pki"], in_use)
         # A new master hands out no key yet that the live API server lacks.
-        able = [node for node, state in states.items() if state["whole"] and not (adopts and state["joins"])][:1]
+        able = [node for node, state in states.items() if state["whole"] and not (adopts and state["joins"])]
+        down = [node for node, status in run.cluster.nodes.items() if status["member"].get("down")]
+        able = sorted(able, key=lambda node: node in down)[:1]  # only a member that responds can tell what would be lost
         if contents and not able:
             _refuse_unreadable(config, contents, adopts)
         if any(states[node]["joins"] for node in able):
             run.cleanup.enter_context(material.lend_encryption_keys(config["pki"], able[0]))
             pillar.forget(transport.opts, able)
-        for node, rehearsal in transfer.ask(transport, able, "rehearse", order).items() if able else ():
-            facts |= {**rehearsal, "node": node}
+        for node in able:
+            facts |= {**transfer.ask(transport, able, "rehearse", {**order, "member_down": node in down})[node], "node": node}
         if contents:  # the rehearsal used the node's keys, not the backup's
             keys.verify(contents, config["pki"], in_use)
         return {**facts, "path": path}

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError, origin, suppress
-from k8s_core.master import minion_keys, node_plan, operations, task_log
+from k8s_core.master import hold, minion_keys, node_plan, operations, task_log
 from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import reporter, status, store, summary
@@ -103,7 +103,8 @@ class ShowStatus(Step):
         if kubelets is None and not problems and declaration.declared(run.config):
             findings.append(causes.unknown("the nodes", "no API server has listed them"))
         problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
-        if "error" in record or not summary.is_running(record):  # or its operation is in good hands
+        is_running = "error" not in record and summary.is_running(record)
+        if not is_running:  # or its operation is in good hands
             problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
         last = catalog.newest(run, copies, complete=False)
         overview = status.overview(
@@ -111,6 +112,8 @@ class ShowStatus(Step):
         )
         overview["kubelets"] = kubelets
         overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
+        if log.schedule(tasks.RENEWAL) and not is_running and (note := hold.describe(run)):
+            overview["notes"].append(note)
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
 

@@ -53,6 +53,7 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
     elif operation.data.get("must_finish"):
         reason = "Its new keys are in use already, so going back would cut clients off or trust replaced keys again."
         reason = "The CA keys may have left the controllers already." if operation.kind is Kind.ADOPTION else reason
+        reason = "A restore has changed the controllers." if operation.data.get("restored") else reason
         yield refusal(TITLE, f"{reason} It can only be finished. {operations.advice(operation, request)}")
     elif error := operations.blocked(operation, unfinished, request):
         yield refusal(TITLE, error)

@@ -14,7 +14,7 @@ from k8s_core.master.steps.backup import BackUpFirst
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
 from k8s_core.master.steps.nodes import Apply, Survey, options
 from k8s_core.master.transport import Transport
-from k8s_core.master.workflows import deploy, pending
+from k8s_core.master.workflows import deploy, pending, refusals
 from k8s_core.model import messages
 from k8s_core.model.adoption import proposal
 from k8s_core.model.adoption.proposal import Proposal
@@ -96,9 +96,10 @@ def _adopt(run: Run) -> Iterator[Step]:
         ("conf_dir",) if key == "apiserver" else (key, "conf_dir"): home for key, home in sections.homes(config).items()
     }
     proposed = proposal.propose(inspections, defaults, places)
-    if errors := proposed.errors or [*_mismatches(config, proposed), *deploy.adoption_errors(config, {})]:
+    if errors := proposed.errors or [*_mismatches(config, proposed), *refusals.adoption_errors(config, {})]:
         yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
         return
+    yield from refusals.of_rollout(run)
     texts, warnings = adoption.imports(config["pki"], proposed.material)
     yield from [warning("Compare the files of the master", *warnings)] * bool(warnings)
     if request.is_preview:

@@ -6,16 +6,14 @@ from dataclasses import replace
 from k8s_core.master import cluster as cluster_state
 from k8s_core.master import eviction, operations
 from k8s_core.master import plan as planning
-from k8s_core.master.pki import admin
 from k8s_core.master.plan import RolloutPlan
-from k8s_core.master.step import Plan, Report, Run, Step, answer, refusal
+from k8s_core.master.step import Plan, Report, Run, Step, answer
 from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
 from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.steps.workers import RenewWorkers
-from k8s_core.master.workflows import kubelets, upgrade
-from k8s_core.model.bootstrap import FOUNDED, Mark
-from k8s_core.model.config.schema import API, PILLAR
+from k8s_core.master.workflows import kubelets, refusals, upgrade
+from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import RESTART_LOCK, Options, Request, command
@@ -43,7 +41,7 @@ def renew(config: Config, request: Request) -> Iterator[Step]:
 
 
 def rollout(config: Config) -> Iterator[Step]:
-    """A deploy within another workflow, which has changed something and needs all of it on the controllers."""
+    """Deploy within another workflow, which must have run ``pending.check`` before its own changes."""
     return _deploy(config, Survey(), scheduled=False, force=False, nested=True)
 
 
@@ -60,16 +58,27 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         back_up = not nested or bool(changed) and not run.backed_up
         begin = None if nested else operations.begin(Kind.MEMBERS, "change of members", command(run.request, "deploy"))
         yield from node_steps(config, cluster, scheduled, back_up, run.test, begin)
-        # After all else, so that no node can keep the control plane from a change.
+        if not nested and planning.mode(config, scheduled) == "automatic":
+            yield Plan("Finish the change of members", _end_change_of_members)
         yield from kubelets.rollout(run, config, only_credentials=nested or planning.mode(config, scheduled) != "automatic")
         if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):  # others have their own answer
             yield upgrade.reminder(run.request)
 
     yield survey
-    yield Plan("Check the change", lambda run: refusals(config, run.cluster, scheduled, nested))
+    if not nested:
+        yield Plan("Check the nodes' declaration", kubelets.check_declaration)
+        yield Plan("Check the change", lambda run: refusals.of_rollout(run, scheduled))
     yield IssueCertificates(force=force, provisional=True)
     yield AwaitCertificates()
+    if not nested:
+        yield Plan("Check the nodes", kubelets.check_first)
     yield Plan("Update the controllers", roll_out)
+
+
+def _end_change_of_members(run: Run) -> list[Step]:
+    """End the operation before the nodes' turn. If it stayed open after their failure, it would refuse other commands."""
+    operation = None if run.test else operations.find(run, Kind.MEMBERS)
+    return [operations.End("Record the end of the change of members", operation)] if operation else []
 
 
 def controllers(config: Config, request: Request) -> Iterator[Step]:
@@ -78,36 +87,6 @@ def controllers(config: Config, request: Request) -> Iterator[Step]:
 
 def pki(config: Config, request: Request) -> Iterator[Step]:
     yield from (Survey(), IssueCertificates(), AwaitCertificates())
-
-
-def refusals(config: Config, cluster: ClusterStatus, scheduled: bool, nested: bool = False) -> Iterator[Step]:
-    foreign = [f"{node}: {status['foreign'][API]}" for node, status in cluster.nodes.items() if API in status.get("foreign", {})]
-    if foreign and not config["rollout"]["adopt"] and cluster.state.get("state") != FOUNDED:
-        # The preflight would refuse it, too, but only after the master has handed out keys, maybe of CAs that it has just made.
-        yield refusal("Check for another control plane", f"{foreign[0]}\nNothing was changed.")
-    is_reversible = any("adopted" in status.get("adoption", {}).values() for status in cluster.nodes.values())
-    if is_reversible and (errors := adoption_errors(config, cluster.state)):
-        yield refusal("Check the adoption", "\n".join(errors))
-    if message := planning.rollout(config, cluster, scheduled).membership.refusal:
-        yield refusal("Check the workers' endpoint", message)
-    if message := admin.unresolvable_endpoint_error(config):
-        yield refusal("Resolve the endpoint", message)
-    if not nested and (message := kubelets.declaration_error(config, cluster, scheduled)):
-        yield refusal("Check the nodes", message)
-    if upgrade.changes_minor(config, cluster, scheduled):
-        yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
-
-
-def adoption_errors(config: Config, state: Mark) -> list[str]:
-    """Return what the pillar declares that the installer of before could not take back. Each node checks its components."""
-    keys = {
-        "controllers": eviction.changed_controllers(state, config["controllers"]),
-        "endpoint:managed": config["endpoint"]["managed"],
-        "workers": config["workers"],
-        "worker:on_controllers": config["worker"]["on_controllers"],
-    }
-    advice = "Change it after you have finished the adoption with `salt-run k8s_rollout.adopt finish=True`."
-    return [f"{PILLAR}:{key}: there would be no way back from this. {advice}" for key, value in keys.items() if value]
 
 
 def node_steps(
@@ -132,7 +111,8 @@ def node_steps(
     elif not cluster.unsynced:
         yield from _changes(config, cluster, plan, back_up, test, begin)
     outdated = plan.membership.changes or not cluster_state.is_complete(config, cluster.state)
-    postponed = cluster.former and plan.mode != "automatic"  # the operator's rollout has to know which machines leave
+    # The operator's rollout has to know which machines come and leave.
+    postponed = plan.mode != "automatic" and (cluster.former or _joining(cluster))
     if outdated and not postponed and not cluster.unsynced:
         yield RecordCluster(members_changed=plan.membership.changes)
     if cluster.has_workers and not cluster.unsynced:
@@ -142,11 +122,18 @@ def node_steps(
     yield from refresh_backup_keys(config, keys_only=plan.mode != "automatic")
 
 
+def _joining(cluster: ClusterStatus) -> list[str]:
+    """Return the new controllers of an existing cluster that have no API server yet."""
+    known = cluster.state.get("nodes")
+    return [node for node, status in cluster.nodes.items() if known and node not in known and API not in status["live"]]
+
+
 def _changes(
     config: Config, cluster: ClusterStatus, plan: RolloutPlan, back_up: bool, test: bool, begin: Step | None
 ) -> Iterator[Step]:
     """All nodes at once where nothing serves yet, one node after another where something does."""
-    nodes, membership = list(config["controllers"]), plan.membership
+    waiting = [] if plan.mode == "automatic" else _joining(cluster)
+    nodes, membership = [node for node in config["controllers"] if node not in waiting], plan.membership
     common = replace(options(config, mode=plan.mode, replace=membership.replace), vacated=tuple(membership.vacated))
     for_etcd = common.ignoring(RESTART_LOCK) if plan.etcd_full else common
     if plan.installed:
@@ -168,11 +155,11 @@ def _changes(
         yield Apply("Remove the lost etcd members", [membership.keeper], ["members"], common)
     for phase in plan.phases if plan.serving else ():
         for node in phase.nodes:
-            if node not in plan.converged and planning.needs(cluster.nodes.get(node), phase.sls):
+            if node in nodes and node not in plan.converged and planning.needs(cluster.nodes.get(node), phase.sls):
                 due = [NAMES[sls] for sls in phase.sls if sls in NAMES and planning.needs(cluster.nodes.get(node), [sls])]
                 title = f"Update {' and '.join(due) or 'objects and host settings'} on {node}"
                 yield Apply(title, [node], phase.sls, for_etcd if phase.sls == ["etcd"] else common)
-    if plan.newcomers:
+    if plan.newcomers and not waiting:
         introduced = replace(common, introduced=True)
         yield Apply("Add the new controllers to the shared address", plan.newcomers, ["endpoint"], introduced)
     yield from _departures(plan, common)

@@ -126,6 +126,8 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     )
     if minion in run.config["workers"]:
         error = f"kubernetes_controller:workers:{minion} is declared. Remove it from the pillar first, then run this again."
+    if run.foreign([minion]):
+        error = f"{minion} belongs to another cluster of this master. Name that cluster, and evict the machine there first."
     if not error and run.transport.opts.get("open_mode"):
         error = f"This salt-master has open_mode: True, so it would let {minion} in with a rejected key. Turn that off first."
     if error:

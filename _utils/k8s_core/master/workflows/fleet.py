@@ -4,19 +4,13 @@ Several clusters: their status, and rollouts of some at once, with no further on
 Each cluster has a process of its own, which does what ``k8s_rollout.deploy`` does, and leaves the same record.
 """
 
-import multiprocessing
-import multiprocessing.connection
-import os
-import signal
-import sys
 from collections.abc import Callable, Iterable
 from dataclasses import replace
-from multiprocessing.connection import Connection
-from multiprocessing.process import BaseProcess
 
 from k8s_core.errors import FormulaError
 from k8s_core.master import commands, engine
 from k8s_core.master.declaration import Declaration
+from k8s_core.master.parallel import Processes
 from k8s_core.master.report import status as overview
 from k8s_core.master.report import summary, terminal
 from k8s_core.model.config import clusters
@@ -24,7 +18,6 @@ from k8s_core.model.record import Record
 from k8s_core.model.request import Request
 
 Outcome = tuple[bool, str]  # whether it succeeded, and a sentence
-POLL_S = 0.5
 
 
 def deploy(names: str | list[str], at_once: int, request: Request, declaration: Declaration) -> Record:
@@ -74,53 +67,14 @@ def roll(names: Iterable[str], at_once: int, deploy: Callable[[str], Outcome], s
 
     After a failure, or Ctrl-C, no other one begins. Ctrl-C also stops those that run after their present step.
     """
-    waiting, running, ended = list(names), dict[Connection, tuple[str, BaseProcess]](), dict[str, Outcome]()
+    waiting, running, ended = list(names), Processes[Outcome](lambda _, reason: (False, reason)), dict[str, Outcome]()
     with engine.stop_signals() as stop:
         while True:
-            if stopped := stop.is_set():  # again and again: a process that has just started does not listen yet
-                for _, process in running.values():
-                    os.kill(process.pid or 0, signal.SIGTERM)
-            while waiting and len(running) < at_once and not stopped and all(passed for passed, _ in ended.values()):
-                name = waiting.pop(0)
-                show(terminal.line(name, "starts"))
-                connection, process = _start(name, deploy)
-                running[connection] = name, process
+            while waiting and len(running) < at_once and not stop.is_set() and all(passed for passed, _ in ended.values()):
+                show(terminal.line(waiting[0], "starts"))
+                running.start(waiting.pop(0), deploy)
             if not running:
                 return ended
-            multiprocessing.connection.wait(list(running), POLL_S)
-            for connection in [pipe for pipe in running if pipe.poll()]:
-                name, process = running.pop(connection)
-                ended[name] = _outcome(connection, process)
-                show(terminal.line(name, ended[name][1]))
-
-
-def _start(name: str, deploy: Callable[[str], Outcome]) -> tuple[Connection, BaseProcess]:
-    """Begin with a cluster; return where its outcome will be read, and its process."""
-    fork = multiprocessing.get_context("fork")
-    ours, theirs = fork.Pipe(duplex=False)
-    sys.stdout.flush()
-    process = fork.Process(target=_run, args=(theirs, name, deploy))
-    process.start()
-    theirs.close()
-    return ours, process
-
-
-def _run(connection: Connection, name: str, deploy: Callable[[str], Outcome]) -> None:
-    """The process of a cluster. Its lines are in the log beside its record."""
-    nowhere = os.open(os.devnull, os.O_RDWR)
-    for descriptor in range(3):
-        os.dup2(nowhere, descriptor)
-    sys.stdout = sys.stderr = os.fdopen(nowhere, "w")
-    connection.send(deploy(name))
-
-
-def _outcome(connection: Connection, process: BaseProcess) -> Outcome:
-    try:
-        outcome: Outcome = connection.recv()
-        return outcome
-    except EOFError:
-        process.join()
-        return False, f"its process ended without an answer (status {process.exitcode})"
-    finally:
-        connection.close()
-        process.join()
+            for name, outcome in running.collect(stop.is_set()).items():
+                ended[name] = outcome
+                show(terminal.line(name, outcome[1]))

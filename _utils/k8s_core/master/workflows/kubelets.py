@@ -2,16 +2,20 @@
 
 import functools
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import replace
 
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master import node_plan, survey
 from k8s_core.master import plan as planning
 from k8s_core.master.node_plan import Change, Target
+from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
 from k8s_core.master.step import Plan, Report, Run, Step, refusal, warning
 from k8s_core.master.steps import drain, kubelets
 from k8s_core.master.steps.backup import RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.steps.kubelets import RenewCredentials, SurveyNodes, some
 from k8s_core.master.steps.nodes import Apply
+from k8s_core.master.workflows import removal
 from k8s_core.model import messages, nodes, upgrade
 from k8s_core.model.config import downloads, workers
 from k8s_core.model.config.schema import API, PILLAR
@@ -22,9 +26,48 @@ from k8s_core.model.status import ClusterStatus
 from k8s_core.system import mirror
 
 PREFLIGHT = "Run the preflight of the nodes"
+SKIP = "nodes"  # in ``rollout:ignore``
 
 
-def declaration_error(config: Config, cluster: ClusterStatus, scheduled: bool) -> str:
+def check_declaration(run: Run) -> Iterator[Step]:
+    """Refuse what is wrong with the declared nodes, or with the confirmation of a removal."""
+    links.refuse_foreign(run.config["pki"], workers.declared(run.config))
+    errors = [_declaration_error(run.config, run.cluster, run.request.scheduled), *removal.argument_errors(run)]
+    if any(errors):
+        yield refusal("Check the nodes", "\n".join(filter(None, errors)))
+
+
+def check_first(run: Run) -> Iterator[Step]:
+    """
+    Run the nodes' preflight before the control plane changes. It runs again when their turn has come.
+
+    No node may hold up a repair of the control plane or a scheduled renewal, so these leave it out.
+    """
+    config, cluster = run.config, run.cluster
+    plan, ignore = planning.rollout(config, cluster), config["rollout"]["ignore"]
+    is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
+    if is_repair or run.request.scheduled or SKIP in ignore or len(plan.converged) == len(config["controllers"]):
+        return
+    survey_nodes = _survey(run)
+
+    def judge(run: Run) -> Iterator[Step]:
+        with suppress(FormulaError):  # the rollout may be what lets the API list them again
+            run.nodes = replace(run.nodes, objects=drain.listed(run))
+            if errors := _preflight(run, survey_nodes.targets, is_early=True):
+                advice = f"Nothing was changed, not even the control plane. {messages.override({'ignore': [*ignore, SKIP]})}"
+                yield refusal(PREFLIGHT, "\n".join([*survey.grouped(errors), advice]))
+
+    if survey_nodes.names:
+        yield replace(survey_nodes, with_objects=False)
+        yield Plan(PREFLIGHT, judge)
+
+
+def _survey(run: Run) -> SurveyNodes:
+    targets = node_plan.targets(run.config, _release(run.config, run.cluster))
+    return SurveyNodes(names=[*dict.fromkeys([*targets, *shares.managed(run.config["pki"])])], targets=targets)
+
+
+def _declaration_error(config: Config, cluster: ClusterStatus, scheduled: bool) -> str:
     """Return what is wrong with the declared nodes before anything is touched, or ""."""
     if not workers.declared(config) or planning.mode(config, scheduled) != "automatic":
         return ""
@@ -46,8 +89,7 @@ def rollout(run: Run, config: Config, only_credentials: bool) -> Iterator[Step]:
     if only_credentials:
         yield from (SurveyNodes(names=managed, with_objects=False), RenewCredentials()) if managed else ()
     elif managed or workers.declared(config):
-        targets = node_plan.targets(config, _release(config, run.cluster))
-        survey_nodes = SurveyNodes(names=[*dict.fromkeys([*targets, *managed])], targets=targets)
+        survey_nodes = _survey(run)
         yield survey_nodes
         yield Plan("Prepare the nodes", functools.partial(_prepare, survey_nodes))
 
@@ -60,6 +102,16 @@ def require_credentials(config: Config) -> Step:
             yield from (SurveyNodes(names=managed), RenewCredentials(required=True))
 
     return Plan("Check the credentials of the nodes", expand)
+
+
+def require_minions(config: Config) -> Step:
+    """Return the step that refuses a rotation at its start if ``require_credentials`` would stop it at its end."""
+
+    def expand(run: Run) -> Iterator[Step]:
+        if managed := shares.managed(config["pki"]):
+            yield from (SurveyNodes(names=managed), kubelets.CheckReachable())
+
+    return Plan("Check the nodes", expand)
 
 
 def _release(config: Config, cluster: ClusterStatus) -> str:
@@ -93,21 +145,35 @@ def _prepare(survey_nodes: SurveyNodes, run: Run) -> Iterator[Step]:
             yield kubelets.FetchBinaries(f"Download {' and '.join(workers.programs(config))} {release}", lacking, release)
         if unprepared or lacking:
             yield survey_nodes
-    yield Plan("Update the nodes", functools.partial(_roll, targets, survey_nodes.names))
+    yield Plan("Update the nodes", functools.partial(_roll, targets))
 
 
-def _preflight(run: Run, targets: Mapping[str, Target]) -> dict[str, list[str]]:
-    """Return the errors of the nodes that would be changed."""
-    config, status, errors = run.config, run.nodes, {}
-    due = {change.name for change in node_plan.changes(targets, status)}
-    # In a test run, the control plane or its endpoint may be yet to come.
-    api_serves = not run.test or all(run.cluster.nodes.get(node, {}).get("converged") for node in config["controllers"])
+def _due(run: Run, targets: Mapping[str, Target]) -> tuple[list[Change], list[Change]]:
+    """Return the changes that this run makes, and those that wait for an operator: a scheduled run evicts no pod."""
+    changes = node_plan.changes(targets, run.nodes)
+    if not run.request.scheduled:
+        return changes, []
+    return [change for change in changes if not change.drains], [change for change in changes if change.drains]
+
+
+def _preflight(run: Run, targets: Mapping[str, Target], is_early: bool = False) -> dict[str, list[str]]:
+    """Return the errors of the nodes that would be changed or removed. ``is_early``: the control plane has yet to change."""
+    config, status, errors = run.config, run.nodes, removal.errors(run)
+    changes = _due(run, targets)[0]
+    due = {change.name for change in changes}
+    # Before the control plane is as declared, its endpoint may be yet to come, unless some node reaches it already.
+    is_final = not (run.test or is_early) or all(
+        run.cluster.nodes.get(node, {}).get("converged") for node in config["controllers"]
+    )
+    connected = [name for name, machine in status.machines.items() if name in targets and not machine["server_error"]]
+    servers = set() if is_final else {targets[name].question["server"] for name in connected}
     for name, target in targets.items():
         machine = status.machines.get(name)
         if machine and (name in due or machine["unprepared"] or machine["downloads"]):
             rows = [
                 row for row in downloads.of_nodes(config, machine["arch"], target.release) if row["name"] in machine["downloads"]
             ]
+            api_serves = is_final or target.question["server"] in servers
             errors[name] = [
                 *node_plan.preflight(config, target, machine, api_serves, name in (status.objects or {})),
                 *filter(None, (row["unsupported"] or mirror.untrusted(row) for row in rows)),
@@ -116,6 +182,11 @@ def _preflight(run: Run, targets: Mapping[str, Target]) -> dict[str, list[str]]:
             failure = machine["failures"].get(nodes.generation(target.fingerprints(machine)))
             if failure and run.request.scheduled:
                 errors[name].append(f"this change was rolled back before, and only a run by hand tries it again: {failure}")
+    for name in _lost(run, targets) if any(not change.is_new for change in changes) else ():
+        errors[name] = ["has not responded since it got this change. Bring it back, or remove it from the pillar."]
+    draining = [*(change.name for change in changes if change.drains), *removal.confirmed(run)]
+    for name, error in drain.obstacles(run, draining, status.objects or {}).items():
+        errors.setdefault(name, []).append(error)
     return {name: texts for name, texts in errors.items() if texts}
 
 
@@ -123,14 +194,14 @@ def _refusal(errors: Mapping[str, Sequence[str]]) -> Step:
     return refusal(PREFLIGHT, "\n".join([*survey.grouped(errors), "No kubelet was changed."]))
 
 
-def _roll(targets: Mapping[str, Target], surveyed: Sequence[str], run: Run) -> Iterator[Step]:
+def _roll(targets: Mapping[str, Target], run: Run) -> Iterator[Step]:
     if errors := _preflight(run, targets):  # only now is the version of a runtime known that was just installed
         yield _refusal(errors)
         return
-    status, due = run.nodes, node_plan.changes(targets, run.nodes)
+    status, (due, postponed) = run.nodes, _due(run, targets)
     objects, new = status.objects or {}, [change for change in due if change.is_new]
     cordoned = {name for name, node in objects.items() if node["cordon"] == "formula"}
-    changing = {change.name for change in due}
+    changing = {change.name for change in (*due, *postponed)}
     # Before the next drain, whose pods need the room.
     if left := [name for name in targets if name in cordoned and name not in changing and nodes.can_drain(objects[name])]:
         yield drain.uncordon(left)
@@ -138,19 +209,18 @@ def _roll(targets: Mapping[str, Target], surveyed: Sequence[str], run: Run) -> I
         yield kubelets.MarkNodes(targets=unmarked)
     if new:
         yield from _update(run, f"Start the kubelet on {_names(new)}", new)
-    batches = node_plan.batches(due, status, run.config["worker"]["batch_size"])
-    if batches and (lost := _lost(run, targets)):
-        advice = "No other node gets it. Bring that one back, or remove it from the pillar."
-        yield refusal("Check the last change", f"{some(lost)}: has not responded since it got this change. {advice}")
-        return
-    for batch in batches:
+    for batch in node_plan.batches(due, status, run.config["worker"]["batch_size"]):
         draining = [change.name for change in batch if change.drains]
         if draining and not run.test:
             yield drain.drain(draining)
         yield from _update(run, f"Update the kubelet on {_names(batch)}", batch)
         if not run.test and (draining or any(change.name in cordoned for change in batch)):
             yield drain.uncordon([change.name for change in batch])
-    yield from _departures(run, [name for name in surveyed if name not in targets])
+    if postponed:
+        message = f"{_names(postponed)}: not updated, as a scheduled run drains no node. Next: `{command(run.request, 'deploy')}`"
+        result = Result("See the warning.", warnings=[message], pending=f"has not updated {_names(postponed)}")
+        yield Report("Postpone the drains", result)
+    yield from removal.steps(run)
     if not run.test and controllers_keep_keys(run.config):
         yield RefreshBackupKeys()  # the nodes' shares are part of them
     if new and not run.test:
@@ -179,26 +249,6 @@ def _lost(run: Run, targets: Mapping[str, Target]) -> list[str]:
 
 def _names(batch: Sequence[Change]) -> str:
     return messages.some([change.name for change in batch], drain.MAX_NAMES)
-
-
-def _departures(run: Run, leaving: Sequence[str]) -> Iterator[Step]:
-    title, objects = "Remove the nodes that are no longer declared", run.nodes.objects or {}
-    if leaving and (not run.request.confirm or run.request.scheduled):
-        message = f"{some(leaving)}: no longer declared. To drain and remove: {command(run.request, 'deploy', confirm=True)}"
-        pending = f"has not removed {some(leaving)}"
-        planned = Result(message, Outcome.PLANNED, dict.fromkeys(leaving, "no longer declared"))
-        yield Report(title, planned if run.test else Result("See the warning.", warnings=[message], pending=pending))
-        return
-    for name in leaving:
-        if name in run.nodes.unavailable and name in objects and objects[name]["reports"]:
-            advice = "Its kubelet runs, and would register again. Start the minion, or switch the machine off."
-            yield refusal(title, f"{name}: {run.nodes.unavailable[name]} {advice}")
-        elif name in run.nodes.machines and kubelets.is_forbidden(run, run.nodes.machines[name]):
-            yield refusal(title, f"{name}: {kubelets.FORBIDDEN}")
-        else:
-            if name not in run.nodes.unavailable:
-                yield drain.drain([name])
-            yield kubelets.RemoveNode(f"Remove {name}", name)
 
 
 def _check_network(run: Run) -> Iterator[Step]:

@@ -2,10 +2,14 @@
 
 from collections.abc import Collection, Iterator
 
+from k8s_core.errors import suppress
 from k8s_core.master import eviction, operations, survey
 from k8s_core.master import plan as planning
+from k8s_core.master.backup import restoring
+from k8s_core.master.pki import material, shared
 from k8s_core.master.step import Plan, Run, Step, refusal, warning
-from k8s_core.master.workflows import upgrade
+from k8s_core.master.steps.nodes import options
+from k8s_core.master.workflows import refusals
 from k8s_core.model import operation
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import command
@@ -17,7 +21,7 @@ MEMBER_FLAGS = ("flag etcd-servers", "flag initial-cluster")
 
 def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), leaving: Collection[str] = ()) -> Step:
     """
-    It follows a ``Survey(pending=True)``.
+    Return the step that announces and checks the closing rollout. It follows a ``Survey(pending=True)``.
 
     is_rotation
         Keys do not change together with the release or the members. Otherwise these get the checks of a deploy.
@@ -34,9 +38,30 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
         if is_rotation and changes:
             yield refusal(TITLE, _refusal(run, changes))
         else:
-            yield from _notice(config, run.cluster, changes, [*own, *(MEMBER_FLAGS if leaving else ())])
+            expected = [*own, *(MEMBER_FLAGS if leaving else ())]
+            settings = {node: _settings(status.get("pending", {}), expected) for node, status in run.cluster.nodes.items()}
+            yield from _notice([*changes, *survey.grouped(settings)])
+            yield from refusals.of_rollout(run)
+            yield from _preflight(run, [node for node in settings if settings[node]], is_rotation)
 
     return Plan(TITLE, expand)
+
+
+def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
+    """Refuse what the master's certificates, or these controllers, would refuse only in the closing rollout."""
+    # A rotation may be the fix for a CA that is lost or has expired, and a restore may still have keys to import.
+    pki, has_final_files = run.config["pki"], False
+    is_importing = restoring.has_staged_keys(run.config["backups"]["sets"], run.request.token)
+    if is_rotation:
+        material.check_sources(row for row in pki["deliveries"] if shared.brought(pki, row))
+    elif material.begun(pki) and not is_importing:
+        with suppress(ValueError):  # ``IssueCertificates`` explains it
+            shared.refuse_strangers(pki)
+            material.refuse_if_in_use(pki, run.cluster.keys)
+            has_final_files = not material.differences(pki)
+    responses = run.transport.call(nodes, "k8s_controller.refusals", options(run.config).pillar(), not has_final_files)
+    if errors := survey.grouped({node: texts for node, texts in responses.items() if isinstance(texts, list)}):
+        yield refusal(TITLE, "\n".join([*errors, "Fix or revert that change of the pillar first. Nothing was changed."]))
 
 
 def _refusal(run: Run, changes: list[str]) -> str:
@@ -46,13 +71,10 @@ def _refusal(run: Run, changes: list[str]) -> str:
     return f"{message} Revert it, or roll it out first.\n  Next: {command(run.request, 'deploy')}"
 
 
-def _notice(config: Config, cluster: ClusterStatus, changes: list[str], own: Collection[str]) -> Iterator[Step]:
-    changes += survey.grouped({node: _settings(status.get("pending", {}), own) for node, status in cluster.nodes.items()})
+def _notice(changes: list[str]) -> Iterator[Step]:
     if changes:
         lines = ["This command also rolls out these pending changes of the pillar:", *(f"- {change}" for change in changes)]
         yield warning(TITLE, "\n".join(lines))
-    if upgrade.changes_minor(config, cluster, scheduled=False):
-        yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
 
 
 def _releases(config: Config, cluster: ClusterStatus) -> Iterator[str]:

@@ -96,14 +96,26 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
             yield from _return(run, node, kubelet)
         elif kubelet.is_left_cordoned and not run.test:
             yield drain.uncordon([kubelet.name])
+    due = [node for node in progress.remaining if (node in again or node not in rebooted) and node not in run.nodes.unavailable]
+    yield from _check_drains(run, {kubelets[node].name: node for node in due if node in kubelets})
     for node in progress.remaining:
-        if (node in again or node not in rebooted) and node not in run.nodes.unavailable:
+        if node in due:
             if request.reboot.sls:
                 yield ApplyOwn(f"Apply {', '.join(request.reboot.sls)} on {node}", [node], request.reboot.sls)
                 yield from () if run.test or node not in controllers else _check(run, [node])
             yield Plan(f"Reboot {node}", functools.partial(_reboot, node, kubelets.get(node), progress))
         yield MarkDone(f"Record that {node} is done", node, progress)
     yield Finish("Finish the reboot", progress, rebooted)
+
+
+def _check_drains(run: Run, machines: dict[str, str]) -> Iterator[Step]:
+    """Refuse now what a later drain would refuse. ``machines`` has the minion of each Node."""
+    errors = drain.obstacles(run, [*machines], drain.listed(run)) if machines else {}
+    if run.request.reboot.if_required:
+        required = run.transport.call([machines[name] for name in errors], "k8s_reboot.required")
+        errors = {name: error for name, error in errors.items() if required.get(machines[name]) is True}
+    if errors:
+        yield refusal("Check the drains", "\n".join(by_reason(errors)))
 
 
 def _kubelets(run: Run) -> dict[str, Kubelet]:

@@ -8,9 +8,9 @@ from k8s_core.master.backup import restoring, transfer
 from k8s_core.master.step import Plan, Report, Run, Step, answer, question, refusal
 from k8s_core.master.steps import restore as steps
 from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.steps.nodes import Apply, Survey, options
-from k8s_core.master.steps.restore_preview import OpenBackup, TrySnapshot
-from k8s_core.master.workflows import deploy, pending
+from k8s_core.master.steps.nodes import Survey, options
+from k8s_core.master.steps.restore_preview import InstallBinaries, OpenBackup, TrySnapshot
+from k8s_core.master.workflows import deploy, pending, refusals
 from k8s_core.model import clock, operation
 from k8s_core.model import restore as notes
 from k8s_core.model.config.types import Config
@@ -48,7 +48,7 @@ def _preparation(config: Config, request: Request, token: str) -> Iterator[Step]
 
 
 def _binaries(config: Config, nodes: list[str]) -> Step:
-    return Apply("Install the binaries", nodes, ["binaries"], Options(options(config).overrides, keep_releases=True))
+    return InstallBinaries("Install the binaries", nodes, ["binaries"], Options(options(config).overrides, keep_releases=True))
 
 
 def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[Step]:
@@ -76,6 +76,8 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     back = steps.StartAsBefore("Start the remaining controllers", name, whole)
     is_exchanging = any(state.get("touched") or notes.has_exchanged(state) for state in states.values())
     yield steps.StopControlPlane("Stop the control plane", name, nodes, forward if is_exchanging else back)
+    if refusals.changes_adopted_controllers(run):
+        yield steps.EndWayBack("Record that the adoption cannot be abandoned", name)
     yield steps.ExchangeData("Replace the etcd data", name, nodes, forward)
     if len(able) >= quorum(len(nodes)):
         yield steps.StartControlPlane("Start the control plane on the restored data", name, able)

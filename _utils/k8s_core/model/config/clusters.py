@@ -55,7 +55,9 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
     if not named and (not name or "_errors" in pillar):  # Salt itself refuses to go on with an SLS that does not render
         return once
     if name not in named:
-        raise ConfigError([_unknown(masking.without_private_key(name), list(named))])
+        raise ConfigError([_unknown(masking.without_private_key(name), [*map(masking.without_private_key, named)])])
+    if errors := _own_errors(name, pillar_of(pillar, name)):
+        raise ConfigError(errors)
     if once and (not isinstance(once, dict) or once.get("controllers")):
         raise ConfigError([
             f"The master's pillar has {PILLAR}:controllers beside {CLUSTERS}, so their cluster is not known. In top.sls, give "
@@ -64,6 +66,18 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
     if errors := [*_common(name, named)]:
         raise ConfigError(errors)
     return _merged(named[name], once or {})
+
+
+def unchecked(pillar: Mapping[str, Any], name: str | None) -> Any:
+    """Return as much as is known of a cluster for which ``declared`` raises, so that the failure can be recorded."""
+    if name not in (named := _named(pillar)) or not NAME.fullmatch(name):
+        return declared(pillar, name)
+    return named[name] or _places(name)
+
+
+def foreign_machines(pillar: Mapping[str, Any], name: str) -> set[str]:
+    """Return the controllers and workers that the other clusters declare."""
+    return {minion for other, theirs in _named(pillar).items() if other != name for minion in _roles(theirs)}
 
 
 def pillar_of(pillar: Mapping[str, Any], name: str | None) -> Any:
@@ -78,13 +92,27 @@ def _named(pillar: Mapping[str, Any]) -> dict[str, dict[str, Any]]:
     if not isinstance(given, dict):
         raise ConfigError([f"{CLUSTERS}: expected a dictionary of clusters by their names."])
     for name, own in ((str(name), own) for name, own in given.items()):
-        if not NAME.fullmatch(name):
-            error = f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."
-            raise ConfigError([masking.without_private_key(error)])
-        places = {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
         declaration = normalise.form(own.get(PILLAR)) if isinstance(own, dict) else None
-        clusters[name] = _merged(places, declaration) if isinstance(declaration, dict) else {}
+        clusters[name] = _merged(_places(name), declaration) if isinstance(declaration, dict) and NAME.fullmatch(name) else {}
     return clusters
+
+
+def _places(name: str) -> dict[str, Any]:
+    return {section: {key: path.format(name=name) for key, path in keys.items()} for section, keys in PLACES.items()}
+
+
+def _own_errors(name: str, pillar: Any) -> list[str]:
+    """Return what is wrong with the name of a cluster, or why its files do not render."""
+    if not NAME.fullmatch(name):
+        error = f"{CLUSTERS}: {name!r} is not the name of a cluster: up to 63 letters, digits, and . _ - within."
+        return [masking.without_private_key(error)]
+    return [*map(str, listed(pillar.get("_errors") or []))] if isinstance(pillar, dict) else []
+
+
+def _roles(declared: dict[str, Any]) -> dict[str, str]:
+    """Return whether each machine is a worker or a controller."""
+    roles = ("worker", "controller")
+    return {minion: role for role in roles for minion, value in _section(declared, f"{role}s").items() if value is not None}
 
 
 def _merged(base: Mapping[str, Any], override: Mapping[str, Any]) -> dict[str, Any]:
@@ -113,9 +141,20 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
     for other, theirs in named.items():
         if other == name:
             continue
-        for minion in _section(mine, "controllers"):
-            if minion in _section(theirs, "controllers"):
-                yield f"{minion} is a controller of {name} and of {other}. A minion belongs to one cluster: take it out of one."
+        their_roles, directory = _roles(theirs), _section(mine, "pki").get("directory")
+        for minion, role in _roles(mine).items():
+            if their_role := their_roles.get(minion):
+                both = f"a {role} of {name} and {'' if role == their_role else f'a {their_role} '}of {other}"
+                yield f"{minion} is {both}. A minion belongs to one cluster: take it out of one."
+        for section, key in OWN if directory else ():
+            if (
+                str(place := _section(theirs, section).get(key)).startswith(f"{str(directory).rstrip('/')}/")
+                and section != "rollout"
+            ):
+                yield (
+                    f"{PILLAR}:{section}:{key}: {place} of {other} is inside the pki:directory of {name}, whose backups would "
+                    "contain it. Move one of them."
+                )
         for section, key in OWN:
             place = _section(mine, section).get(key)
             rivals = BACKUPS if (section, key) in BACKUPS else [(section, key)]

@@ -51,10 +51,9 @@ def evict(api: Instance, names: Collection[str], force: bool, uids: Collection[s
     """
     with Client(api, TRIES) as client:
         if uids is None:
-            if unmanaged := [] if force else [pod for pod in _pods(client, names) if not drain.controller_of(pod)]:
-                return drain.by_node((pod, drain.UNMANAGED) for pod in unmanaged)
-            for name in (name for name, node in listed(api, names).items() if not node["cordon"]):
-                _cordon(client, name)
+            if not force and (blockers := unmanaged(api, names)):
+                return blockers
+            cordon(api, names)
             uids = [pod["metadata"]["uid"] for pod in _pods(client, names)]
         deadline = time.monotonic() + ROUND_S
         while True:
@@ -62,6 +61,19 @@ def evict(api: Instance, names: Collection[str], force: bool, uids: Collection[s
             if not left or time.monotonic() > deadline:
                 return drain.by_node(left)
             observations.pause(1)
+
+
+def unmanaged(api: Instance, names: Collection[str]) -> dict[str, list[Blocker]]:
+    """Return by node the pods that no controller would recreate."""
+    with Client(api, TRIES) as client:
+        return drain.by_node((pod, drain.UNMANAGED) for pod in _pods(client, names) if not drain.controller_of(pod))
+
+
+def cordon(api: Instance, names: Collection[str]) -> None:
+    """Cordon the nodes that are not cordoned yet."""
+    with Client(api, TRIES) as client:
+        for name in (name for name, node in listed(api, names).items() if not node["cordon"]):
+            _cordon(client, name)
 
 
 def uncordon(api: Instance, names: Collection[str]) -> list[str]:

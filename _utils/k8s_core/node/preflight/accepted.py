@@ -1,5 +1,6 @@
 """Which flags, feature gates and admission plugins a binary accepts: its ``--help`` as data."""
 
+import os
 import re
 
 import salt.utils.hashutils
@@ -70,6 +71,11 @@ def problems(component: Component, directory: str) -> list[Finding]:
         return [Finding(Cause.REFUSED, f"{dry_run.title(component)}: {exc}{advice}")]
     findings = [Finding(Cause.REFUSED, error) for error in (*errors, *rejected)]
     return findings + [Finding(Cause.RISKY, warning) for warning in (*_deprecated(component, known), *warnings)]
+
+
+def unknown_flags(component: Component) -> list[str]:
+    """Return an error for each flag or admission plugin that the binary does not have; none if it is not fetched."""
+    return _by_help(component, options(component["binary"]))[0] if os.path.exists(component["binary"]) else []
 
 
 def _binary_advice(component: Component) -> str:

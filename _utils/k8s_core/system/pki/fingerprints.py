@@ -6,7 +6,6 @@ place, nor write a backup without them.
 """
 
 import fnmatch
-import glob
 import hashlib
 import os
 from collections.abc import Iterator, Mapping
@@ -16,6 +15,7 @@ from k8s_core.model.config.types import Pki
 from k8s_core.model.pki import contents, pairs, pem
 from k8s_core.model.pki.pairs import InUse
 from k8s_core.system import files
+from k8s_core.system.pki import tree
 
 RUNBOOK = 'docs/runbook.md, "The master is older than the cluster"'
 Texts = Mapping[str, str]  # a directory of certificates: {relative path: content}
@@ -35,8 +35,7 @@ def of_public_keys(text: str) -> set[str]:
 
 def read(directory: str) -> dict[str, str]:
     """Return the ``Texts`` of a directory of certificates."""
-    paths = glob.glob(f"{glob.escape(directory)}/**", recursive=True)
-    return {os.path.relpath(path, directory): files.text(path) for path in paths if os.path.isfile(path)}
+    return {path: files.text(os.path.join(directory, path)) for path in tree.own_files(directory) if "/." not in f"/{path}"}
 
 
 def held(pki: Pki, texts: Texts) -> list[str]:

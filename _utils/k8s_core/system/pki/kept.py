@@ -14,6 +14,7 @@ from collections.abc import Iterator
 
 from k8s_core.errors import FormulaError
 from k8s_core.system import files
+from k8s_core.system.pki import tree
 
 KEPT = "kept"
 
@@ -54,9 +55,9 @@ def listed(directory: str, name: str = "**") -> list[str]:
 
 def sweep(directory: str) -> int:
     """Remove the temporary files of interrupted writes, and return their number. The caller must hold ``locked``."""
-    paths = glob.glob(os.path.join(glob.escape(directory), "**", f"{files.SCRATCH}*"), recursive=True)
+    paths = [path for path in tree.own_files(directory) if os.path.basename(path).startswith(files.SCRATCH)]
     for path in paths:
-        os.unlink(path)
+        os.unlink(os.path.join(directory, path))
     return len(paths)
 
 

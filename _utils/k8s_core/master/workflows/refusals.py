@@ -1,0 +1,75 @@
+"""
+What the master refuses of a rollout. Each workflow asks this once, before its first disruptive step.
+
+The rollout at the end of a repair, restore or rotation does not ask again: a refusal there would leave the cluster half changed.
+"""
+
+from collections.abc import Iterator
+
+from k8s_core.master import eviction, operations
+from k8s_core.master import plan as planning
+from k8s_core.master.pki import admin
+from k8s_core.master.step import Run, Step, refusal, warning
+from k8s_core.master.workflows import upgrade
+from k8s_core.model.bootstrap import FOUNDED, Mark
+from k8s_core.model.config.schema import API, PILLAR
+from k8s_core.model.config.types import Config
+from k8s_core.model.operation import Kind
+from k8s_core.model.request import Workflow, command
+
+ADOPTION = "Check the adoption"
+
+
+def of_rollout(run: Run, scheduled: bool = False) -> Iterator[Step]:
+    """Yield the refusals, and the checks that may refuse. The controllers must have been surveyed."""
+    config, cluster, workflow = run.config, run.cluster, run.request.workflow
+    is_restore = workflow is Workflow.RESTORE
+    if workflow is not Workflow.ADOPT:
+        yield from _of_other_installers(run, is_restore)
+    # After a restore, former controllers that serve are left alone.
+    if not is_restore and (message := planning.rollout(config, cluster, scheduled).membership.refusal):
+        yield refusal("Check the workers' endpoint", message)
+    if message := admin.unresolvable_endpoint_error(config):
+        yield refusal("Resolve the endpoint", message)
+    if upgrade.changes_minor(config, cluster, scheduled):
+        yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
+
+
+def _of_other_installers(run: Run, is_restore: bool) -> Iterator[Step]:
+    config, cluster = run.config, run.cluster
+    foreign = [f"{node}: {status['foreign'][API]}" for node, status in cluster.nodes.items() if API in status.get("foreign", {})]
+    if foreign and not config["rollout"]["adopt"] and (is_restore or cluster.state.get("state") != FOUNDED):
+        # The preflight would refuse it, too, but only after the master has handed out keys or replaced the data.
+        yield refusal("Check for another control plane", f"{foreign[0]}\nNothing was changed.")
+    if is_restore and changes_adopted_controllers(run):
+        yield warning(
+            ADOPTION,
+            "This restore changes the controllers, so the adoption cannot be abandoned afterwards. It can only be finished, with "
+            f"`{command(run.request, 'adopt', finish=True)}`.",
+        )
+    elif _is_reversible(run) and (errors := adoption_errors(config, cluster.state)):
+        yield refusal(ADOPTION, "\n".join(errors))
+
+
+def changes_adopted_controllers(run: Run) -> bool:
+    """Tell whether the pillar has other controllers than an adoption that can still be abandoned."""
+    return _is_reversible(run) and bool(eviction.changed_controllers(run.cluster.state, run.config["controllers"]))
+
+
+def _is_reversible(run: Run) -> bool:
+    if not any("adopted" in status.get("adoption", {}).values() for status in run.cluster.nodes.values()):
+        return False
+    adoption = operations.find(run, Kind.ADOPTION)
+    return not (adoption and adoption.data.get("restored"))
+
+
+def adoption_errors(config: Config, state: Mark) -> list[str]:
+    """List the settings that would make the adoption irreversible. Each node checks its own components."""
+    keys = {
+        "controllers": eviction.changed_controllers(state, config["controllers"]),
+        "endpoint:managed": config["endpoint"]["managed"],
+        "workers": config["workers"],
+        "worker:on_controllers": config["worker"]["on_controllers"],
+    }
+    advice = "Change it after you have finished the adoption with `salt-run k8s_rollout.adopt finish=True`."
+    return [f"{PILLAR}:{key}: there would be no way back from this. {advice}" for key, value in keys.items() if value]
