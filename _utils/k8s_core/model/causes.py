@@ -276,6 +276,7 @@ class Check(NamedTuple):
     leader: str | None = None  # the host that holds the lease of a component with an election; "" for none
     seconds: float = 0  # for which the gate waited
     downtime_s: float = 0  # of them without a response, as far as this was seen
+    final: bool = False  # it has failed, and waiting cannot help
 
     @property
     def ok(self) -> bool:

@@ -20,10 +20,23 @@ FILE_KEY = re.compile(
     r"path|kubeconfig|\w+File|certificate-authority|client-(certificate|key)|caBundle|client(Key|Cert)|udsName",
 )
 ETCD_FLAG = re.compile(r"ETCD_(?!(.*_)?(SERVICE_HOST|PORT(_|$)))\w+")  # not what a kubelet sets for a Service named etcd-…
+# What systemd, a shell, the container runtime or the kubelet sets by itself.
+IMPLICIT_VARIABLE = re.compile(
+    r"|_|PATH|HOME|HOSTNAME|LANG|LANGUAGE|USER|LOGNAME|SHELL|SHLVL|TERM|(OLD)?PWD|container|INVOCATION_ID|JOURNAL_STREAM"
+    r"|NOTIFY_SOCKET|(LC|SYSTEMD|WATCHDOG|LISTEN|MEMORY_PRESSURE)_\w+|(RUNTIME|STATE|CACHE|LOGS|CONFIGURATION)_DIRECTORY"
+)
+IMAGE_VARIABLES = {"SSL_CERT_FILE": "/etc/ssl/certs/ca-certificates.crt"}  # of the base image of Kubernetes and etcd
 ETCD_SECTIONS = {"client-transport-security": "", "peer-transport-security": "peer-"}
 
 
-class Source(TypedDict):
+class _Inode(TypedDict, total=False):
+    """Records of release 1.1.0 lack these fields."""
+
+    owner: list[int]  # user and group
+    link: str  # the target, if it is a symbolic link
+
+
+class Source(_Inode):
     text: str
     mode: str
 
@@ -33,10 +46,10 @@ class Predecessor(TypedDict):
 
     unit: str  # without .service; "" for a static pod
     enabled: bool
-    sources: dict[str, Source]  # its manifests, or its unit and drop-ins in /etc, by path
+    sources: dict[str, Source]  # by path: its manifests, the running one last, or its unit and drop-ins in /etc
     flags: Settings  # with the paths of the host
-    mounts: dict[str, str]  # of a static pod: the paths of the host by those in the container
-    environment: dict[str, str]  # what its manifest or unit declares, except etcd's flags
+    mounts: dict[str, str]  # the paths of the host by those that the process sees
+    environment: dict[str, str]  # of the process, without etcd's flags and what every process gets
     release: str
     members: list[list[str]]  # of etcd: the peer URLs of each member
     remarks: list[str]  # on what only its manifest or unit has
@@ -85,6 +98,18 @@ def etcd_flags(flags: Settings, environment: Mapping[str, str], read: Callable[[
     for section, prefix in ETCD_SECTIONS.items():
         settings |= {prefix + name: value for name, value in (settings.pop(section, None) or {}).items()}
     return {name: flag_kinds.as_text(value) for name, value in settings.items() if value is not None}
+
+
+def own_variables(environment: Mapping[str, str], command: str) -> dict[str, str]:
+    """Return the variables of a process that its operator has set, except those that only hold flags of its ``command``."""
+    services = [name.removesuffix("_SERVICE_HOST") for name in environment if name.endswith("_SERVICE_HOST")]
+    prefixes = ("ETCD", *(f"{service}_{kind}" for service in services for kind in ("SERVICE_", "PORT")))
+    return {
+        name: value
+        for name, value in environment.items()
+        if not (IMPLICIT_VARIABLE.fullmatch(name) or name.startswith(prefixes) or IMAGE_VARIABLES.get(name) == value)
+        and not ("--" in value and value.split()[0] in command)
+    }
 
 
 def on_host(mounts: Mapping[str, str], value: Any) -> Any:

@@ -18,6 +18,7 @@ from k8s_core.model.config import schema
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.status import same_data
 from k8s_core.node.clients import apiserver, etcdctl
+from k8s_core.node.cluster import revision
 from k8s_core.node.generation import cluster_mark, disk
 from k8s_core.system import files, observations
 
@@ -63,7 +64,8 @@ def is_known(component: Component) -> bool:
 
 
 def renumber(component: Component) -> None:
-    """Forget etcd's ids of the cluster and of this node's member, because a restore changes them."""
+    """Forget etcd's ids of the cluster and of this node's member, and the revision, because a restore changes them."""
+    revision.forget(component)
     path = os.path.join(component["home"], FILE)
     known = files.load(path)
     left = {name: value for name, value in known.items() if name not in ("etcd_cluster", "member")}

@@ -3,15 +3,18 @@
 import glob
 import os
 import re
+from collections.abc import Iterable
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import bootstrap
+from k8s_core.model.adoption import inspection
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.etcd import first_start
 from k8s_core.node.generation import cluster_mark, disk
-from k8s_core.system import files, processes, protobuf
+from k8s_core.system import files, namespaces, processes, protobuf
 
 WAL = ("member", "wal")
+DATABASE = "/member/snap/db"
 RECORD_BYTES = 8  # a length stands before each record of a write-ahead log
 LENGTH_MASK = (1 << 56) - 1  # the highest byte counts the padding
 METADATA = 1  # the kind of record that says which member of which cluster wrote the log
@@ -39,7 +42,29 @@ def unclaimed(etcd: Component) -> str | None:
 def other_place(etcd: Component, pid: int, unit: str = "") -> str | None:
     """Return the data directory of a foreign etcd, by its process (or 0) or unit file. None if it is the declared one."""
     actual, declared = _place(pid, unit), etcd["settings"].get("data-dir", "")
-    return actual if actual and os.path.realpath(actual) != os.path.realpath(declared) else None
+    if not actual or namespaces.is_same(actual, declared) or os.path.realpath(actual) == os.path.realpath(declared):
+        return None
+    return actual
+
+
+def in_use(pid: int) -> dict[str, str]:
+    """Return the ``data-dir`` and ``wal-dir`` whose files a running etcd has open, as far as the host has paths for them."""
+    mounts, directories = namespaces.host_paths(pid), {}
+    for path, descriptor in namespaces.open_files(pid).items():
+        if path.endswith((DATABASE, ".wal")) and namespaces.is_same(descriptor, on_host := inspection.on_host(mounts, path)):
+            if on_host.endswith(DATABASE):
+                directories["data-dir"] = on_host.removesuffix(DATABASE)
+            elif on_host.endswith(".wal"):
+                directories["wal-dir"] = os.path.dirname(on_host)
+    return directories
+
+
+def named_by_unit(texts: Iterable[str]) -> str | None:
+    """Return the data directory with which a unit and its drop-ins would start etcd, or None if they name no absolute path."""
+    text = COMMENT.sub("", "\n".join(texts))
+    text = COMMENT.sub("", "\n".join([text, *map(files.text, VARIABLES.findall(text))]))
+    directory = _named(text)
+    return directory if directory.startswith("/") and "%" not in directory else None
 
 
 def beside(etcd: Component) -> list[str]:
@@ -95,20 +120,21 @@ def _foreign(etcd: Component) -> tuple[str | None, bool]:
 
 def _place(pid: int, unit: str) -> str | None:
     """Return the data directory that a process of etcd has, or that a unit would give it; None if it is not known."""
-    if pid:
-        command = " ".join(files.text(f"/proc/{pid}/cmdline").split("\0"))
-        text = f"{command}\n" + "\n".join(files.text(f"/proc/{pid}/environ").split("\0"))
-    else:
-        text = "\n".join(map(files.text, [unit, *sorted(glob.glob(f"{unit}.d/*.conf"))])) if unit else ""
-        text = COMMENT.sub("", "\n".join([text, *map(files.text, VARIABLES.findall(COMMENT.sub("", text)))]))
-    setting = FLAG.search(text) or VARIABLE.search(text)
-    if not setting and (file := FILE.search(text)):
-        setting = KEY.search(files.text(file[1]))
-    if not setting or not pid:
-        return setting[1] if setting and setting[1].startswith("/") else None
-    with suppress(OSError):
-        return os.path.normpath(os.path.join(os.readlink(f"/proc/{pid}/cwd"), setting[1]))
+    if not pid:
+        return named_by_unit(map(files.text, [unit, *sorted(glob.glob(f"{unit}.d/*.conf"))])) if unit else None
+    if directory := in_use(pid).get("data-dir"):
+        return directory
+    command, variables = (files.text(f"/proc/{pid}/{name}") for name in ("cmdline", "environ"))
+    if directory := _named(command.replace("\0", " ") + "\n" + variables.replace("\0", "\n")):  # it is still starting
+        with suppress(OSError):
+            return os.path.normpath(os.path.join(os.readlink(f"/proc/{pid}/cwd"), directory))
     return None
+
+
+def _named(text: str) -> str:
+    """Return the data directory in a command line and its variables, or "". A later setting replaces an earlier one."""
+    configured = [directory for path in FILE.findall(text)[-1:] for directory in KEY.findall(files.text(path))]
+    return str((configured or FLAG.findall(text) or VARIABLE.findall(text) or [""])[-1])
 
 
 def _has_log(directory: str) -> bool:

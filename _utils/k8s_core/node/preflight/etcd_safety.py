@@ -1,5 +1,6 @@
 """Why etcd must not be changed on this node now."""
 
+import os
 import re
 import urllib.parse
 
@@ -11,8 +12,10 @@ from k8s_core.model.config.types import Component, Components, Settings
 from k8s_core.model.etcd import faults
 from k8s_core.model.etcd.quorum import quorum
 from k8s_core.node.clients import etcdctl, readiness
-from k8s_core.node.etcd import datadir, members, survey
+from k8s_core.node.cluster import revision
+from k8s_core.node.etcd import datadir, members, snapshot, survey
 from k8s_core.node.generation import cluster_mark, disk
+from k8s_core.system import namespaces, processes
 
 MOVE = 'docs/controllers.md, "Move a controller to another address"'
 CERTIFICATE_TROUBLE = re.compile(r"TLS|tls: |x509: |certificate|authentication|permission denied|user name")
@@ -34,6 +37,7 @@ def refusals(etcd: Component, directory: str | None = None) -> list[str]:
     good = disk.flags(etcd["home"], link="good")
     unclaimed = datadir.unclaimed(etcd)
     errors = faults.moved_data(etcd, good, has_data, messages.override("identity")) + ([unclaimed] if unclaimed else [])
+    errors += _stale_copy(etcd)
     with suppress(CommandExecutionError):
         cluster = survey.survey(etcd, directory, hashes=bool(good))
     refusal = None if has_data or errors else members.plan_first_start(etcd, cluster).refusal
@@ -47,6 +51,25 @@ def refusals(etcd: Component, directory: str | None = None) -> list[str]:
         strangers = faults.strangers(cluster_mark.controllers(etcd), cluster["members"], known)
         errors += [f"{error} {messages.override('members')}" for error in strangers]
     return errors
+
+
+def _stale_copy(etcd: Component) -> list[str]:
+    """Return an error if a new data directory has older data than the live one."""
+    old, new = (flags.get("data-dir", "") for flags in (disk.flags(etcd["home"]), etcd["settings"]))
+    source, copy = old + datadir.DATABASE, new + datadir.DATABASE
+    if "identity" in etcd["ignore"] or not (os.path.isfile(source) and os.path.isfile(copy)) or namespaces.is_same(source, copy):
+        return []
+    pid = processes.of_unit("etcd").pid
+    if pid and not datadir.other_place(etcd, pid):  # a promotion was interrupted, and etcdutl would wait for etcd's lock
+        return []
+    with suppress(CommandExecutionError):  # damaged data may be the reason for the move; the gate still compares the checkpoint
+        present = revision.read(etcd, etcdctl.environment(etcd)).revision if pid else snapshot.facts(etcd, source)["revision"]
+        if (copied := snapshot.facts(etcd, copy)["revision"]) < present:
+            return [
+                f"kubernetes_controller:etcd:data_dir: {new} has revision {copied}, and the live {old} has {present}, so the "
+                f"data would go back. Stop etcd on this node, and copy them again. {messages.override('identity')}"
+            ]
+    return []
 
 
 def _parted(etcd: Component, has_data: bool) -> list[str]:

@@ -14,7 +14,7 @@ from k8s_core.node.generation import adoption, disk, live
 from k8s_core.node.generation.adoption import Record
 from k8s_core.node.preflight import trust
 from k8s_core.node.probe import installer
-from k8s_core.system import files
+from k8s_core.system import files, namespaces
 
 FINISH = "Revert that, or finish the adoption first: `salt-run k8s_rollout.adopt finish=True`"
 
@@ -45,6 +45,18 @@ def refusals(component: Component, directory: str) -> Iterator[str]:
                 yield f"{PILLAR}: the API servers of before the adoption do not accept {credential.message}. {advice}"
     if is_pending:
         yield from (*obstacles(component, record), *_closed_sockets(component, declared))
+    if is_pending and name == "etcd":
+        yield from _other_data(record)
+
+
+def _other_data(record: Record) -> Iterator[str]:
+    """Yield an error if a rollback would start etcd on other data than it serves now."""
+    present, following = record["flags"].get("data-dir", ""), installer.next_data_directory(record)
+    if following and not namespaces.is_same(following, present):
+        yield (
+            f"etcd runs on {present}, but in a rollback its {origin(record)} would start it on {following}. Correct that in "
+            f"{', '.join(record['sources']) or 'the unit'}, or in the file with its settings."
+        )
 
 
 def _closed_sockets(component: Component, flags: Settings) -> Iterator[str]:

@@ -12,7 +12,7 @@ from collections.abc import Callable
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import causes, clock, net
 from k8s_core.model.causes import Cause, Check, Finding, failed
 from k8s_core.model.config.flags import is_on
@@ -20,7 +20,7 @@ from k8s_core.model.config.schema import API, API_CLIENTS
 from k8s_core.model.config.sections import Gate
 from k8s_core.model.config.types import Component, Settings
 from k8s_core.node.clients import apiserver, readiness
-from k8s_core.node.cluster import identity
+from k8s_core.node.cluster import identity, revision
 from k8s_core.node.generation import disk, live, service
 from k8s_core.node.probe import diagnosis
 from k8s_core.system import https, observations, processes
@@ -57,11 +57,27 @@ def probe(component: Component, since: float | None = None, thorough: bool = Fal
         _expect_ok(component, flags, response, checks)
         if name == API:
             _check_apiserver(component, flags, thorough)
+        if error := _regression(component, is_required=since is not None):
+            return failed(f"{url}: {error}")._replace(final=True)
         leader = _leader(component) if name in API_CLIENTS else None
     except (OSError, ValueError, KeyError, CommandExecutionError) as exc:
         return failed(f"{url}: {exc or type(exc).__name__}", needs=needs)
     role = "" if leader is None else f"  leader {leader}" if leader else "  no leader for the moment"
     return Check(f"{url}  {disk.release(component['home'])}{role}", leader=leader)
+
+
+def _regression(component: Component, is_required: bool) -> str:
+    """
+    Return an error if the data have gone back, or "". A new process must prove that they have not. For one that was running,
+    other checks report why etcdctl fails.
+    """
+    try:
+        return revision.regression(component)
+    except FormulaError as exc:
+        if is_required:
+            raise FormulaError(f"cannot read etcd's revision: {exc}") from exc
+        log_ignored(exc)
+        return ""
 
 
 def _process_error(component: Component, since: float | None) -> str:
@@ -114,6 +130,8 @@ def wait(
         responds = not due and not passes and readiness.serves(component)
         if due or passes or responds:
             check = probe(component, since=since, thorough=thorough)
+            if check.final and since is not None:  # clients must not see old data for longer than it takes to roll back
+                break
             passes, passed_at = passes + 1 if check.ok else 0, passed_at if passes else time.monotonic()
             if passes >= gate["consecutive"] and time.monotonic() - passed_at >= gate["window_s"]:
                 break
@@ -129,7 +147,8 @@ def wait(
         if not check.ok and since is None and diagnosed + DIAGNOSIS_S < time.monotonic() < deadline:
             finding, diagnosed = _diagnose(component), time.monotonic()
         hopeless = bool(finding and not check.ok and causes.TABLE[finding.cause].final)
-        if hopeless or time.monotonic() > deadline or units[-1].restarts > units[0].restarts + 3 or units[-1].state == "failed":
+        has_crashed = units[-1].restarts > units[0].restarts + 3 or units[-1].state == "failed"
+        if hopeless or check.final or has_crashed or time.monotonic() > deadline:
             check = _failed(component, check, since, finding if hopeless else _diagnose(component))
             break
         observations.pause(gate["interval_s"])

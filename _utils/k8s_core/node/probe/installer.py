@@ -1,10 +1,14 @@
-"""Find the components that another installer runs on this machine, in static pods or in units, and read their files."""
+"""
+Find the components that another installer runs on this machine, in static pods or in units, and read their files.
+
+Flags, mounts, variables and etcd's directories come from the process. A manifest or unit may be a copy, or may have been edited
+since the process started, so it only tells how to stop the component and how to start it again.
+"""
 
 import glob
 import json
 import os
 import re
-import shlex
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
@@ -16,8 +20,9 @@ from k8s_core.model.config import values
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Settings
 from k8s_core.model.pki import contents, pem
+from k8s_core.node.etcd import datadir
 from k8s_core.node.generation import live, service
-from k8s_core.system import files, https, processes, run
+from k8s_core.system import files, https, namespaces, processes, run
 
 MANIFESTS = "/etc/kubernetes/manifests"
 MAX_FILE_BYTES = 128 << 10  # all of them have to fit into one of Salt's events
@@ -58,15 +63,63 @@ def discover(name: str, api: Predecessor | None) -> Predecessor | None:
     if len(candidates) > 1:
         raise FormulaError(f"{name} runs more than once (processes {', '.join(map(str, candidates))}). Wait until one has ended.")
     ((pid, flags),) = candidates.items()
-    predecessor = _of_unit(name, pid) or _of_pod(name, flags)
+    predecessor = _of_unit(name, pid) or _of_pod(name, pid, flags)
     if not predecessor:
         raise FormulaError(f"{name} (process {pid}) is neither a static pod nor the main process of a systemd unit.")
-    predecessor["flags"] = {flag: inspection.on_host(predecessor["mounts"], value) for flag, value in flags.items()}
+    predecessor["mounts"] = mounts = namespaces.host_paths(pid)
+    predecessor["environment"] = inspection.own_variables(_environment(pid), files.text(f"/proc/{pid}/cmdline"))
+    predecessor["flags"] = {flag: inspection.on_host(mounts, value) for flag, value in flags.items()}
+    _require_same_files(name, pid, flags, mounts)
+    if name == "etcd":
+        predecessor["flags"] = _with_open_directories(pid, predecessor["flags"])
     try:
         predecessor.update(_ask(name, predecessor["flags"]))
     except (OSError, ValueError, KeyError, TypeError) as exc:
         raise FormulaError(f"{name} does not tell its release ({exc}). Only a healthy control plane is adopted.") from exc
     return predecessor
+
+
+def _require_same_files(name: str, pid: int, flags: Settings, mounts: Mapping[str, str]) -> None:
+    """Raise FormulaError if a flag names a file whose content on the host is not what the process sees."""
+    for flag, value in flags.items():
+        for path in inspection.named_paths(flag, value):
+            inside, outside = f"/proc/{pid}/root{path}", inspection.on_host(mounts, path)
+            if os.path.isfile(inside) and not namespaces.is_same(inside, outside) and files.text(inside) != files.text(outside):
+                raise FormulaError(
+                    f"{outside} is not the file that {name} (process {pid}) has as --{flag}. Mount that file from the host, "
+                    f"and restart {name} with its installer."
+                )
+
+
+def _with_open_directories(pid: int, flags: Settings) -> Settings:
+    """Return etcd's flags with the directories that it has open. A link or a configuration file may name others by now."""
+    directories, flags = datadir.in_use(pid), dict(flags)
+    for flag in ("data-dir", "wal-dir"):
+        if flag not in directories:
+            raise FormulaError(
+                f"etcd (process {pid}) has no data open that a lasting directory of this host holds. If it is starting, run this "
+                "again. Otherwise take a snapshot before it stops, and move its data to such a directory."
+            )
+        named = flags.get(flag, "") if flag == "data-dir" else datadir.wal_directory(flags)
+        if not (os.path.isabs(named) and namespaces.is_same(named, directories[flag])):
+            flags[flag] = directories[flag]
+    return flags
+
+
+def next_data_directory(etcd: Predecessor) -> str | None:
+    """Return the data directory with which etcd's manifest or unit would start it again, or None if they do not tell."""
+    texts = [files.text(path) or source["text"] for path, source in etcd["sources"].items()]
+    if etcd["unit"]:
+        packaged = processes.of_unit(etcd["unit"]).unit
+        directory = datadir.named_by_unit(texts if packaged in etcd["sources"] else [files.text(packaged), *texts])
+        return inspection.on_host(etcd["mounts"], directory) if directory else None
+    pod = inspection.document(texts[-1]).get("spec") or {}
+    for container in pod.get("containers") or []:
+        variables = {entry["name"]: str(entry.get("value", "")) for entry in container.get("env") or []}
+        directory = inspection.parse_flags(_command(container)).get("data-dir") or variables.get("ETCD_DATA_DIR", "")
+        if directory.startswith("/") and "$" not in directory:
+            return str(inspection.on_host(_volumes(pod, container), directory))
+    return None
 
 
 def _flags(name: str, pid: int) -> Settings:
@@ -101,33 +154,20 @@ def _of_unit(name: str, pid: int) -> Predecessor | None:
     return {
         "unit": unit,
         "enabled": process.enabled,
-        "sources": _sources([*[process.unit] * process.unit.startswith("/etc/"), *paths]),
+        "sources": _sources([process.unit, *paths] if process.unit.startswith("/etc/") else paths),
         "flags": {},
         "mounts": {},
-        "environment": _variables(unit, pid),
+        "environment": {},
         "release": _release(version),
         "members": [],
         "remarks": remarks,
     }
 
 
-def _variables(unit: str, pid: int) -> dict[str, str]:
-    """Return those that the unit or its files declare, and not systemd's own."""
-    shown = processes.systemctl("show", f"{unit}.service", "-p", "Environment,EnvironmentFiles")
-    names = {word.partition("=")[0] for word in shlex.split(processes.properties(shown).get("Environment", ""))}
-    for path in re.findall(r"^EnvironmentFiles=(\S+)", shown, re.M):
-        names |= {*re.findall(r"^\s*(\w+)=", files.text(path), re.M)}
-    arguments = files.text(f"/proc/{pid}/cmdline").replace("\0", " ")
-    return {
-        name: value
-        for name, value in _environment(pid).items()
-        if name in names and not name.startswith("ETCD") and not ("--" in value and value.split()[0] in arguments)
-    }
-
-
-def _of_pod(name: str, flags: Settings) -> Predecessor | None:
-    """A kubelet reads every file of its directory, so a copy of a manifest would start the pod again."""
-    pods = {path: inspection.document(files.text(path)).get("spec") or {} for path in sorted(glob.glob(f"{manifests()}/*"))}
+def _of_pod(name: str, pid: int, flags: Settings) -> Predecessor | None:
+    """Find all manifests of a process. A kubelet reads every file of its directory, so a copy would start the pod again."""
+    documents = {path: inspection.document(files.text(path)) for path in sorted(glob.glob(f"{manifests()}/*"))}
+    pods = {path: document.get("spec") or {} for path, document in documents.items()}
     containers = {
         path: container
         for path, pod in pods.items()
@@ -137,29 +177,43 @@ def _of_pod(name: str, flags: Settings) -> Predecessor | None:
     }
     if not containers:
         return None
-    path, container = min(containers.items(), key=lambda entry: len(entry[0]))
+
+    def likeness(path: str) -> tuple[bool, bool]:
+        volumes = _volumes(pods[path], containers[path])
+        has_mounts = all(namespaces.is_same(f"/proc/{pid}/root{point}", source) for point, source in volumes.items())
+        return has_mounts, inspection.parse_flags(_command(containers[path])).items() <= flags.items()
+
+    *copies, path = sorted(containers, key=likeness)  # among equals the last name wins, as in the kubelet
+    container, differing = containers[path], [copy for copy in copies if pods[copy] != pods[path]]
+    for copy in differing:
+        if len({(documents[file].get("metadata") or {}).get("name") for file in (copy, path)}) > 1:
+            raise FormulaError(f"{copy} has a second pod of {name}, which could win a rollback. Move it out of that directory.")
     if len(pods[path]["containers"]) > 1:
         raise FormulaError(f"{path} has further containers, which would stop with {name}. Give them a static pod of their own.")
-    volumes = {volume["name"]: volume["hostPath"]["path"] for volume in pods[path].get("volumes") or [] if "hostPath" in volume}
     remarks = [f"{option} of its manifest are not carried over." for option in POD_OPTIONS if pods[path].get(option)]
+    remarks += [f"{copy} differs from {path}, and does not run. Move it out of that directory." for copy in differing]
     if (container.get("resources") or {}).get("limits"):
         remarks.append("its resource limits are not carried over. Declare MemoryMax or CPUQuota in its unit.")
     return {
         "unit": "",
         "enabled": True,
-        "sources": _sources(containers),
+        "sources": _sources([*copies, path]),
         "flags": {},
-        "mounts": {
-            mount["mountPath"].rstrip("/"): os.path.join(volumes[mount["name"]], mount.get("subPath", "")).rstrip("/")
-            for mount in container.get("volumeMounts") or []
-            if mount["name"] in volumes
-        },
-        "environment": {
-            entry["name"]: str(entry.get("value", "")) for entry in container.get("env") or [] if entry["name"][:5] != "ETCD_"
-        },
+        "mounts": {},
+        "environment": {},
         "release": _release(str(container.get("image")).partition("@")[0].rpartition(":")[2]),
         "members": [],
         "remarks": remarks,
+    }
+
+
+def _volumes(pod: Mapping[str, Any], container: Mapping[str, Any]) -> dict[str, str]:
+    """Return the paths of the host that a manifest mounts, by their paths in the container."""
+    paths = {volume["name"]: volume["hostPath"]["path"] for volume in pod.get("volumes") or [] if "hostPath" in volume}
+    return {
+        mount["mountPath"].rstrip("/"): os.path.join(paths[mount["name"]], mount.get("subPath", "")).rstrip("/")
+        for mount in container.get("volumeMounts") or []
+        if mount["name"] in paths
     }
 
 
@@ -183,8 +237,15 @@ def manifests() -> str:
 
 
 def _sources(paths: Iterable[str]) -> dict[str, Source]:
+    statuses = {path: os.stat(path) for path in filter(os.path.isfile, paths)}
     return {
-        path: {"text": files.text(path), "mode": f"{os.stat(path).st_mode & 0o777:04o}"} for path in filter(os.path.isfile, paths)
+        path: {
+            "text": files.text(path),
+            "mode": f"{status.st_mode & 0o777:04o}",
+            "owner": [status.st_uid, status.st_gid],
+            "link": os.readlink(path) if os.path.islink(path) else "",
+        }
+        for path, status in statuses.items()
     }
 
 

@@ -7,7 +7,7 @@ from salt.exceptions import CommandExecutionError
 from k8s_core.errors import NotYetAvailable, describe, suppress
 from k8s_core.model import change
 from k8s_core.model.config.types import Component, Components
-from k8s_core.node.cluster import identity
+from k8s_core.node.cluster import identity, revision
 from k8s_core.node.etcd import quota
 from k8s_core.node.generation import adoption, difference, disk, owners, service
 from k8s_core.node.probe import foreign, gate
@@ -89,7 +89,8 @@ def _is_converged(component: Component) -> bool:
     with suppress(CommandExecutionError, OSError):
         as_declared = not foreign.process(component) and not owners.drift_of(component) and compare(component) == (None, {})
         is_writable = component["name"] != "etcd" or quota.outlook(component)[0] == "none"
-        return as_declared and is_writable and identity.is_known(component) and gate.probe(component).ok
+        is_recorded = identity.is_known(component) and not revision.is_overridden(component)
+        return as_declared and is_writable and is_recorded and gate.probe(component).ok
     return False
 
 

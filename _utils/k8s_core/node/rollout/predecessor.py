@@ -13,6 +13,7 @@ from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
 from k8s_core.node.clients import readiness
+from k8s_core.node.cluster import revision
 from k8s_core.node.etcd import leader
 from k8s_core.node.generation import adoption, disk, live, service
 from k8s_core.node.generation.adoption import Record
@@ -172,12 +173,18 @@ def _wait_for_exit(component: Component, record: Record, pid: int) -> None:
 
 
 def _wait(component: Component, record: Record, began: float) -> Check:
-    """The gate of a predecessor. It knows nothing of generations, so it only asks the probe."""
+    """The gate of a predecessor. It knows nothing of generations, so it only checks the probe and etcd's revision."""
     gate, passes, error = component["gate"], 0, ""
     deadline = time.monotonic() + gate["timeout_s"]
     while passes < gate["consecutive"] and time.monotonic() < deadline:
         observations.pause(gate["interval_s"])
         error = _probe(component, record)
+        if not error and component["name"] == "etcd":
+            try:
+                if error := revision.regression(component):
+                    break
+            except FormulaError as exc:
+                error = f"cannot read etcd's revision: {exc}"
         passes = 0 if error else passes + 1
     url, seconds = net.url(*live.address(component, record["flags"])), round(time.monotonic() - began, 1)
     check = Check(f"{url}  {record['release']}") if passes >= gate["consecutive"] else failed(f"{url}: {error or 'not steady'}")

@@ -21,7 +21,7 @@ from k8s_core.model.change import Changes, Plan
 from k8s_core.model.config.types import Component
 from k8s_core.model.job import Job
 from k8s_core.node.clients import apiserver, etcdctl, progress, readiness
-from k8s_core.node.cluster import admission, identity
+from k8s_core.node.cluster import admission, identity, revision
 from k8s_core.node.etcd import hold, leader, members, quota, restart_lock, snapshot
 from k8s_core.node.generation import adoption, disk, owners, service, store
 from k8s_core.node.preflight import published, versions
@@ -85,6 +85,7 @@ def restart(component: Component) -> str:
     """Restart the live generation as a rollout would, and return the gate's message. Raises FormulaError if it fails."""
     plan = Plan("restart", "repair")
     with _lock(component, plan, disk.links(component["home"])["live"] or "") as lock:
+        revision.checkpoint(component)
         before, since = _facts(component), time.monotonic()
         _activate(component, plan, since, lock)
         check = _gate(component, plan, since)
@@ -102,6 +103,7 @@ def revert(component: Component, record: adoption.Record) -> None:
     generation = disk.links(component["home"])["live"] or ""
     with _lock(component, plan, generation) as lock:
         _begin(component, Step.ACTIVATE, str(plan))
+        revision.checkpoint(component)
         with suppress(CommandExecutionError):
             published.withdraw(component)
         try:
@@ -176,6 +178,7 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
         return _await_manual_promotion(component, plan, changes, test=False)
     _snapshot(component, changes)
     with _lock(component, plan, generation) as lock, _join(component, generation):
+        _checkpoint(component, plan, generation)
         check = _promote_and_gate(component, plan, generation, lock)
         if not check.ok:
             raise FormulaError(_rollback(component, generation, plan, check, before, lock))
@@ -183,6 +186,12 @@ def _change(component: Component, plan: Plan, changes: Changes) -> Outcome:
         _settle(component, plan, lock)
     _report(component, plan, check, before, "new serving", check.message)
     return {"changes": changes, "comment": f"{component['name']} serves after {check.seconds} s: {check.message}"}
+
+
+def _checkpoint(component: Component, plan: Plan, generation: str) -> None:
+    """Save how far the running process's data are. A stopped API server is left out: its data may have moved to another etcd."""
+    if plan.action != "start" or plan.adopted:
+        revision.checkpoint(component, None if adoption.flags(component) else f"{component['home']}/generations/{generation}")
 
 
 def _promote_and_gate(component: Component, plan: Plan, generation: str, lock: Lock | None) -> Check:
@@ -243,6 +252,8 @@ def _still_serves(component: Component, test: bool) -> Outcome:
     if check.ok:
         if not test:
             identity.learn(component)
+            if revision.is_overridden(component):
+                revision.forget(component)
             if component["name"] == "kube-apiserver":
                 _publish(component["job"])
         return {"comment": f"{component['name']} runs as declared: {check.message}"}
@@ -332,6 +343,7 @@ def _join(component: Component, generation: str) -> Iterator[None]:
         tell = functools.partial(_begin, component, Step.JOIN)
         mode = members.allow_first_start(component, f"{component['home']}/generations/{generation}", tell)
         if mode != "data":
+            revision.forget(component)  # it gets the data of the others, which may have been restored without it
             tell({"join": "joining the existing members", "found": "all controllers create the cluster"}[mode])
         yield
     finally:
@@ -500,6 +512,7 @@ def _mark_good(component: Component, generation: str) -> None:
     store.promote(component["home"], generation, link="good")
     store.prune(component["home"], component["keep_generations"])
     identity.remember(component)
+    revision.checkpoint(component)
     _publish(component["job"])
 
 

@@ -1,6 +1,7 @@
 """A change that all controllers make together: each stays stopped with its next generation until all are, and then all start."""
 
 from k8s_core.model.config.types import Component, Components
+from k8s_core.node.cluster import revision
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import disk, owners, service, store
 from k8s_core.system import processes
@@ -14,6 +15,7 @@ def stop_and_promote(component: Component) -> str:
     """
     generation = store.prepare(component)
     if disk.is_installed(component):
+        revision.checkpoint(component)
         processes.systemctl("stop", f"{component['name']}.service")
     store.promote(component["home"], generation)
     service.install_unit(component)
