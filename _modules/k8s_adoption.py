@@ -7,7 +7,7 @@ from collections.abc import Mapping
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.node.generation import adoption
+from k8s_core.node.generation import adoption, binaries
 from k8s_core.node.operations import takeover
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB
@@ -20,7 +20,9 @@ def inspect(recipient: str) -> dict[str, str]:
 
 def record() -> list[str]:
     """Internal. Record what the components go back to if they fail, or if the adoption is abandoned."""
-    return takeover.record(pillar.valid(JOB, fresh=True)["components"])
+    config = pillar.valid(JOB, fresh=True)
+    releases = [path for download in config["downloads"] for path in binaries.directories(download)]
+    return takeover.record(config["components"], [config["log_dir"], *releases])
 
 
 def stages() -> Mapping[str, str]:

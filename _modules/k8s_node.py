@@ -36,6 +36,16 @@ def manages_runtime(socket: str) -> bool:
     return machine.runtime(socket)["managed"]
 
 
+def exposed() -> list[str]:
+    """Internal. The files of this node that may have a password, and that others than root can read."""
+    return layout.exposed()
+
+
+def untrusted_plugins() -> str:
+    """Internal. Why root must not run the CNI plugins of this node; empty if it may."""
+    return machine.untrusted_plugins()
+
+
 def fetch(downloads: dict[str, list[Download]]) -> bool:
     """Internal. Download and verify kubelet and kube-proxy. ``downloads`` is by architecture."""
     with layout.locked():

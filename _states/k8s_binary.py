@@ -56,7 +56,7 @@ def installed(name: str, row: Download) -> Outcome:
 
     Nothing is fetched when the files are in place. A test run asks the mirror for the checksum only. Files that only root
     can read, as after a umask, are made readable again. ``linked`` moves the links later, but a file in the place of one is an
-    error at once.
+    error at once. So is a directory in which another account could replace the files, unless it can be given to root.
 
     .. code-block:: yaml
 
@@ -65,23 +65,22 @@ def installed(name: str, row: Download) -> Outcome:
             - name: /opt/kubernetes/1.37.2/bin/kubectl
             - row: {name: kubectl, directory: /opt/kubernetes/1.37.2/bin, source: https://dl.k8s.io/…}
     """
-    if conflict := binaries.link_conflict(row):
+    if conflict := binaries.link_conflict(row) or binaries.untrusted(row):
         return {"result": False, "comment": conflict}
-    reasons, closed = binaries.missing(row, not JOB.test), binaries.closed(row)
-    if not reasons and not closed:
+    reasons, permissions = binaries.missing(row, not JOB.test), binaries.wrong_permissions(row)
+    if not reasons and not permissions:
         return {"comment": f"{row['directory']} has what {row['source']} published."}
     if reasons and (refused := mirror.untrusted(row)):
         return {"result": False, "comment": refused}
-    changes = {path: {"old": mode, "new": "open to all"} for path, mode in closed.items()}
-    changes |= {file: {"old": reason, "new": row["source"]} for file, reason in reasons.items()}
+    changes = permissions | {file: {"old": reason, "new": row["source"]} for file, reason in reasons.items()}
     if JOB.test:
         if reasons and not row["checksum"]:
             mirror.published(row)  # it fails if the mirror has no such release
-        message = f"{row['source']} would be fetched." if reasons else f"{', '.join(closed)} would be opened to all."
+        message = f"{row['source']} would be fetched." if reasons else f"{', '.join(permissions)} would be corrected."
         return {"changes": changes, "comment": message}
-    binaries.open_up(row)
+    binaries.fix_permissions(row)
     if not reasons:
-        return {"changes": changes, "comment": f"{', '.join(closed)} are accessible to all users again."}
+        return {"changes": changes, "comment": f"{', '.join(permissions)}: accessible to all users, and writable only by root."}
     binaries.install(row)
     return {"changes": changes, "comment": f"{row['source']} was fetched and its checksum is right."}
 

@@ -10,10 +10,12 @@ include:
   - kubernetes_controller.flush
   - kubernetes_controller.preflight
 
+{# Others may use a directory that exists, so it only gets the permission to pass: the lowest bit of its mode. #}
+{% set mode = salt["file.get_mode"](cfg.log_dir) | int if salt["file.directory_exists"](cfg.log_dir) else 755 %}
 {{ quoted(cfg.log_dir ~ " holds the logs of the components") }}:
   file.directory:
     - name: {{ quoted(cfg.log_dir) }}
-    - mode: "0755"
+    - mode: "{{ '%04d' | format(mode if mode is odd else mode + 1) }}"
     - makedirs: True
     - require:
       - k8s_preflight: This node passes the preflight

@@ -2,14 +2,27 @@
 {# What a kubelet needs of its machine. A rollout applies this to the nodes on which node/kubelet/machine.py misses some of it. #}
 {% from "kubernetes_controller/macros.jinja" import refused with context %}
 {% set manifest = pillar.get("kubernetes_worker", {}).get("node.json") %}
-{% if not manifest or "k8s_node.manages_runtime" not in salt %}
+{% if not manifest or "k8s_node.exposed" not in salt %}
 
 A rollout has prepared this node:
 {{ refused("It lacks its files or the modules. Declare it in kubernetes_controller:workers, and run on the master: salt-run k8s_rollout.deploy") }}
+{% elif salt["k8s_node.manages_runtime"]((manifest | load_json).socket) and salt["k8s_node.untrusted_plugins"]() %}
+
+Only root can change the CNI plugins:
+{{ refused(salt["k8s_node.untrusted_plugins"]()) }}
 {% else %}
 {% set node = manifest | load_json %}
 {% set mark = "/etc/kubernetes/node/runtime" %}
 {% set ipv6 = ["net.ipv6.conf.all.forwarding", "net.bridge.bridge-nf-call-ip6tables"] if node.ipv6 else [] %}
+{% for path in salt["k8s_node.exposed"]() %}
+
+{{ ("Only root can read " ~ path) | yaml_dquote }}:
+  file.managed:
+    - name: {{ path | yaml_dquote }}
+    - user: root
+    - mode: "0600"
+    - replace: False
+{% endfor %}
 {% if salt["k8s_node.manages_runtime"](node.socket) %}
 
 The formula manages containerd here:
@@ -31,12 +44,14 @@ containerd and the CNI plugins are installed:
     - require:
       - cmd: That is on disk before containerd is
 
-{# Copies, as the pods that install a network see only this directory. The one that shows them complete comes last. #}
+{# Copies, as the pods that install a network see only this directory. The one that shows them complete comes last.
+   Plugins that are there already stay. #}
 The CNI plugins are where pod networks expect them:
   cmd.run:
     - name: >-
         mkdir -p /opt/cni/bin && cd /opt/cni/bin && rm -rf .new && cp -rL /usr/lib/cni .new && sync --file-system . &&
-        find .new -type f ! -name loopback -exec mv -t . {} + && mv .new/loopback . && rm -r .new
+        find .new -type f ! -name loopback -exec sh -c 'for new; do [ -e "${new##*/}" ] || mv "$new" . || exit; done' sh {} + &&
+        mv .new/loopback . && rm -r .new
     - shell: /bin/sh
     - creates: /opt/cni/bin/loopback
     - require:
@@ -48,10 +63,11 @@ kube-proxy has nftables:
     - name: nftables
     - install_recommends: False
 
+{# Many guides use the same file name, so it may list other modules. #}
 The kernel modules are loaded at boot:
-  file.managed:
+  file.append:
     - name: /etc/modules-load.d/kubernetes.conf
-    - contents: [overlay, br_netfilter]
+    - text: [overlay, br_netfilter]
     - makedirs: True
 
 {# kmod.present fails for a module that is built into a kernel without /lib/modules. #}

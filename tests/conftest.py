@@ -90,7 +90,7 @@ def tmp_path_factory(tmp_path_factory, pytestconfig):
 
     def mktemp(*words, **options):
         directory = make(*words, **options)
-        directory.chmod(0o777)
+        directory.chmod(0o1777)
         return directory
 
     base.chmod(0o711)

@@ -220,6 +220,7 @@ def build(cluster, directory, ca_keys=True, kubespray=False):
             useradd --system k8s; useradd --system etcd; chgrp -R k8s {CONF}; chgrp -R etcd /etc/etcd
             install -d -m 0770 -o k8s -g k8s /var/log/kubernetes /var/log/kubernetes/kube-apiserver
             install -d -m 0700 -o etcd -g etcd /var/lib/etcd
+            install -d -m 0755 -o etcd -g etcd /opt/etcd
             systemctl daemon-reload; systemctl enable --now --no-block {" ".join(foreign.COMPONENTS)}
         """
         node.exec(["sh", "-ec", script])

@@ -27,6 +27,7 @@ def state(cluster):
     script = """
         cat /etc/systemd/system/kube-*.service /etc/systemd/system/etcd.service; systemctl is-enabled etcd kube-apiserver
         stat -c '%n %F %U' /usr/local/bin/etcd* /usr/local/bin/kube* /var/lib/etcd/member /var/log/kubernetes/kube-apiserver
+        stat -c '%n %U:%G %a' /opt/etcd /var/log/kubernetes
     """
     return [node.exec(["sh", "-ec", script]).stdout for node in cluster.nodes]
 
@@ -47,7 +48,8 @@ def test_pillar_has_the_roles_flags(cluster, originals):
 def test_rehearsal_changes_no_component(cluster, originals):
     output = cluster.run("adopt", "confirm=True", "until=rehearsal")
     assert output.count("passed on a copy of the data") == 3 and "has paused after the rehearsal" in output
-    assert (cluster.adopted(), state(cluster)) == (NONE, originals)
+    prepared = [text.replace("etcd:etcd 755", "root:etcd 755").replace("k8s:k8s 770", "k8s:k8s 771") for text in originals]
+    assert (cluster.adopted(), state(cluster)) == (NONE, prepared)
 
 
 def test_failed_gate_of_etcd_leaves_all_serving(cluster):

@@ -100,6 +100,23 @@ def test_bare_machines_become_nodes(cluster):
         assert is_tainted is (CONTROL_PLANE in node["metadata"]["labels"]) is (name not in WORKERS)
 
 
+def test_open_files_are_closed_without_a_restart(cluster):
+    node, modules = cluster.lab.node("worker-1"), "/etc/modules-load.d/kubernetes.conf"
+    before = pids(cluster), pids(cluster, unit="containerd")
+    script = f"""
+        chmod 644 /etc/containerd/config.toml; chown games /opt/kubernetes-node; echo bridge >>{modules}
+        rm /opt/cni/bin/loopback; echo theirs >/opt/cni/bin/vlan
+    """
+    node.exec(["sh", "-ec", script])
+    run(cluster, "deploy")
+    script = (
+        f"stat -c %U:%a /etc/containerd/config.toml /opt/kubernetes-node /opt/cni/bin/loopback; cat {modules} /opt/cni/bin/vlan"
+    )
+    expected = ["root:600", "root:755", "root:755", "overlay", "br_netfilter", "bridge", "theirs"]
+    assert node.exec(["sh", "-ec", script]).stdout.split() == expected
+    assert (pids(cluster), pids(cluster, unit="containerd")) == before
+
+
 def test_upgrade_fails_no_request(cluster, service):
     cluster.pillar({"release": RELEASE})
     before = pods(cluster)

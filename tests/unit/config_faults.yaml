@@ -343,3 +343,6 @@
   pillar: {etcd: {settings: {initial-advertise-peer-urls: "https://{id}.example.com:2380"}}}
   says: ["https://controller-1.example.com:2380 does not have this controller's address (10.8.0.101)"]
 - {at: "controllers:a=b", pillar: {controllers: {a=b: 10.8.0.104}}, says: ["no slash, space, comma or ="]}
+- {at: "backups:directory", pillar: {backups: {directory: /var/lib/etcd}}, says: ["a restore or repair replaces"]}
+- {at: "backups:sets", pillar: {backups: {sets: /wal/sets}, etcd: {settings: {wal-dir: /wal}}}, says: ["is in /wal"]}
+- {at: "backups:directory", pillar: {backups: {directory: /var/lib/kubernetes/generations/b}}, says: ["the formula deletes"]}

@@ -50,6 +50,7 @@ def cluster(files):
                 "installed": [],
                 "server": "",
                 "large": [],
+                "shared": [],
                 "admin_expiry": "",
                 "errors": [],
             },
@@ -243,6 +244,21 @@ def test_address_of_one_controller_stays_a_literal(cluster):
     assert flags.items() <= components(proposed, NODES[1])[API]["settings"].items() and not proposed.differences
 
 
+def test_audit_retention_stays(cluster):
+    change(cluster, API, {"audit-log-maxage": None, "audit-log-maxbackup": "3", "audit-log-maxsize": None})
+    change(cluster, API, {"audit-log-maxbackup": "0"}, nodes=["controller-3"])
+    settings = components(propose(cluster))[API]["settings"]
+    assert {flag: value for flag, value in settings.items() if flag.startswith("audit-log-max")} == {"audit-log-maxbackup": "0"}
+
+
+@pytest.mark.parametrize(("name", "is_shared"), [("audit-2026-01-02T03-04-05.678.log", False), ("audit-web.log", True)])
+def test_log_directory_is_judged_by_its_content_on_each_controller(cluster, tmp_path, name, is_shared):
+    (tmp_path / name).touch()
+    change(cluster, API, {"audit-log-path": f"{tmp_path}/audit.log"})
+    cluster["controller-3"]["shared"] = takeover._shared_directories(cluster["controller-3"]["components"][API])
+    assert (str(tmp_path) not in components(propose(cluster))[API]["directories"]) is is_shared
+
+
 @pytest.mark.parametrize("directory", ["/etc/kubernetes", "/var/log", "/var/log/audit", ansible_role.CONF])
 def test_audit_log_gets_no_shared_directory(cluster, directory):
     change(cluster, API, {"audit-log-path": f"{directory}/audit.log"})
@@ -349,7 +365,10 @@ def test_paths_of_a_container_become_those_of_the_host():
 @pytest.mark.parametrize("name", ["etcd", API, MANAGER, SCHEDULER])
 def test_component_that_restarts_while_it_is_recorded_stops_the_adoption(cluster, name, tmp_path, monkeypatch):
     running = cluster[NODES[0].name]["components"]
-    declared = {other: {"name": other, "home": str(tmp_path / other), "directories": []} for other in running}
+    declared = {
+        other: {"name": other, "home": str(tmp_path / other), "directories": [], "settings": {}, "user": other}
+        for other in running
+    }
     monkeypatch.setattr(takeover.adoption, "HOME", str(tmp_path / "records"))
     monkeypatch.setattr(takeover.service, "UNITS", str(tmp_path))
     monkeypatch.setattr(takeover, "ADMIN_KUBECONFIG", str(tmp_path / "admin.conf"))

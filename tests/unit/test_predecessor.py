@@ -24,7 +24,7 @@ def test_kubelet_is_restarted_only_if_it_does_not_start_etcd(name, unit, start_s
     monkeypatch.setattr(predecessor, "_start_units", Mock())
     monkeypatch.setattr(predecessor, "_wait", Mock(return_value=Check("serves")))
     record = {"unit": unit, "enabled": True, "owners": {}, "sources": {str(manifest): {"text": "kind: Pod", "mode": "0600"}}}
-    check = predecessor.restore({"name": name, "home": str(tmp_path)}, record)
+    check = predecessor.restore({"name": name, "home": str(tmp_path), "user": name, "settings": {}}, record)
     assert manifest.read_text() == "kind: Pod"
     assert sum("kubelet.service" in call.args for call in systemctl.call_args_list) == restarts
     assert check.ok

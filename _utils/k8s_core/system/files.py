@@ -16,13 +16,14 @@ import pathlib
 import pwd
 import re
 import shlex
+import stat
 import tempfile
 from collections.abc import Callable, Iterable, Iterator
 from typing import Any
 
 from k8s_core.errors import log_ignored, suppress
 from k8s_core.model import encoding
-from k8s_core.model.paths import holds
+from k8s_core.model.paths import holds, lineage
 
 SCRATCH = ".new-"
 OF_PROCESS = re.compile(r"-(\d+)-\w+$")  # how the name of what a process writes ends until it is whole
@@ -70,6 +71,13 @@ def naming(path: str) -> Iterator[None]:
 def remove(path: str) -> None:
     with suppress(FileNotFoundError):
         os.unlink(path)
+
+
+def remove_empty(*directories: str) -> None:
+    """Remove those directories that are empty, in this order. Links and mount points stay."""
+    for directory in directories:
+        with suppress(OSError):
+            os.rmdir(directory)
 
 
 def move(source: str, target: str) -> None:
@@ -158,6 +166,45 @@ def load(path: str) -> dict[str, Any]:
 def owner(status: os.stat_result) -> tuple[str, str]:
     """Return the names of user and group that a file belongs to; a number if it has no name."""
     return _name(pwd.getpwuid, status.st_uid), _name(grp.getgrgid, status.st_gid)
+
+
+def is_writable_by_others(path: str) -> bool:
+    """Tell whether an account other than root or ours can change a file, or replace root's entries of a directory."""
+    if not os.path.exists(path):
+        return False
+    status = os.stat(path)
+    if status.st_uid not in (0, os.geteuid()):
+        return True
+    if not status.st_mode & 0o022 or (stat.S_ISDIR(status.st_mode) and status.st_mode & stat.S_ISVTX):
+        return False
+    return bool(status.st_mode & stat.S_IWOTH) or _has_members(status.st_gid) or has_access_list(path)
+
+
+def untrusted(path: str) -> str:
+    """Return why root must run nothing from a path, with the fix, or "" if only root can change it and its parents."""
+    places = {parent for place in lineage(path) for parent in lineage(os.path.realpath(place))}
+    if not (place := min(filter(is_writable_by_others, places), default="")):
+        return ""
+    status, word = os.stat(place), shlex.quote(place)
+    return (
+        f"{place} ({':'.join(owner(status))} {stat.S_IMODE(status.st_mode):04o}) lets another account replace what root runs. "
+        f"If you trust its content, run `chown root {word} && chmod go-w {word}`."
+    )
+
+
+def has_access_list(path: str) -> bool:
+    """Tell whether an access list says more than the mode of a path."""
+    with suppress(OSError):
+        return "system.posix_acl_access" in os.listxattr(path)
+    return False
+
+
+def _has_members(group: int) -> bool:
+    """Tell whether a group has accounts other than root and ours. Debian's staff, which may own /usr/local, has none."""
+    with suppress(KeyError):
+        members = {*grp.getgrgid(group).gr_mem, *(user.pw_name for user in pwd.getpwall() if user.pw_gid == group)}
+        return bool(members - {"root", account()})
+    return True
 
 
 def refuse_closed(directories: Iterable[str]) -> None:

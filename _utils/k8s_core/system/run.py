@@ -12,6 +12,7 @@ from collections.abc import Mapping, Sequence
 from typing import NamedTuple
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.system import files
 
 TIMEOUT_S = 120
 MOST_MIB, MIB = 16, 1 << 20
@@ -31,6 +32,7 @@ class Account(NamedTuple):
     group: int
 
 
+ROOT = Account(0, 0)
 NOBODY = Account(65533, 65533)  # of no account, so nobody's files can be written and nobody's processes be reached
 
 
@@ -71,6 +73,7 @@ def program(
     A program that reads or writes all of the data runs ``within`` a systemd slice, with a low weight, as the first victim if
     memory runs out, and exits with this process.
     """
+    _require_trusted(command, account)
     arguments = [*(_low_priority(within) if within else []), *(as_account(account) if account else []), *command]
     try:
         process = subprocess.Popen(
@@ -159,6 +162,7 @@ class Companion:
 
     def __init__(self, command: Command, env: Mapping[str, str] | None = None, account: Account = NOBODY) -> None:
         """Start it, see ``program``. Raises Failed."""
+        _require_trusted(command, account)
         tied = [*as_account(account, end="TERM"), *command]
         try:
             self._process = subprocess.Popen(
@@ -196,6 +200,13 @@ class Companion:
         assert self._process.stderr
         while part := os.read(self._process.stderr.fileno(), PIECE):
             self._complaints.append(part)
+
+
+def _require_trusted(command: Command, account: Account | None) -> None:
+    """Raise Failed if a program is to run as root, and another account could have replaced it."""
+    path = os.fsdecode(command[0])
+    if account and account.user == ROOT.user and os.path.isabs(path) and (error := files.untrusted(path)):
+        raise Failed(command, error)
 
 
 def _environment(env: Mapping[str, str] | None) -> dict[str, str]:

@@ -12,6 +12,7 @@ from k8s_core.model.formats import go_yaml
 ORDER = ("release", "controllers", "cluster", "endpoint", "etcd", "encryption", "apiserver", "controller_manager", "scheduler")
 ALWAYS = [
     "Each component gets its own account and a sandboxed unit (docs/security.md), and owns its data or log directory.",
+    "Root gets the directories of the releases. Going back restores all owners and modes.",
     "The rollout adds the RBAC objects of the pillar's `objects`. They stay if you go back.",
 ]
 

@@ -135,8 +135,8 @@ def _take_over(config: Config, request: Request, stages: Mapping[str, Mapping[st
         for node in nodes
     }
     if due := [node for node in nodes if updates[node]]:
+        yield steps.RecordPredecessors("Record the static pods and units", due)  # before any owner changes
         yield Apply("Download the binaries", due, ["binaries"], common)
-        yield steps.RecordPredecessors("Record the static pods and units", due)
         yield from (Survey(members=False), BackUpFirst())
         yield Apply("Run preflight and rehearsal", due, ["rehearsal"], common)
     for stop in (REHEARSAL, *nodes):

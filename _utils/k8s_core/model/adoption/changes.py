@@ -22,7 +22,7 @@ OF_CLIENTS = (
 MAX_VALUE = 60  # characters, in a list of flags
 # By the beginning of a flag's name. The first match counts.
 REASONS = {
-    ("audit-log-path",): "The audit log needs a directory of its own.",
+    ("audit-log-path",): "The audit log needs a directory of its own. Earlier logs stay where they are.",
     ("audit-",): "The formula keeps an audit log.",
     ("cluster-signing-",): "When the adoption is finished, a CA of its own signs requests, so the cluster's CA key can leave.",
     ("encryption-provider-config",): "The formula manages encryption at rest, with the same providers as now.",

@@ -63,6 +63,7 @@ class Inspection(TypedDict):
     installed: list[str]  # components of the formula that have no predecessor
     files: dict[str, str]  # that the components read, and the keys of their CAs, by path
     large: list[str]  # files that are too large for that
+    shared: list[str]  # directories that a component writes to, and that have other files, too
     server: str  # in kubeadm's admin.conf
     admin_expiry: str  # the date on which its certificate expires
     errors: list[str]

@@ -12,7 +12,7 @@ from k8s_core.model import guarantees, messages, net
 from k8s_core.model.adoption import keys
 from k8s_core.model.adoption.inspection import Inspection
 from k8s_core.model.adoption.keys import Files, Material
-from k8s_core.model.adoption.settings import Entries, Section
+from k8s_core.model.adoption.settings import RETENTION, Entries, Section, retention
 from k8s_core.model.config import certificates, flags, placeholders, releases, resolve
 from k8s_core.model.config.schema import API, API_CLIENTS, CONTROL_PLANE, MANAGER
 from k8s_core.model.config.types import NodeConfig
@@ -78,7 +78,7 @@ def propose(inspections: Mapping[str, Inspection], defaults: dict[str, Any], pla
     proposal.errors += grouped(errors)
     proposal.notes += grouped(notes, everywhere=False)
     if not proposal.errors:
-        proposal.pillar = nested(_agree(declarations, proposal))
+        proposal.pillar = nested(_agree(declarations, proposal, defaults))
         for name in sorted({name for texts in proposal.material.values() for name in texts if name.startswith("adopted-")}):
             if len({texts[name] for texts in proposal.material.values() if name in texts}) > 1:
                 proposal.differences[name,] = f"The file {name} is not the same on all. Each keeps its own."
@@ -210,9 +210,8 @@ def _declare(
     config = configuration(defaults, nested(base), node, own_address)
     for name, default in config["components"].items():
         predecessor = files.inspection["components"][name]
-        section = Section(
-            predecessor, default, defaults[default["key"]], files.inspection["files"], files.inspection["large"], constant[name]
-        )
+        texts, large, shared = files.inspection["files"], files.inspection["large"], _shared(cluster_files)
+        section = Section(predecessor, default, defaults[default["key"]], texts, large, constant[name], shared)
         section.carry()
         entries |= {(default["key"], *path): value for path, value in section.entries.items()}
         material |= section.brought
@@ -224,6 +223,11 @@ def _declare(
     if not files.inspection["components"][API]["unit"]:  # kubeadm runs kube-proxy as a DaemonSet
         entries |= {("objects", "kube-proxy-binding"): None, ("worker", "files", "kube-proxy.service"): None}
     return entries
+
+
+def _shared(files: Mapping[str, Files]) -> set[str]:
+    """Return the directories that have other people's files on any controller, because all controllers get the same pillar."""
+    return {directory for own in files.values() for directory in own.inspection["shared"]}
 
 
 def _constant(files: Mapping[str, Files]) -> dict[str, set[str]]:
@@ -327,8 +331,8 @@ def _certificates(node: str, files: Files, material: Material, config: NodeConfi
     return entries
 
 
-def _agree(declarations: Mapping[str, Entries], proposal: Proposal) -> Entries:
-    """Where controllers differ, the value of most of them counts, and in a tie that of the first."""
+def _agree(declarations: Mapping[str, Entries], proposal: Proposal, defaults: Mapping[str, Any]) -> Entries:
+    """Merge the controllers' values. The majority wins, and in a tie the first. For audit logs, the longest retention wins."""
     entries: Entries = {}
     for path in dict.fromkeys(path for own in declarations.values() for path in own):
         values = {node: own.get(path, UNSET) for node, own in declarations.items()}
@@ -339,6 +343,10 @@ def _agree(declarations: Mapping[str, Entries], proposal: Proposal) -> Entries:
         for node, value in values.items():
             groups["" if value is UNSET else json.dumps(value, sort_keys=True, default=str)].append(node)
         majority = max(groups.values(), key=len)
+        if path[:-1] == ("apiserver", "settings") and path[-1] in RETENTION:
+            default = _at(defaults, path)
+            limits = {node: retention(path[-1], default if value is UNSET else value) for node, value in values.items()}
+            majority = max(groups.values(), key=lambda nodes: limits[nodes[0]])
         if values[majority[0]] is not UNSET:
             entries[path] = values[majority[0]]
         if len(groups) > 1:

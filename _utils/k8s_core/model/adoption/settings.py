@@ -1,5 +1,6 @@
 """The section of the pillar with which a component keeps the flags, files and variables of its predecessor."""
 
+import math
 import posixpath
 import re
 from collections.abc import Collection, Mapping
@@ -30,6 +31,8 @@ OPTIONAL = {
     ),
     MANAGER: ("allocate-node-cidrs", "cluster-cidr"),
 }
+# The API server deletes rotated audit logs beyond these limits. Without the flags, no supported release keeps less than this.
+RETENTION = {"audit-log-maxage": 366, "audit-log-maxbackup": 100, "audit-log-maxsize": 100}
 # Flags that the formula sets or leaves out, whatever the predecessor has.
 REPLACED = {
     API: ("etcd-servers", "cert-dir"),
@@ -56,7 +59,7 @@ class Section:
     """
     ``default`` is the component as the formula would run it on this node, and ``defaults`` its section of ``defaults.yaml``.
     ``texts`` has the predecessor's files by path, and ``large`` those that were not sent. The ``constant`` flags are the same
-    on all controllers, even if they have the address of one.
+    on all controllers, even if they have the address of one. The ``shared`` directories have files of others.
     """
 
     predecessor: Predecessor
@@ -65,6 +68,7 @@ class Section:
     texts: Mapping[str, str]
     large: Collection[str]
     constant: Collection[str]
+    shared: Collection[str]
     entries: Entries = field(default_factory=dict)
     brought: dict[str, str] = field(default_factory=dict)  # files that may have secrets, by their names on the master
     notes: list[str] = field(default_factory=list)
@@ -76,7 +80,7 @@ class Section:
         for flag, value in old.items():
             if not self._is_replaced(flag) and (value != "" or flag in self.default["settings"]):
                 self._flag(flag, guarantees.canonical(str(value)) if flag in RANGES else value)
-        for flag in OPTIONAL.get(name, ()):
+        for flag in (*OPTIONAL.get(name, ()), *(RETENTION if old.get("audit-log-path") else ())):
             if flag not in old:
                 self._remove(flag)
         if name != "etcd" and "bind-address" not in old:
@@ -130,9 +134,9 @@ class Section:
             self.notes.append(f"{MANAGER}: the key of --{flag} stays on the controllers, also when the adoption is finished.")
 
     def _directory(self, flag: str, path: str) -> bool:
-        """Let the component write to a path, and return whether it may: its account gets the whole directory."""
+        """Let the component write to a path, and return whether it may: its account gets the directory."""
         directory = path if flag.endswith("-dir") else posixpath.dirname(path)
-        others = [self.default["log_dir"], *self.texts, *self.predecessor["sources"], *NOT_OURS]
+        others = [self.default["log_dir"], *self.texts, *self.predecessor["sources"], *NOT_OURS, *self.shared]
         if consistency.SHARED.fullmatch(directory) or any(holds(directory, other) for other in others):
             if flag == "wal-dir":
                 raise FormulaError(f"etcd's --wal-dir {path} is no directory of its own.")
@@ -205,6 +209,11 @@ class Section:
                     f"{self.default['name']}: the variable {name} may be a secret, and is left out. If it is needed, declare it "
                     f"in {self.default['key']}:unit:Service:Environment."
                 )
+
+
+def retention(flag: str, value: object) -> float:
+    """Return the limit that a flag of ``RETENTION`` sets. None stands for a flag that is left out, and 0 for no limit."""
+    return (int(str(value)) or math.inf) if str(value).isdecimal() else RETENTION[flag]
 
 
 def overlay(default: Mapping[str, Any], wanted: Mapping[str, Any]) -> dict[str, Any]:

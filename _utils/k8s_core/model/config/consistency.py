@@ -55,7 +55,7 @@ def of_keys(cfg: Declared) -> list[str]:
         The merged configuration, in which each value has at least the right type.
     """
     checks = (_controllers, _endpoint, _places, _ports, _etcd_servers, _key_size, _signer, _config_files, _etcd_variables, _pins)
-    return [fault for check in (*checks, _destination, _objects, workers.errors) for fault in check(cfg)]
+    return [fault for check in (*checks, _nested, _destination, _objects, workers.errors) for fault in check(cfg)]
 
 
 def _destination(cfg: Declared) -> Iterator[str]:
@@ -145,6 +145,33 @@ def _places(cfg: Declared) -> Iterator[str]:
             yield f"{PILLAR}:{key}: {directory} belongs to the whole system, and others would lose access. Name one of its own."
     if cfg["release_dir"] == cfg["etcd"]["release_dir"]:
         yield f"{PILLAR}:etcd:release_dir: {cfg['release_dir']} is {PILLAR}:release_dir already; each needs its own."
+
+
+def _nested(cfg: Declared) -> Iterator[str]:
+    """Check that nothing is kept in a directory whose content the formula replaces or deletes."""
+    etcd, rollout, backups = cfg["etcd"], cfg["rollout"], cfg["backups"]
+    homes = {"conf_dir" if key == "apiserver" else f"{key}:conf_dir": home for key, home in sections.homes(cfg).items()}
+    archives = {
+        "backups:directory": backups["directory"],
+        "backups:destination": backups["destination"],
+        "backups:sets": backups["sets"],
+        "pki:directory": cfg["pki"]["directory"],
+        "rollout:record_dir": rollout["record_dir"],
+        "worker:release_dir": cfg["worker"]["release_dir"],
+    }
+    # ``of_directories`` keeps these out of etcd's directories.
+    places = {"release_dir": cfg["release_dir"], "etcd:release_dir": etcd["release_dir"], "bin_dir": cfg["bin_dir"], **homes}
+    places |= {"rollout:snapshots:directory": rollout["snapshots"]["directory"], "log_dir": cfg["log_dir"]}
+    places |= {"etcd:data_dir": etcd["data_dir"], **archives}
+    deleted = [f"{home}/{name}" for home in (*homes.values(), "/etc/kubernetes/node") for name in ("generations", "live", "good")]
+    deleted += [f"{cfg['conf_dir']}/endpoint", "/run/kubernetes-rehearsal", "/run/kubernetes-backup"]
+    if scratch := rollout["rehearsal"]["directory"]:
+        deleted.append(f"{scratch}/kubernetes-rehearsal")
+    data = [etcd["data_dir"], str(etcd["settings"].get("wal-dir") or "").rstrip("/")] if etcd["managed"] else []
+    for directories, kept, fate in ((deleted, places, "the formula deletes"), (data, archives, "a restore or repair replaces")):
+        for key, place in kept.items():
+            if directory := next((path for path in directories if path and paths.holds(path, place)), ""):
+                yield f"{PILLAR}:{key}: {place} is in {directory}, whose content {fate}. Name a directory outside of it."
 
 
 def _ports(cfg: Declared) -> Iterator[str]:
@@ -435,7 +462,7 @@ def of_directories(components: Components, places: Sequence[str]) -> list[str]:
     """
     Find directories of a component that contain, or lie in, a directory which is not its own.
 
-    Everything in a component's directory is given to its account.
+    A component's account gets its directory, and so could replace everything in it.
 
     places
         Paths that are no component's, such as that of the releases.

@@ -7,7 +7,8 @@ A rollout leaves it to the nodes, which know more: a binary may be there already
 import json
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from typing import Any
 
 from k8s_core.model.config import consistency
 from k8s_core.model.config.schema import API, PILLAR, listed
@@ -19,6 +20,13 @@ WRITTEN = ("audit-log-path", "log-outputs", "wal-dir")  # flags that name a file
 WRITABLE = ("/dev", "/proc", "/tmp", "/var/tmp")  # noqa: S108 (each unit has its own)
 MORE = re.compile(r"(Bind|Cache|Logs|Root|Runtime|State|Temporary)[A-Z]\w*")
 HIDDEN = {"ProtectHome": ("/home", "/root", "/run/user"), "PrivateTmp": ("/tmp", "/var/tmp")}  # noqa: S108
+# systemd gives these directories to the unit's account, with all that is in them.
+SYSTEMD_DIRECTORIES = {
+    "CacheDirectory": "/var/cache",
+    "LogsDirectory": "/var/log",
+    "RuntimeDirectory": "/run",
+    "StateDirectory": "/var/lib",
+}
 OTHER_INSTALLERS = "/etc/kubernetes"
 PRIVILEGED_PORTS = 1024
 
@@ -45,6 +53,16 @@ def notes(cfg: NodeConfig) -> Iterator[str]:
                 f"{component['port']}. Write CAP_NET_BIND_SERVICE as AmbientCapabilities and CapabilityBoundingSet in "
                 f"{here}:unit:Service."
             )
+
+
+def systemd_directories(service: Mapping[str, Any]) -> dict[str, str]:
+    """Return the options of ``SYSTEMD_DIRECTORIES`` that a unit has, by the paths that they name."""
+    return {
+        f"{parent}/{word.partition(':')[0].strip('/')}": option
+        for option, parent in SYSTEMD_DIRECTORIES.items()
+        for line in listed(service.get(option, []))
+        for word in str(line).split()
+    }
 
 
 def unwritable(component: Component) -> dict[str, str]:

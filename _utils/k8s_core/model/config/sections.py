@@ -237,7 +237,7 @@ class ComponentSection(TypedDict):
     files: Annotated[dict[str, File], Table(FILE, values.generation_file)]
     #: Certificates among `files` that the preflight checks, also for expiry. A change restarts nothing.
     pairs: Annotated[dict[str, Pair], Table(PAIR)]
-    #: Where the component may write, as `path: mode`. Its account owns all that is in them. A new path restarts it.
+    #: Where the component may write, as `path: mode`. Its account owns them and its own files. A new path restarts it.
     directories: Annotated[dict[str, str], Table(values.mode)]
     #: Its systemd unit, merged over the common `unit`. `[]` or `null` leaves an option out. A change restarts the component.
     unit: Annotated[Unit, compounds.unit]

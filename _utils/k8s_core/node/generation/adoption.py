@@ -7,7 +7,7 @@ where there is none: a rollback starts it again.
 
 import json
 import os
-from typing import Literal, cast
+from typing import Literal, TypedDict, cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.adoption.inspection import Predecessor, parse_flags
@@ -22,7 +22,14 @@ SIGNER = {"signer.crt": "cluster-signing-cert-file", "signer.key": "cluster-sign
 Stage = Literal["pending", "adopted", "finishing"]
 
 
-class Record(Predecessor):
+class _Permissions(TypedDict, total=False):
+    """User, group and mode from before the adoption, by path. Records of release 1.1.0 lack these fields."""
+
+    entries: dict[str, list[int]]  # of the component's files and its home
+    places: dict[str, list[int]]  # of the directories that all components share: those of logs and releases
+
+
+class Record(Predecessor, _Permissions):
     paths: list[str]  # of the files that it needs to start
     owners: dict[str, list[int]]  # user, group and mode of the directories that the formula's account gets
     finishing: bool  # there is no way back any more

@@ -2,6 +2,7 @@
 
 import contextlib
 import glob
+import itertools
 import json
 import os
 import shutil
@@ -9,10 +10,11 @@ import tarfile
 import tempfile
 from collections.abc import Iterator
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
+from k8s_core.errors import FormulaError
+from k8s_core.model.config.consistency import SHARED
 from k8s_core.model.config.types import Download, Releases
 from k8s_core.model.paths import holds
-from k8s_core.node.generation import adoption, disk, owners
+from k8s_core.node.generation import disk, owners
 from k8s_core.system import checksums, files, mirror
 from k8s_core.system.checksums import Installed
 
@@ -38,22 +40,54 @@ def missing(download: Download, update_record: bool = True) -> dict[str, str]:
     return reasons
 
 
-def closed(download: Download) -> dict[str, str]:
-    """Return the mode of each path that some account cannot enter or execute. Components that are not root start from it."""
-    modes, places = {}, [download["directory"]]
+def directories(download: Download) -> list[str]:
+    """Return the directory of the releases, and those below it that lead to the files of a download."""
+    places = [download["directory"]]
     while places[0] not in (download["release_dir"], "/"):
         places.insert(0, os.path.dirname(places[0]))
-    for path in (*places, *(os.path.join(download["directory"], name) for name in download["members"] or [download["name"]])):
-        if os.path.exists(path) and (mode := os.stat(path).st_mode & 0o7777) & MODE != MODE:
-            modes[path] = f"{mode:04o}"
-    return modes
+    return places
 
 
-def open_up(download: Download) -> None:
-    """Let everybody enter and execute what ``closed`` names."""
+def untrusted(download: Download) -> str:
+    """
+    Return an error if another account could replace the programs, and ``fix_permissions`` may not change that.
+
+    It takes only the directory of the releases: in an adoption, if that is empty, or if the formula has installed there before.
+    What another account has below it may be forged, together with the record of its checksums.
+    """
+    top, *below = _paths(download)
+    is_ours = download["adopt"] or not glob.glob(f"{glob.escape(top)}/*") or _releases(top)
+    suspects = [os.path.dirname(top), os.path.dirname(os.path.realpath(top))] if is_ours and not SHARED.fullmatch(top) else [top]
+    suspects += [path for path in below if os.path.islink(path) or files.is_writable_by_others(path)]
+    return next((f"{download['directory_key']}: {error}" for error in map(files.untrusted, suspects) if error), "")
+
+
+def wrong_permissions(download: Download) -> dict[str, dict[str, str]]:
+    """Return the ``changes`` of ``fix_permissions``."""
+    changes = {}
+    for path in filter(os.path.exists, _paths(download)):
+        status = os.stat(path)
+        mode = status.st_mode & 0o7777
+        if files.is_writable_by_others(path):
+            changes[path] = {"old": f"{':'.join(files.owner(status))} {mode:04o}", "new": "writable only by root"}
+        elif mode & MODE != MODE:
+            changes[path] = {"old": f"{mode:04o}", "new": "open to all"}
+    return changes
+
+
+def fix_permissions(download: Download) -> None:
+    """Let every account run the programs, as the components must, and only root change them. Raises FormulaError."""
+    if error := untrusted(download):
+        raise FormulaError(error)
     with _os_errors(download["directory"]):
-        for path, mode in closed(download).items():
-            os.chmod(path, int(mode, 8) | MODE)
+        for path in wrong_permissions(download):
+            os.chown(path, os.geteuid(), -1)
+            os.chmod(path, MODE)
+
+
+def _paths(download: Download) -> list[str]:
+    names = download["members"] or [download["name"]]
+    return [*directories(download), *(os.path.join(download["directory"], name) for name in names)]
 
 
 def links(download: Download) -> dict[str, str | None]:
@@ -81,20 +115,27 @@ def awaited(download: Download) -> str | None:
 
 
 def link(download: Download) -> list[str]:
-    """Point the links at the installed files, and return those that moved. Adoption keeps a file as ``NAME.before-adoption``."""
+    """Point the links at the installed files, and return those that moved. What others had there is kept beside them."""
     if conflict := link_conflict(download):
         raise FormulaError(conflict)
-    moved, is_adopted = links(download), download["adopt"] or os.path.isdir(adoption.HOME)
+    moved = links(download)
     for path, present in moved.items():
-        if present and (not os.path.islink(path) or is_adopted and not holds(download["release_dir"], present)):
+        is_ours = present and (holds(download["release_dir"], present) or checksums.record(os.path.dirname(present)))
+        if os.path.exists(path) and not is_ours:
+            _keep_earlier_copy(path)
             os.rename(path, f"{path}{BEFORE_ADOPTION}")
         owners.make(os.path.dirname(path))
-        scratch = f"{path}.new"
-        if os.path.lexists(scratch):
-            os.unlink(scratch)
+        scratch = os.path.join(os.path.dirname(path), f"{files.SCRATCH}{os.path.basename(path)}")
+        files.remove(scratch)
         os.symlink(download["links"][path], scratch)
         os.rename(scratch, path)
     return sorted(moved)
+
+
+def _keep_earlier_copy(path: str) -> None:
+    """Give an existing ``PATH.before-adoption`` a number, so that the next one does not overwrite it."""
+    if os.path.lexists(copy := f"{path}{BEFORE_ADOPTION}"):
+        os.rename(copy, next(name for number in itertools.count(1) if not os.path.lexists(name := f"{copy}.{number}")))
 
 
 def adopted_links(download: Download) -> list[str]:
@@ -120,40 +161,41 @@ def stale(releases: Releases) -> list[str]:
     Return the directories of releases beyond the number to keep, the oldest first, and the remains of killed downloads. What is
     declared, or what a generation runs from, always stays.
     """
-    try:
-        installed = [
-            entry
-            for entry in os.scandir(releases["directory"])
-            if os.path.exists(os.path.join(entry.path, "bin", checksums.RECORD))
-        ]
-    except FileNotFoundError as exc:
-        log_ignored(exc)
-        return []
+    installed = _releases(releases["directory"])
     used: set[str | None] = {releases["declared"]}
     for home in releases["homes"]:
         for path in glob.glob(os.path.join(home, "generations", "*")):
             used.add(disk.release(home, link=f"generations/{os.path.basename(path)}"))
-    idle = sorted((entry for entry in installed if entry.name not in used), key=lambda entry: entry.stat().st_mtime)
+    idle = sorted((path for path in installed if os.path.basename(path) not in used), key=os.path.getmtime)
     surplus = max(len(installed) - releases["keep"], 0)
     remains = files.orphans(f"{glob.escape(releases['directory'])}/*/bin/{FETCH}*")
-    return [entry.path for entry in idle[:surplus]] + remains
+    return idle[:surplus] + remains
+
+
+def _releases(directory: str) -> list[str]:
+    """Return the directories of the releases that the formula has fetched. A link to one is the operator's."""
+    records = glob.glob(os.path.join(glob.escape(directory), "*", "bin", checksums.RECORD))
+    return sorted(path for record in records if not os.path.islink(path := os.path.dirname(os.path.dirname(record))))
 
 
 def remove(paths: list[str]) -> None:
-    """Remove releases, and links to them."""
+    """Remove releases, links to them, and the remains of downloads. Files that others have put into a release stay."""
     for path in paths:
         if os.path.islink(path):
-            os.unlink(path)
+            unlink(path)
+        elif os.path.basename(path).startswith(FETCH):
+            shutil.rmtree(path, ignore_errors=True)  # it may have gone with its release
         else:
-            shutil.rmtree(path)
+            directory = f"{path}/bin"
+            remove(files.orphans(f"{glob.escape(directory)}/{FETCH}*"))
+            for name in (*checksums.record(directory), checksums.RECORD):
+                files.remove(os.path.join(directory, os.path.basename(name)))
+            files.remove_empty(directory, path)
 
 
 def traces(downloads: list[Download]) -> list[str]:
     """Return the paths of all releases that the formula fetched on this node, and of the links to them."""
-    releases = []
-    for directory in sorted({download["release_dir"] for download in downloads}):
-        installed = glob.glob(os.path.join(glob.escape(directory), "*", "bin", checksums.RECORD))
-        releases += sorted(os.path.dirname(os.path.dirname(path)) for path in installed)
+    releases = [path for top in sorted({download["release_dir"] for download in downloads}) for path in _releases(top)]
     links = sorted(path for download in downloads for path in download["links"])
     prefixes = tuple(f"{release}/" for release in releases)
     return [path for path in links if os.path.islink(path) and os.readlink(path).startswith(prefixes)] + releases
@@ -162,9 +204,7 @@ def traces(downloads: list[Download]) -> list[str]:
 def uninstall(downloads: list[Download]) -> None:
     """Remove what ``traces`` names, and directories of releases that are empty then."""
     remove(traces(downloads))
-    for directory in {download["release_dir"] for download in downloads}:
-        with suppress(OSError):  # somebody else has something in it
-            os.rmdir(directory)
+    files.remove_empty(*(path for download in downloads if not SHARED.fullmatch(path := download["release_dir"])))
 
 
 def install(download: Download) -> list[str]:

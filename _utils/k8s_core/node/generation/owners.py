@@ -4,26 +4,27 @@ Owners and modes: what is live belongs to the account that runs it.
 Generations belong to root; their mode and group say who reads them. Everybody may pass the directories above them. So
 generations of several accounts can lie side by side, and no promotion, rollback or kill locks one of them out. The
 ``directories`` that a component writes to belong to the account in the ``unit`` of the live generation. They change hands with
-the promotion, and with a rollback.
+the promotion, and with a rollback, together with the component's own files in them (``belongings``).
 """
 
 import functools
+import glob
 import grp
 import itertools
 import os
 import pwd
 import re
 import stat as modes
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from salt.exceptions import CommandExecutionError
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.model.config import schema
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.model.config.types import Component
 from k8s_core.model.paths import holds
 from k8s_core.node.generation import build, disk
+from k8s_core.node.generation.belongings import Belongings, is_foreign_link
 from k8s_core.system import files
 
 PASSABLE = 0o711
@@ -87,7 +88,7 @@ def drift_of(component: Component) -> dict[str, Any]:
     Return the paths of a component's live generation that have a wrong owner or mode: {path: {"old": …, "new": …}}.
 
     These are its home, the generation and its files (if their content is as prepared), the directories that it writes to,
-    and what is in them. Nothing is read but the generation, and no more than the first thousand entries are looked at.
+    and its own files in them. Nothing is read but the generation, and no more than the first thousand entries are looked at.
     """
     if not _knowable(component):
         return {}
@@ -117,6 +118,50 @@ def fix_ownership(component: Component) -> list[str]:
     return fixed
 
 
+def users(component: Component) -> set[int]:
+    """Return the IDs of the declared user and of those that the component's generations run as."""
+    units = map(files.text, glob.glob(f"{glob.escape(component['home'])}/generations/*/unit"))
+    names = {component["user"], *(name.strip() for unit in units for name in re.findall(r"^User=(.*)$", unit, re.M))}
+    return {number for name in names if (number := _id(pwd.getpwnam, name)) is not None}
+
+
+def permissions(paths: Iterable[str]) -> dict[str, list[int]]:
+    """Return user, group and mode of those paths that exist, for ``put_back``."""
+    return {path: _permissions(os.stat(path)) for path in paths if os.path.exists(path)}
+
+
+def inventory(component: Component) -> dict[str, list[int]]:
+    """Return user, group and mode of all that the first promotion of a component may change, for ``give_back``."""
+    own = Belongings(component["settings"], users(component))
+    entries = {entry.path: _permissions(entry.status) for path in component["directories"] for entry in own.walk(path)}
+    beside = [drift.path for drift in _beside(component["home"], component["directories"])]
+    return entries | permissions([*beside, component["home"]])
+
+
+def put_back(saved: Mapping[str, Sequence[int]]) -> None:
+    """Give the paths that still exist their saved user, group and mode."""
+    for path, (user, group, mode) in saved.items():
+        if os.path.exists(path) and not is_foreign_link(path) and _permissions(os.stat(path)) != [user, group, mode]:
+            _change(path, user, group, mode)
+
+
+def give_back(component: Component, directories: Mapping[str, Sequence[int]], entries: Mapping[str, Sequence[int]]) -> None:
+    """Restore the ``permissions`` of directories and an ``inventory``. A file made since gets the owner of its directory."""
+    home, accounts = component["home"], users(component)
+    put_back({path: saved for path, saved in entries.items() if home in (path, os.path.dirname(path))})
+    put_back(directories)
+    own = Belongings(disk.flags(home) or component["settings"], accounts)
+    for path, status, parent in (entry for directory in directories for entry in own.walk(directory)):
+        if path in entries or status.st_uid in accounts:
+            user, group, mode = entries.get(path) or (*_permissions(os.fstat(parent))[:2], modes.S_IMODE(status.st_mode))
+            with suppress(FileNotFoundError):
+                _change(os.path.basename(path), user, group, mode, os.O_NOFOLLOW, parent)
+
+
+def _permissions(status: os.stat_result) -> list[int]:
+    return [status.st_uid, status.st_gid, modes.S_IMODE(status.st_mode)]
+
+
 def _knowable(component: Component) -> bool:
     """Tell whether there is a live generation whose account is there, or is declared and so about to be."""
     if not disk.is_installed(component):
@@ -131,15 +176,13 @@ def _drifts(component: Component, most: int | None = None) -> Iterator[Drift]:
     if not live:
         return
     yield from _generation(component, live)
-    opened = list(_judge(home, ROOT, PASSABLE))
-    if opened:
-        yield from _beside(home, component["directories"])
-    yield from opened
+    yield from _beside(home, component["directories"])
+    yield from _judge(home, ROOT, PASSABLE)
     yield from _judge(f"{home}/generations", ROOT, PASSABLE)
-    needed = _named_by_flags(home)
+    own = Belongings(disk.flags(home), users(component))
     for directory, mode in component["directories"].items():
         yield from _judge(directory, owner, int(mode, 8))
-        yield from _below(directory, owner, needed, most)
+        yield from _below(directory, owner, own, most)
 
 
 def _generation(component: Component, name: str) -> Iterator[Drift]:
@@ -157,6 +200,8 @@ def _generation(component: Component, name: str) -> Iterator[Drift]:
 
 def _beside(home: str, directories: Iterable[str]) -> Iterator[Drift]:
     """Yield what else lies in a home that is about to be passable for all, and is not closed to others by itself."""
+    if not os.path.isdir(home) or os.stat(home).st_mode & modes.S_IXOTH:
+        return
     for entry in sorted(os.scandir(home), key=lambda entry: entry.name):
         if entry.is_symlink() or entry.name == "generations" or any(holds(entry.path, path) for path in directories):
             continue
@@ -175,56 +220,22 @@ def _judge(path: str, owner: Account, mode: int) -> Iterator[Drift]:
         yield Drift(path, None, new, functools.partial(_create, path, owner, mode))
         return
     status = os.stat(path)
-    if _is_foreign_link(path):
+    if is_foreign_link(path):
         yield Drift(path, "a link that is not root's", new, functools.partial(_refuse, path))
     elif (status.st_uid, status.st_gid) != _known_ids(owner) or modes.S_IMODE(status.st_mode) != mode:
         yield Drift(path, _describe(status), new, functools.partial(_set, path, owner, mode))
 
 
-def _named_by_flags(home: str) -> list[str]:
-    """Return the paths that flags of the live generation name, such as an audit log and the data of etcd."""
-    values = disk.flags(home).values()
-    return [path for value in values for path in schema.listed(value) if str(path).startswith("/")]
-
-
-def _below(directory: str, owner: Account, needed: list[str], most: int | None) -> Iterator[Drift]:
-    """
-    Yield what lies in a component's directory and is not its own to read and write.
-
-    Left out are links, and files with a second name, which may lie anywhere and be anybody's. So is what root put there, such as
-    a compressed log, unless a flag names it or a directory above it (``needed``).
-    """
+def _below(directory: str, owner: Account, own: Belongings, most: int | None) -> Iterator[Drift]:
+    """Yield the component's files in a directory that its account cannot read and write. Root keeps its rotated logs."""
     wanted = _known_ids(owner)
-    for path, name, handle in itertools.islice(_entries(directory), most):
-        try:
-            status = os.stat(name, dir_fd=handle, follow_symlinks=False)
-        except FileNotFoundError as exc:  # it is in use, and things come and go
-            log_ignored(exc)
-            continue
-        if not modes.S_ISDIR(status.st_mode) and not (modes.S_ISREG(status.st_mode) and status.st_nlink == 1):
-            continue
-        if status.st_uid == 0 != wanted[0] and not any(holds(place, path) for place in needed):
+    for path, status, parent in itertools.islice(own.walk(directory), most):
+        if status.st_uid == 0 and not own.needs(path):
             continue
         mode, least = modes.S_IMODE(status.st_mode), 0o700 if modes.S_ISDIR(status.st_mode) else 0o600
         if (status.st_uid, status.st_gid) != wanted or mode & least != least:
-            fix = functools.partial(_set, name, owner, mode | least, os.O_NOFOLLOW, within=handle)
+            fix = functools.partial(_set, os.path.basename(path), owner, mode | least, os.O_NOFOLLOW, within=parent)
             yield Drift(path, _describe(status), _describe_wanted(owner, mode | least), fix)
-
-
-def _entries(directory: str) -> Iterator[tuple[str, str, int]]:
-    """Yield what lies below a directory: its path, its name, and a descriptor of the directory that has this name."""
-    if _is_foreign_link(directory) or not os.path.isdir(directory):
-        return
-    for top, directories, names, handle in os.fwalk(os.path.realpath(directory)):
-        with suppress(ValueError):
-            directories.remove("lost+found")
-        for name in sorted([*directories, *names]):
-            yield os.path.join(top, name), name, handle
-
-
-def _is_foreign_link(path: str) -> bool:
-    """Tell whether this is a link that root did not make: a component may have, and it may lead anywhere."""
-    return os.path.islink(path) and os.lstat(path).st_uid != 0
 
 
 def _account(component: Component) -> Account:
@@ -273,8 +284,11 @@ def _refuse(path: str) -> None:
 
 
 def _set(path: str, owner: Account, mode: int, following: int = 0, within: int | None = None) -> None:
+    _change(path, *ids(owner), mode, following, within)
+
+
+def _change(path: str, user: int, group: int, mode: int, following: int = 0, within: int | None = None) -> None:
     """Give a file or directory its owner, then its mode; ``following`` and ``within`` as ``os.open`` has flags and dir_fd."""
-    user, group = ids(owner)
     handle = os.open(path, os.O_RDONLY | os.O_NONBLOCK | os.O_CLOEXEC | following, dir_fd=within)
     try:
         os.fchown(handle, user, group)

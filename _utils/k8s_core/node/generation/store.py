@@ -3,6 +3,7 @@
 import functools
 import json
 import os
+import re
 import shutil
 import tempfile
 from collections.abc import Callable
@@ -13,6 +14,7 @@ from k8s_core.node.generation import build, disk, owners
 from k8s_core.system import files
 
 FAILED = "failed.json"
+NAME = re.compile(rf"[0-9a-f]{{{disk.DIGITS}}}(\.\d+)?")  # an operator's copy of a generation has another name
 
 
 def prepare(component: Component) -> str:
@@ -50,9 +52,7 @@ def name_for(home: str, wanted: disk.Files, read: Callable[[str], disk.Files]) -
 def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
     """Write a generation under another name, sync it, and rename it, so that it is complete or absent. Raises FormulaError."""
     parent, owner = os.path.join(home, "generations"), owners.ids(owners.Account("root", group))
-    for stale in os.listdir(parent):
-        if stale.startswith(".prepare-"):
-            shutil.rmtree(os.path.join(parent, stale))
+    _sweep(parent)
     try:
         scratch = tempfile.mkdtemp(prefix=".prepare-", dir=parent)
     except OSError as exc:
@@ -67,6 +67,13 @@ def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
         shutil.rmtree(scratch, ignore_errors=True)
         raise FormulaError(f"{scratch}: {exc.strerror}. Nothing was promoted.") from exc
     files.sync(parent)
+
+
+def _sweep(parent: str) -> None:
+    """Delete the generations that killed runs left unfinished."""
+    for name in os.listdir(parent):
+        if name.startswith(".prepare-"):
+            shutil.rmtree(os.path.join(parent, name))
 
 
 def promote(home: str, name: str, link: str = "live") -> None:
@@ -108,7 +115,8 @@ def forget_failures(home: str) -> list[str]:
 def prune(home: str, keep: int) -> None:
     """Remove the oldest generations but ``keep`` of them, never one that is live or good. Those two count towards ``keep``."""
     parent, linked = os.path.join(home, "generations"), set(disk.links(home).values())
-    idle = [name for name in os.listdir(parent) if not name.startswith(".") and name not in linked]
+    _sweep(parent)
+    idle = [name for name in os.listdir(parent) if NAME.fullmatch(name) and name not in linked]
     idle.sort(key=lambda name: os.stat(os.path.join(parent, name)).st_ctime, reverse=True)
     for name in idle[max(keep - len(linked), 0) :]:
         shutil.rmtree(os.path.join(parent, name))

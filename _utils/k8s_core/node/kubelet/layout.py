@@ -74,12 +74,27 @@ def keep(texts: Mapping[str, str]) -> str:
 
 
 def put(texts: Mapping[str, str]) -> list[str]:
-    """Copy files to their places, and return those that differed."""
+    """Copy files to their places, for root alone because any may have a password. Returns those whose content differed."""
     changed = [name for name, text in texts.items() if files.text(place(name)) != text or os.path.islink(place(name))]
-    for name in changed:
-        os.makedirs(os.path.dirname(place(name)), exist_ok=True)
-        files.write(place(name), texts[name], "0644" if name == nodes.RUNTIME_CONFIG else "0600")
+    for name in texts:
+        if name in changed or is_exposed(place(name)):
+            os.makedirs(os.path.dirname(place(name)), exist_ok=True)
+            files.write(place(name), texts[name], "0600", "root", "root")
     return changed
+
+
+def is_exposed(path: str) -> bool:
+    """Tell whether a file that may have a secret is open to an account other than root."""
+    if path.endswith(".crt") or not os.path.isfile(path):
+        return False
+    status = os.stat(path)
+    return bool(status.st_uid or status.st_mode & 0o077)
+
+
+def exposed() -> list[str]:
+    """Return the paths of the live files and credentials that are open to others."""
+    names = [*read("live"), "kubelet.key"] if disk.target(HOME, "live") else []
+    return [path for path in map(place, names) if is_exposed(path)]
 
 
 def trust() -> str:

@@ -1,5 +1,6 @@
 """Install, change and remove a node's kubelet and kube-proxy. Each function can be repeated after an interruption."""
 
+import glob
 import os
 import re
 import shutil
@@ -27,11 +28,11 @@ UNDELIVERED = (
 def fetch(downloads: Sequence[Download]) -> None:
     """Raises FormulaError."""
     for download in downloads:
+        binaries.fix_permissions(download)
         if binaries.missing(download):
             if error := download["unsupported"] or mirror.untrusted(download):
                 raise FormulaError(error)
             binaries.install(download)
-        binaries.open_up(download)
 
 
 def update(job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: float, keep: Mapping[str, int]) -> Update:
@@ -44,6 +45,9 @@ def update(job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: fl
     texts = {name: text for name, text in share.items() if name not in nodes.CREDENTIALS}
     expectation: registration.Expectation = "ready" if was_ready else "registered"
     if not layout.read("live"):
+        for name, text in share.items():
+            if not layout.has_kubelet_files() and files.text(layout.place(name)) != text:
+                _keep_copy(layout.place(name))
         _flatten_unit()
     if not layout.read("live") and layout.units(present := layout.in_place(texts)):  # a worker that was set up by hand
         name = layout.keep(present)
@@ -76,17 +80,23 @@ def renew(job: Job, expected: Mapping[str, str], timeout_s: float) -> None:
 
 
 def remove() -> None:
-    """Stop the kubelet and its containers, and delete its credentials and programs. The runtime and the pods' volumes stay."""
+    """
+    Stop the kubelet and its containers, and delete its credentials and programs. The runtime and the pods' volumes stay, and so
+    does another installer's kubelet that the formula has never replaced.
+    """
+    if not layout.read("live") and not layout.has_kubelet_files() and processes.of_unit(KUBELET).unit:
+        return
     texts = layout.read("good") | layout.read("live") or layout.in_place(STANDARD_UNITS)
-    texts.pop(nodes.RUNTIME_CONFIG, None)
+    if texts.pop(nodes.RUNTIME_CONFIG, None) and layout.is_exposed(layout.RUNTIME_CONFIG):  # as release 1.1.0 wrote it
+        os.chmod(layout.RUNTIME_CONFIG, 0o600)
     _withdraw(texts, [*texts])
     if texts and shutil.which("ctr"):  # those of DaemonSets
         tasks = ["ctr", "--namespace=k8s.io", "tasks"]
         for task in run.program([*tasks, "list", "--quiet"]).stdout.split():
             run.program([*tasks, "delete", "--force", task])
-    for path in (*map(layout.place, nodes.CREDENTIALS), KUBECONFIG, layout.TRUST):
+    for path in (*map(layout.place, nodes.CREDENTIALS), *glob.glob(f"{layout.STATE}/pki/kubelet[.-]*"), KUBECONFIG, layout.TRUST):
         files.remove(path)
-    shutil.rmtree(f"{layout.STATE}/pki", ignore_errors=True)
+    files.remove_empty(f"{layout.STATE}/pki")
     if manifest := layout.manifest(texts):
         binaries.remove(_stale_releases(manifest, "", 0))
     for name in ("good", "live", store.FAILED):
@@ -99,6 +109,7 @@ def _flatten_unit() -> None:
     """
     Put the unit of another installer's kubelet into the formula's place, with its drop-ins appended, so that a rollback can
     restore it as one file. The drop-ins are masked: that of kubeadm's package would replace the command of any unit.
+    A private copy of each drop-in in /etc stays beside its mask.
     """
     unit = processes.of_unit(KUBELET)
     drop_ins = [path for path in unit.drop_ins if os.path.dirname(path).endswith(f"/{KUBELET}.service.d") and files.text(path)]
@@ -111,9 +122,16 @@ def _flatten_unit() -> None:
     layout.put({f"{KUBELET}.service": text})
     os.makedirs(directory := f"{layout.UNITS}/{KUBELET}.service.d", exist_ok=True)
     for path in (f"{directory}/{os.path.basename(path)}" for path in drop_ins):
+        _keep_copy(path)
         files.remove(path)
         os.symlink(os.devnull, path)
     processes.systemctl("daemon-reload")
+
+
+def _keep_copy(path: str) -> None:
+    """Save another installer's file before it is replaced. A repeated run keeps the first copy."""
+    if (text := files.text(path)) and not os.path.lexists(copy := f"{path}{binaries.BEFORE_ADOPTION}"):
+        files.write(copy, text)
 
 
 def _share(job: Job, expected: Mapping[str, str]) -> dict[str, str]:
@@ -175,7 +193,7 @@ def _withdraw(texts: Mapping[str, str], names: Sequence[str]) -> None:
         processes.systemctl("disable", "--now", f"{unit}.service")
         if unit == PROXY:  # its rules would shadow those of whatever replaces it
             with suppress(FormulaError):
-                run.program([os.path.join(layout.manifest(texts).get("directory", ""), PROXY), "--cleanup"])
+                run.program([os.path.join(layout.manifest(texts).get("directory", ""), PROXY), "--cleanup"], account=run.ROOT)
     for name in names:
         files.remove(layout.place(name))
     if f"{KUBELET}.service" in names:

@@ -51,7 +51,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "foreign_settings": _foreign_settings() if foreign else {},
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if foreign else [],
         "unprepared": _unprepared(own, question["ipv6"]),
-        "downloads": [row["name"] for row in downloads.get(arch, []) if binaries.missing(row, False)],
+        "downloads": [row["name"] for row in downloads.get(arch, []) if _needs_fetch(row)],
         "releases": [manifest["release"] for manifest in manifests if manifest],
         "installed": installed,
         "unfinished": links["live"] != links["good"],
@@ -60,6 +60,11 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
     }
+
+
+def _needs_fetch(download: Download) -> bool:
+    """Tell whether ``lifecycle.fetch`` would download, correct or refuse anything."""
+    return bool(binaries.missing(download, False) or binaries.wrong_permissions(download) or binaries.untrusted(download))
 
 
 def _foreign_settings() -> dict[str, str]:
@@ -96,11 +101,17 @@ def runtime(socket: str) -> Runtime:
     return {"managed": managed, "version": version, "error": error}
 
 
+def untrusted_plugins() -> str:
+    """Return an error if another account could replace the CNI plugins, which containerd runs as root."""
+    return files.untrusted(os.path.dirname(PLUGIN))
+
+
 def _unprepared(own: Runtime, ipv6: bool) -> list[str]:
     sysctls = [*SYSCTLS, *(IPV6_SYSCTLS if ipv6 else ())]
     checks = {
         "containerd": not own["managed"] or bool(own["version"]),
-        "CNI plugins": not own["managed"] or os.path.exists(PLUGIN),
+        "CNI plugins": not own["managed"] or (os.path.exists(PLUGIN) and not untrusted_plugins()),
+        "files that only root can read": not layout.exposed(),
         "nftables": bool(shutil.which("nft")),
         "kernel settings": all(map(os.path.exists, HOST_FILES))
         and all(files.text(f"/proc/sys/{name}").strip() == "1" for name in sysctls),

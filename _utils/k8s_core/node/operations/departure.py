@@ -12,7 +12,7 @@ from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.transition import Change, How
 from k8s_core.node.cluster import revision
 from k8s_core.node.etcd import datadir, hold, members, restart_lock, survey
-from k8s_core.node.generation import adoption, disk, service
+from k8s_core.node.generation import adoption, belongings, disk, service
 from k8s_core.system import files, observations, processes
 
 RECORDS = ("rehearsed.json", "failed.json", "identity.json", "published.json", revision.FILE, bootstrap.FILE)
@@ -133,8 +133,7 @@ def remove(component: Component) -> list[str]:
             else:
                 os.unlink(path)
         moved += [target] if target else []
-        if not os.listdir(place.directory) and not os.path.ismount(place.directory):
-            os.rmdir(place.directory)
+        files.remove_empty(place.directory)
     return moved
 
 
@@ -159,9 +158,8 @@ def _places(component: Component) -> list[Place]:
     if component["name"] == "etcd" and has_run and not adoption.pending(component):  # other data are another installer's
         flags = disk.flags(component["home"]) or component["settings"]
         candidates.insert(0, Place(flags.get("data-dir", ""), [MEMBER]))
-        if flags.get("wal-dir"):
-            parent, name = os.path.split(flags["wal-dir"].rstrip("/"))
-            candidates.insert(0, Place(parent, [name]))
+        if os.path.isdir(wal := flags.get("wal-dir", "").rstrip("/")):
+            candidates.insert(0, Place(wal, sorted(filter(belongings.WAL_FILE.fullmatch, os.listdir(wal)))))
     places = []
     for directory, names in candidates:
         present = [name for name in names if directory and os.path.lexists(os.path.join(directory, name))]

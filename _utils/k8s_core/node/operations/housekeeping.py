@@ -6,7 +6,7 @@ from k8s_core.model.config.types import Component, Components
 from k8s_core.model.job import Job
 from k8s_core.node.backup import transfer
 from k8s_core.node.clients import readiness
-from k8s_core.node.cluster import identity
+from k8s_core.node.cluster import identity, revision
 from k8s_core.node.generation import binaries, build
 from k8s_core.node.preflight import published
 from k8s_core.node.probe import gate
@@ -32,6 +32,7 @@ def run(job: Job, components: Components) -> None:
     with suppress(Exception):
         if API in components and readiness.serves(components[API]):
             published.publish(components)
+            revision.checkpoint(components.get("etcd") or components[API])
 
 
 def _learn_identity(component: Component) -> None:

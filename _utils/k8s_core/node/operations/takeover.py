@@ -4,7 +4,6 @@ import contextlib
 import json
 import os
 import shutil
-import stat
 import zlib
 from collections.abc import Collection
 
@@ -16,7 +15,8 @@ from k8s_core.model.change import Changes
 from k8s_core.model.config.schema import API, MANAGER, ORDER, SCHEDULER
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.pki import contents, pem
-from k8s_core.node.generation import adoption, disk, service
+from k8s_core.node.generation import adoption, disk, owners, service, store
+from k8s_core.node.generation.belongings import Belongings
 from k8s_core.node.operations import departure
 from k8s_core.node.preflight import way_back
 from k8s_core.node.probe import installer
@@ -51,10 +51,18 @@ def inspect(addresses: Collection[str] = ()) -> Inspection:
         "installed": installed,
         "files": texts,
         "large": [path for paths in named for path in paths if os.path.isfile(path) and path not in texts],
+        "shared": _shared_directories(components[API]) if API in components else [],
         "server": admin.get("server", ""),
         "admin_expiry": keys.expiry(kubeconfig.certificate(files.text(ADMIN_KUBECONFIG))),
         "errors": errors,
     }
+
+
+def _shared_directories(api: Predecessor) -> list[str]:
+    """Return the directory of the audit log if anything but audit logs is in it."""
+    log = api["flags"].get("audit-log-path", "")
+    directory = os.path.dirname(log)
+    return [directory] if log.startswith("/") and Belongings({"audit-log-path": log}).others(directory) else []
 
 
 def seal(inspection: Inspection, recipient: str) -> dict[str, str]:
@@ -64,20 +72,34 @@ def seal(inspection: Inspection, recipient: str) -> dict[str, str]:
     return {"key": sealed.wrap(key, recipient), "data": sealed.as_text(data)}
 
 
-def record(components: Components) -> list[str]:
-    """Record the predecessors of the components that have no generation yet, and return their names. Raises FormulaError."""
+def record(components: Components, places: Collection[str] = ()) -> list[str]:
+    """
+    Record the predecessors of the components that have no generation yet, and return their names. Raises FormulaError.
+
+    ``places`` are further directories whose owners and modes the adoption may change.
+    """
     inspection = inspect()
     if inspection["errors"]:
         raise FormulaError(" ".join(inspection["errors"]))
     names = [name for name, component in components.items() if not disk.is_installed(component)]
     if absent := [name for name in names if name not in inspection["components"]]:  # it ran when the master inspected the node
         raise FormulaError(f"{', '.join(absent)} does not run now, so it would have no way back. Wait until it has restarted.")
+    shared = owners.permissions(places)
+    for earlier in filter(None, map(adoption.load, ORDER)):  # a run that is resumed has changed them already
+        shared |= earlier.get("places", {})
     for name in names:
-        predecessor = inspection["components"][name]
-        statuses = {path: os.stat(path) for path in components[name]["directories"] if os.path.isdir(path)}
-        owners = {path: [status.st_uid, status.st_gid, stat.S_IMODE(status.st_mode)] for path, status in statuses.items()}
-        paths = sorted(path for path in installer.read(predecessor) if _is_named(predecessor, path))
-        adoption.save(name, {**predecessor, "paths": paths, "owners": owners, "finishing": False})
+        predecessor, component = inspection["components"][name], components[name]
+        adoption.save(
+            name,
+            {
+                **predecessor,
+                "paths": sorted(path for path in installer.read(predecessor) if _is_named(predecessor, path)),
+                "owners": owners.permissions(component["directories"]),
+                "entries": owners.inventory(component),
+                "places": shared,
+                "finishing": False,
+            },
+        )
     return names
 
 
@@ -103,6 +125,8 @@ def revert(component: Component, test: bool) -> Changes:
             promotion.revert(component, record)
         for path in (f"{component['home']}/{name}" for name in departure.OURS):
             (shutil.rmtree if os.path.isdir(path) and not os.path.islink(path) else files.remove)(path)
+        if not any(adoption.load(name) for name in ORDER if name != component["name"]):  # the others need them until then
+            owners.put_back(record.get("places", {}))
         adoption.forget(component["name"])
     return {"process": f"back to its {origin(record)}"} if is_live else {"record": "removed"}
 
@@ -131,9 +155,7 @@ def finish(authorities: Collection[str]) -> list[str]:
 def purge(components: Components) -> None:
     """Delete the records, and the controller manager's former generations, which have the signing key of its predecessor."""
     if manager := components.get(MANAGER):
-        directory, links = f"{manager['home']}/generations", disk.links(manager["home"])
-        for name in {*os.listdir(directory)} - {*links.values()}:
-            shutil.rmtree(f"{directory}/{name}")
-        files.sync(directory)
+        store.prune(manager["home"], 0)
+        files.sync(f"{manager['home']}/generations")
     for name in ORDER:
         adoption.forget(name)

@@ -20,6 +20,7 @@ from k8s_core.node.preflight import (
     certificates,
     clients,
     continuity,
+    directories,
     etcd_safety,
     peers,
     published,
@@ -66,7 +67,8 @@ def check(changing: Components, components: Components, test: bool = False) -> l
         return findings
     findings += _run(host.masked, changing) + _run(units.refusals, changing)
     for component in changing.values():
-        findings += _run(ports.conflicts, component)
+        for refusals in (ports.conflicts, directories.refusals, way_back.lost_audit_logs):
+            findings += _run(refusals, component)
     findings += _run(capacity.free_space, changing) + _run(lambda: capacity.memory(components, stamps.due(components)))
     try:
         with build.drafted(changing) as drafts:

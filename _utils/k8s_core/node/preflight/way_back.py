@@ -6,6 +6,7 @@ from collections.abc import Iterator
 
 from k8s_core.model import guarantees, overlap
 from k8s_core.model.adoption.inspection import origin
+from k8s_core.model.adoption.settings import RETENTION, retention
 from k8s_core.model.config.releases import minor
 from k8s_core.model.config.schema import API, PILLAR, listed
 from k8s_core.model.config.types import Component, Settings
@@ -47,6 +48,19 @@ def refusals(component: Component, directory: str) -> Iterator[str]:
         yield from (*obstacles(component, record), *_closed_sockets(component, declared))
     if is_pending and name == "etcd":
         yield from _other_data(record)
+
+
+def lost_audit_logs(component: Component) -> Iterator[str]:
+    """Yield an error for each limit by which an API server would delete audit logs of the process that it replaces."""
+    old, new = {} if disk.target(component["home"], "good") else adoption.adopted(component), component["settings"]
+    if not namespaces.is_same(old.get("audit-log-path", ""), new.get("audit-log-path", "")):
+        return
+    for flag in RETENTION:
+        if retention(flag, new.get(flag)) < retention(flag, old.get(flag)):
+            yield (
+                f"{PILLAR}:apiserver:settings:{flag}: {new.get(flag, 'null')} would delete audit logs that the running API "
+                f"server keeps. Set it to {old.get(flag, 'null')}, and change it after the adoption."
+            )
 
 
 def _other_data(record: Record) -> Iterator[str]:

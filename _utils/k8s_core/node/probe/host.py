@@ -3,7 +3,6 @@
 import grp
 import os
 
-from k8s_core.errors import suppress
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.paths import holds
@@ -59,7 +58,7 @@ def _out_of_reach(components: Components) -> list[str]:
             above = os.path.dirname(path)
             while above != "/":
                 status = os.stat(above) if os.path.isdir(above) and above not in managed else None
-                if status and not _may_pass(component, status) and not _has_list(above):
+                if status and not _may_pass(component, status) and not files.has_access_list(above):
                     errors.setdefault(
                         above,
                         f"{above}: has mode {status.st_mode & 0o7777:04o}, so the account {component['user']} cannot reach "
@@ -85,13 +84,6 @@ def _may_pass(component: Component, status: os.stat_result) -> bool:
 def _groups(component: Component) -> list[str]:
     """Return the groups of a component's account: the declared one, and if it exists already those that it has beside that."""
     return [component["group"], *(group.gr_name for group in grp.getgrall() if component["user"] in group.gr_mem)]
-
-
-def _has_list(path: str) -> bool:
-    """Tell whether an access list says more than the mode of a directory."""
-    with suppress(OSError):
-        return "system.posix_acl_access" in os.listxattr(path)
-    return False
 
 
 @observations.observed

@@ -21,7 +21,7 @@ from typing import IO, Any, ParamSpec, TypeVar
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model.config import schema
+from k8s_core.model.config import predictions, schema
 from k8s_core.model.config.types import Component
 from k8s_core.model.formats import systemd
 from k8s_core.node.clients import etcdctl
@@ -218,6 +218,11 @@ def start(component: Component, data: str | None = None, environment: dict[str, 
     unit = copy.deepcopy(dict(component["unit"]))
     service = dict(unit["Service"])
     binds, replaced = [systemd.bind(component["home"], component["stands_for"])], list(component["directories"])
+    # systemd would give the live directories to the rehearsed account, and delete a runtime directory when the rehearsal ends.
+    for path, option in predictions.systemd_directories(service).items():
+        service.pop(option, None)
+        if path not in (*replaced, component["stands_for"]):
+            replaced.append(path)
     if data:
         data_dir = disk.flags(component["home"])["data-dir"]
         service["BindPaths"] = [*schema.listed(service.get("BindPaths", [])), systemd.bind(data, data_dir)]

@@ -48,7 +48,10 @@ def differs(job: Job, config: NodeConfig, sls: str) -> bool:
 
 def _binaries(job: Job, config: NodeConfig) -> bool:
     return any(map(binaries.stale, config["releases"])) or any(
-        binaries.link_conflict(download) or binaries.missing(download, update_record=False) or binaries.closed(download)
+        binaries.link_conflict(download)
+        or binaries.missing(download, update_record=False)
+        or binaries.wrong_permissions(download)
+        or binaries.untrusted(download)
         for download in config["downloads"]
     )
 
@@ -72,7 +75,7 @@ def _prepare(job: Job, config: NodeConfig) -> bool:
         programs += ["age"] * bool(backups["recipients"]) + ["rclone"] * bool(backups["destination"])
     return (
         not os.path.isdir(logs := config["log_dir"])
-        or (not os.path.islink(logs) and stat.S_IMODE(os.stat(logs).st_mode) != 0o755)  # Salt leaves a link's target alone
+        or (not os.path.islink(logs) and not os.stat(logs).st_mode & stat.S_IXOTH)  # Salt leaves a link's target alone
         or (os.path.isdir(NEEDRESTART) and not files.has(exemption, config["needrestart"], 0o644))
         or not all(job.functions["cmd.which"](name) for name in programs)
     )

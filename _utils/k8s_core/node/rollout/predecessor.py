@@ -7,7 +7,7 @@ import time
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import net
-from k8s_core.model.adoption.inspection import origin
+from k8s_core.model.adoption.inspection import Source, origin
 from k8s_core.model.causes import Check, failed
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component
@@ -15,7 +15,7 @@ from k8s_core.model.pki import pem
 from k8s_core.node.clients import readiness
 from k8s_core.node.cluster import revision
 from k8s_core.node.etcd import leader
-from k8s_core.node.generation import adoption, disk, live, service
+from k8s_core.node.generation import adoption, disk, live, owners, service
 from k8s_core.node.generation.adoption import Record
 from k8s_core.system import files, https, observations, pillar, processes, run
 
@@ -66,19 +66,14 @@ def restore(component: Component, record: Record) -> Check:
             leader.hand_over(component)
         processes.systemctl("disable", "--now", f"{name}.service")
         os.unlink(f"{service.UNITS}/{name}.service")
-    for directory in filter(os.path.isdir, record["owners"]):
-        user, group, mode = record["owners"][directory]
-        run.output(run.program(["chown", "--recursive", "--no-dereference", f"+{user}:+{group}", f"{directory}/"]))
-        os.chmod(directory, mode)
-    for path, source in record["sources"].items():
-        if files.text(path) != source["text"]:
-            os.makedirs(os.path.dirname(path), exist_ok=True)
-            files.write(path, source["text"], source["mode"])
+    owners.give_back(component, record["owners"], record.get("entries", {}))
+    for path, source in record["sources"].items():  # the manifest that ran is the last, so that the kubelet follows it
+        _put_back(path, source)
     processes.systemctl("daemon-reload")
     processes.systemctl("reset-failed", f"{name}.service", check=False)
     if record["unit"] and record["enabled"]:
         processes.systemctl("enable", "--quiet", f"{record['unit']}.service")
-    files.flush([service.UNITS])
+    files.flush([service.UNITS, *record["owners"]])
     _start_units(component)
     note = _unblock_kubelet(component, record) if name == "etcd" and not record["unit"] else ""
     check = _wait(component, record, began)
@@ -89,6 +84,19 @@ def release(component: Component) -> None:
     """Note that no generation is live any more."""
     files.remove(f"{component['home']}/live")
     files.sync(component["home"])
+
+
+def _put_back(path: str, source: Source) -> None:
+    """Restore a manifest, unit or drop-in. A link becomes a file only if its target has changed meanwhile."""
+    directory, link = os.path.dirname(path), source.get("link")
+    os.makedirs(directory, exist_ok=True)
+    if link and not os.path.lexists(path):
+        os.symlink(link, path)
+        files.sync(directory)
+    if files.text(path) != source["text"]:
+        files.write(path, source["text"], source["mode"])
+    if "owner" in source and not os.path.islink(path):
+        owners.put_back({path: [*source["owner"], int(source["mode"], 8)]})
 
 
 def _start_units(component: Component) -> None:

@@ -1,0 +1,218 @@
+"""What the formula did not make keeps its owner, mode and content, and root runs nothing that others can replace."""
+
+import hashlib
+import os
+import shutil
+from pathlib import Path
+
+import pytest
+
+from k8s_core.node.generation import adoption, binaries, service, store
+from k8s_core.node.kubelet import layout, lifecycle
+from k8s_core.node.probe import installer
+from k8s_core.node.rollout import predecessor
+from k8s_core.system import run
+from k8s_core.system.processes import Process
+
+API = "kube-apiserver"
+
+
+def give(path, owner, mode):
+    shutil.chown(path, owner, owner)
+    path.chmod(mode)
+    return path
+
+
+def write(path, owner="root", mode=0o644):
+    path.parent.mkdir(parents=True, exist_ok=True)
+    path.write_text("theirs")
+    return give(path, owner, mode)
+
+
+def access(*paths):
+    return [(path.owner(), path.group(), path.stat().st_mode & 0o7777) for path in paths]
+
+
+def promote(node, component):
+    store.promote(component["home"], node.core["node.generation.store.prepare"](component))
+    node.core["node.generation.owners.fix_ownership"](component)
+
+
+@pytest.mark.parametrize("name", [API, "etcd"])
+def test_promotion_takes_only_the_components_files(node, rows, name):
+    component = rows()[name]
+    directory = Path(*component["directories"])
+    paths = [write(directory / "web/access.log", "games"), write(directory / "snapshot.db"), write(Path(component["home"], "ca"))]
+    before = access(*paths)
+    promote(node, component)
+    assert access(*paths) == before
+
+
+@pytest.mark.parametrize(
+    ("name", "owner", "mode", "is_refused"),
+    [
+        ("web.log", "games", 0o600, True),
+        ("page", "root", 0o644, True),
+        ("note", "root", 0o600, False),
+        ("audit.log.1", "games", 0o600, False),
+    ],
+)
+def test_directory_that_others_use_is_refused(node, rows, name, owner, mode, is_refused):
+    api = rows()[API]
+    path = write(Path(*api["directories"], name), owner, mode)
+    assert (str(path) in "".join(node.core["node.preflight.directories.refusals"](api))) is is_refused
+
+
+def test_pillar_that_would_delete_audit_logs_is_refused(node, rows):
+    api = rows()[API]
+    flags = {"audit-log-path": str(write(Path(api["settings"]["audit-log-path"]))), "audit-log-maxbackup": "5"}
+    node.fake("node.generation.adoption.adopted", return_value=flags)
+    (error,) = node.core["node.preflight.way_back.lost_audit_logs"](api)
+    assert "audit-log-maxage: 30 would delete" in error and "Set it to null" in error
+
+
+@pytest.fixture
+def records(node, tmp_path, monkeypatch):
+    """Let an API server be recorded and given back without systemd."""
+    monkeypatch.setattr(adoption, "HOME", str(tmp_path / "records"))
+    monkeypatch.setattr(service, "UNITS", str(tmp_path))
+    running = {"unit": "", "flags": {}, "mounts": {}, "sources": {}}
+    node.fake("node.operations.takeover.inspect", return_value={"errors": [], "components": {API: running}})
+    node.fake("node.preflight.way_back.obstacles", return_value=[])
+    node.fake("node.rollout.promotion.revert", predecessor.restore)
+    for name in ("system.processes.systemctl", "node.rollout.predecessor._start_units", "node.rollout.predecessor._wait"):
+        node.fake(name)
+
+
+def test_abandon_puts_back_owners_and_modes(node, rows, records):
+    api = rows()[API]
+    directory, home = Path(*api["directories"]), Path(api["home"])
+    paths = [write(directory / "audit.log", "bin"), write(directory / "audit-1.log", "games", 0o400), write(directory / "note")]
+    paths += [write(home / "ca.pem"), *(give(path, "bin", 0o770) for path in (home, directory, directory.parent))]
+    before = access(*paths)
+    for _ in range(2):  # the second time as a resumed run
+        node.core["node.operations.takeover.record"]({API: api}, [api["log_dir"]])
+        directory.parent.chmod(0o771)
+    promote(node, api)
+    rotated = write(directory / "audit-2.log", "daemon")
+    node.core["node.operations.takeover.revert"](api, False)
+    assert access(*paths) == before and rotated.owner() == "bin"
+
+
+def test_abandon_works_with_a_record_of_release_1_1(node, rows, records):
+    api = rows()[API]
+    directory = Path(*api["directories"])
+    log, other = write(directory / "audit.log"), write(directory / "web/access.log", "games")
+    adoption.save(API, {"unit": "", "sources": {}, "owners": {str(directory): [0, 0, 0o755]}, "finishing": False})
+    promote(node, api)
+    node.core["node.operations.takeover.revert"](api, False)
+    assert [path.owner() for path in (directory, log, other)] == ["root", "root", "games"]
+
+
+def test_manifests_come_back_with_their_owners_and_links(tmp_path):
+    manifest, link = write(tmp_path / "etcd.yaml", "games", 0o640), tmp_path / "link.yaml"
+    link.symlink_to(write(tmp_path / "target"))
+    for path, source in installer._sources([str(manifest), str(link)]).items():
+        os.unlink(path)
+        predecessor._put_back(path, source)
+    assert access(manifest) == [("games", "games", 0o640)] and link.is_symlink()
+
+
+def test_copy_of_a_generation_is_not_pruned(node, rows):
+    api = rows()[API]
+    promote(node, api)
+    copy = write(Path(api["home"], "generations/before-upgrade/start"))
+    store.prune(api["home"], 0)
+    assert copy.exists()
+
+
+def test_removal_deletes_only_the_write_ahead_log(node, rows, records, tmp_path):
+    etcd = rows({"etcd": {"settings": {"wal-dir": str(tmp_path / "wal")}}, "rollout": {"delete_data": True}})["etcd"]
+    promote(node, etcd)
+    log, other = write(tmp_path / "wal/0-0.wal"), write(tmp_path / "wal/snapshot.db")
+    node.core["node.operations.departure.remove"](etcd)
+    assert other.exists() and not log.exists()
+
+
+def test_rehearsal_gets_no_live_directory_of_systemd(node, rows):
+    scheduler = rows({"scheduler": {"unit": {"Service": {"LogsDirectory": "a b", "RuntimeDirectory": "c"}}}})["kube-scheduler"]
+    node.fake("node.rehearsal.sandbox._start_unit", lambda name, text: text)
+    unit = node.core["node.rehearsal.sandbox.start"]({**scheduler, "stands_for": scheduler["home"], "unit_name": "rehearsal"})
+    assert "LogsDirectory" not in unit and "RuntimeDirectory" not in unit
+    assert all(f"{path}:mode=1777" in unit for path in ("/var/log/a", "/var/log/b", "/run/c"))
+
+
+@pytest.fixture
+def download(mirror, tmp_path):
+    mirror.files |= {"/tool": b"tool", "/tool.sha512": hashlib.sha512(b"tool").hexdigest().encode()}
+    write(tmp_path / "opt/etcd/archive.tar.gz", "games")
+    links = {str(tmp_path / "tool"): str(tmp_path / "opt/etcd/1/bin/tool")}
+    return {**mirror.row("tool", tmp_path / "opt/etcd/1/bin"), "release_dir": str(tmp_path / "opt/etcd"), "links": links}
+
+
+def test_adoption_gives_root_the_directory_of_releases(node, apply, download, testmode):
+    directory = give(Path(download["release_dir"]), "games", 0o775)
+    result = apply(testmode, node, "k8s_binary.installed", "tool", row={**download, "adopt": True})
+    assert result.changes[str(directory)] == {"old": "games:games 0775", "new": "writable only by root"}
+    assert testmode or access(directory, directory / "archive.tar.gz") == [("root", "games", 0o755), ("games", "games", 0o644)]
+
+
+@pytest.mark.parametrize(("name", "adopt"), [("opt", True), ("opt/etcd", False), ("opt/etcd/1", True)])
+@pytest.mark.parametrize(("owner", "mode"), [("games", 0o755), ("root", 0o777)])
+def test_nothing_is_installed_where_others_can_write(node, download, tmp_path, name, adopt, owner, mode):
+    (tmp_path / name).mkdir(exist_ok=True)
+    directory = give(tmp_path / name, owner, mode)
+    result = node.state("k8s_binary.installed", "tool", row={**download, "adopt": adopt})
+    assert (result.result, result.changes) == (False, {}) and f"chown root {directory} " in result.comment
+
+
+def test_root_runs_no_program_that_others_can_replace(tmp_path):
+    program = shutil.copy("/bin/true", give(write(tmp_path / "etcd/file").parent, "games", 0o755))
+    with pytest.raises(run.Failed, match="lets another account replace"):
+        run.program([program], account=run.Account(0, 0))
+
+
+def test_uninstalling_leaves_files_and_links_of_others(node, download, tmp_path):
+    node.state("k8s_binary.installed", "tool", row=download)
+    others = [write(tmp_path / "opt/etcd/1/bin/own-build"), write(tmp_path / "tool.new"), write(tmp_path / "packaged")]
+    (tmp_path / "opt/etcd/current").symlink_to("1")
+    (tmp_path / "tool").symlink_to("packaged")
+    binaries.link(download)
+    binaries.uninstall([download])
+    assert all(path.exists() for path in (*others, tmp_path / "opt/etcd/current"))
+    assert os.listdir(download["directory"]) == ["own-build"] and os.readlink(tmp_path / "tool") == "packaged"
+
+
+@pytest.fixture
+def worker(node, tmp_path, monkeypatch):
+    """Put a worker's files below a directory, with the unit of another installer's kubelet."""
+    for module, names in {layout: "CONFIG UNITS STATE RUNTIME_CONFIG HOME TRUST", lifecycle: "HOME KUBECONFIG"}.items():
+        for name in names.split():
+            monkeypatch.setattr(module, name, f"{tmp_path}{getattr(module, name)}")
+    unit, drop_in = (write(Path(layout.UNITS, name)) for name in ("kubelet.service", "kubelet.service.d/proxy.conf"))
+    node.fake("system.processes.of_unit", return_value=Process("active", 7, 1.0, unit=str(unit), drop_ins=(str(drop_in),)))
+    node.fake("system.processes.systemctl")
+    node.fake("system.run.program")
+    return unit, drop_in
+
+
+def test_only_root_reads_the_configuration_of_containerd(worker):
+    texts, path = {"containerd.toml": 'password = "made up"'}, Path(layout.RUNTIME_CONFIG)
+    layout.put(texts)
+    assert access(path) == [("root", "root", 0o600)]
+    store.promote(layout.HOME, layout.keep(texts))
+    path.chmod(0o644)
+    assert layout.exposed() == [str(path)]
+    assert (layout.put(texts), layout.exposed()) == ([], [])
+
+
+def test_masked_drop_in_is_kept_for_root(worker):
+    lifecycle._flatten_unit()
+    copy = Path(f"{worker[1]}.before-adoption")
+    assert copy.read_text() == "theirs" and access(copy) == [("root", "root", 0o600)]
+
+
+def test_removal_leaves_the_kubelet_of_another_installer(worker):
+    certificate = write(Path(layout.STATE, "pki/kubelet-client-current.pem"))
+    lifecycle.remove()
+    assert worker[0].exists() and certificate.exists()

@@ -1,0 +1,101 @@
+"""
+One controller of kubeadm with a past: etcd's data have moved, a copy of its manifest is left, and others have files there.
+
+The tests go on from each other.
+"""
+
+import json
+
+import foreign
+import kubeadm
+import pytest
+from foreign import COMPONENTS
+from variants import UNREHEARSED
+
+MANIFESTS, DATA, LOGS = "/etc/kubernetes/manifests", "/mnt/ssd/etcd", "/var/log/kube-audit"
+PAST = f"""
+    mv {MANIFESTS}/etcd.yaml /root/etcd.bak
+    timeout 120 sh -c 'while pgrep -x etcd; do sleep 0.2; done'
+    mkdir -p /mnt/ssd; cp -a /var/lib/etcd {DATA}; install -m 0600 /dev/null {DATA}/snapshot.db
+    systemctl stop kubelet
+    cp /root/etcd.bak {MANIFESTS}; sed 's,path: /var/lib/etcd,path: {DATA},' /root/etcd.bak >{MANIFESTS}/etcd.yaml
+    systemctl start kubelet
+    for days in $(seq 5 10 195); do echo event >{LOGS}/audit-$(date -d "$days days ago" +%FT%H-%M-%S.000).log; done
+    chown games $(ls {LOGS}/audit-* | head -n 1)
+    install -d -o www-data -g www-data {LOGS}/web; install -o www-data -g www-data -m 0640 /dev/null {LOGS}/web/access.log
+    install -d -m 0770 -o games -g games /var/log/kubernetes /opt/etcd
+"""
+PLACES = f"{LOGS} $(find {LOGS}/*) {DATA} {DATA}/* {DATA}/member/snap/db {MANIFESTS}/* /var/log/kubernetes /opt/etcd"
+
+
+def shell(cluster, script):
+    return cluster.nodes[0].exec(["sh", "-ec", script]).stdout
+
+
+def permissions(cluster, places=PLACES):
+    return shell(cluster, f"stat -c '%n %U:%G %a' {places}").splitlines()
+
+
+def assert_has(cluster, name):
+    cluster.cluster.wait_for(f"the ConfigMap {name}", lambda: cluster.kubectl("get", "configmap", name, check=False), 120)
+
+
+@pytest.fixture(scope="module")
+def cluster(bare_shared, tmp_path_factory):
+    with foreign.machines(bare_shared.lab, workers=1, kubelets=True):
+        cluster = kubeadm.build(bare_shared, tmp_path_factory.mktemp("kubeadm"), count=1)
+        shell(cluster, PAST)
+        bare_shared.wait_for("the API server", lambda: bare_shared.get(cluster.nodes[0], "/readyz")[0] == 200)
+        cluster.kubectl("create", "configmap", "after-the-move")
+        assert cluster.adopted() == [[]]
+        yield cluster
+
+
+def test_adoption_takes_the_current_data_and_abandon_puts_all_back(cluster):
+    before, logs = permissions(cluster), permissions(cluster, f"$(find {LOGS})")
+    output, pillar = cluster.generate()
+    assert pillar["etcd"]["data_dir"] == DATA and "etcd.bak differs from" in output
+    assert "The audit log needs a directory of its own" in output and "the variable" not in output
+    cluster.run("adopt", "confirm=True")
+    assert cluster.adopted() == [COMPONENTS]
+    assert_has(cluster, "after-the-move")
+    assert permissions(cluster, f"$(find {LOGS})") == logs
+    assert shell(cluster, f"stat -c %U /opt/etcd {DATA}/snapshot.db").split() == ["root", "root"]
+    cluster.run("abandon", "adoption", "confirm=True")
+    assert (cluster.adopted(), permissions(cluster)) == ([[]], before)
+    assert_has(cluster, "after-the-move")
+
+
+def test_audit_logs_in_a_directory_of_their_own_are_kept(cluster):
+    shell(cluster, f"mv {LOGS}/web /var/log/web")
+    _, pillar = cluster.generate()
+    assert pillar["apiserver"]["settings"]["audit-log-path"] == f"{LOGS}/audit.log"
+    cluster.declare(UNREHEARSED)
+    cluster.run("adopt", "confirm=True")
+    cluster.kubectl("create", "secret", "generic", "audited")
+    assert "audited" in shell(cluster, f"cat {LOGS}/audit.log")
+    assert len(permissions(cluster, f"{LOGS}/audit-*")) == 20
+    cluster.run("adopt", "finish=True", "confirm=True")
+
+
+def test_stale_data_directory_is_refused(cluster):
+    cluster.declare(UNREHEARSED, {"etcd": {"data_dir": "/var/lib/etcd"}})
+    assert "the data would go back" in cluster.run("deploy", status=1)
+
+
+def test_change_that_starts_etcd_on_stale_data_is_rolled_back(cluster):
+    shell(cluster, "chown -R etcd:etcd /var/lib/etcd")
+    cluster.declare(UNREHEARSED, {"etcd": {"unit": {"Service": {"BindPaths": f"/var/lib/etcd/member:{DATA}/member"}}}})
+    output = cluster.run("deploy", status=1)
+    assert "data have gone back" in output and "which serves" in output
+    assert_has(cluster, "after-the-move")
+
+
+def test_stale_data_pass_only_with_the_override(cluster):
+    cluster.declare(UNREHEARSED)
+    shell(cluster, f"systemctl stop {' '.join(COMPONENTS)}; mv {DATA}/member /root/member; mv /var/lib/etcd/member {DATA}")
+    for _ in range(2):  # etcd runs on them the second time
+        assert "data have gone back" in cluster.run("deploy", status=1)
+    assert "data have gone back" in cluster.run("status", status=1)
+    cluster.run("deploy", f"pillar={json.dumps({'kubernetes_controller': {'rollout': {'ignore': ['identity']}}})}")
+    assert "Nothing to do" in cluster.run("deploy")
