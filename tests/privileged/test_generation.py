@@ -269,13 +269,13 @@ def test_a_generation_that_is_not_there_is_not_promoted(scheduler):
 
 @pytest.mark.parametrize(("keep", "kept"), [(1, "ac"), (2, "ac"), (3, "acb"), (4, "acbe"), (5, "acbed")])
 def test_oldest_generations_are_pruned_but_never_live_or_good(core, tmp_path, keep, kept):
-    for name in (".prepare-1", *"cadeb"):
+    for name in (".prepare-1", *(digit.zfill(16) for digit in "cadeb")):
         (tmp_path / "generations" / name).mkdir(parents=True)
         time.sleep(0.02)  # a ctime cannot be set, and the kernel's clock ticks as seldom as every 10 ms
-    (tmp_path / "live").symlink_to("generations/a")
-    (tmp_path / "good").symlink_to("generations/c")
+    (tmp_path / "live").symlink_to("generations/000000000000000a")
+    (tmp_path / "good").symlink_to("generations/000000000000000c")
     core["node.generation.store.prune"](str(tmp_path), keep)
-    assert {*os.listdir(tmp_path / "generations")} == {".prepare-1", *kept}
+    assert {name.lstrip("0") for name in os.listdir(tmp_path / "generations")} == {".prepare-1", *kept}
 
 
 # -- flags, differences, action ---------------------------------------------------------------------------------------

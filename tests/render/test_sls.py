@@ -162,13 +162,23 @@ def test_the_survey_knows_every_state_beside_the_components():
     }
 
 
+@pytest.mark.parametrize(("before", "after"), [(0o770, "0771"), (0o2775, "2775"), (None, "0755")])
+def test_existing_log_directory_only_becomes_passable(rendering, tmp_path, before, after):
+    logs = tmp_path / "logs"
+    if before:
+        logs.mkdir()
+        logs.chmod(before)
+    chunks, _ = rendering({"log_dir": str(logs), "rollout": {"ignore": ["declared"]}}).low("kubernetes_controller.prepare")
+    assert [chunk["mode"] for chunk in chunks if chunk["name"] == str(logs)] == [after]
+
+
 @pytest.mark.parametrize("is_managed", [True, False])
 def test_needrestart_is_told_of_the_units_before_a_package_is_installed(rendering, is_managed):
     external = {"etcd": {"managed": False, "servers": ["https://10.8.0.9:2379"]}}
     pillar = {"endpoint": {"managed": True, "address": "10.8.0.100"}, "rollout": {"ignore": ["declared"]}}
     minion = rendering(pillar if is_managed else pillar | external)
     minion.fake("cmd.which", return_value=None)
-    minion.fake("file.directory_exists", return_value=True)
+    minion.fake("file.directory_exists", lambda path: path == "/etc/needrestart")
     chunks = {chunk["__id__"]: chunk for chunk in minion.low("kubernetes_controller.prepare")[0]}
     exemption = chunks["needrestart leaves the control plane alone"]
     assert chunks["haproxy does not start as the distribution has it"]["require"] == [{"file": exemption["__id__"]}]

@@ -162,7 +162,7 @@ def _nested(cfg: Declared) -> Iterator[str]:
     # ``of_directories`` keeps these out of etcd's directories.
     places = {"release_dir": cfg["release_dir"], "etcd:release_dir": etcd["release_dir"], "bin_dir": cfg["bin_dir"], **homes}
     places |= {"rollout:snapshots:directory": rollout["snapshots"]["directory"], "log_dir": cfg["log_dir"]}
-    places |= {"etcd:data_dir": etcd["data_dir"], **archives}
+    places |= archives
     deleted = [f"{home}/{name}" for home in (*homes.values(), "/etc/kubernetes/node") for name in ("generations", "live", "good")]
     deleted += [f"{cfg['conf_dir']}/endpoint", "/run/kubernetes-rehearsal", "/run/kubernetes-backup"]
     if scratch := rollout["rehearsal"]["directory"]:

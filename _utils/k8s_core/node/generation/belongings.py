@@ -28,7 +28,7 @@ class Belongings:
 
     def __init__(self, flags: Settings, users: Collection[int] = ()) -> None:
         paths = {
-            flag: [os.path.realpath(path) for part in listed(value) for path in str(part).split(",") if path.startswith("/")]
+            flag: [_resolve(flag, path) for part in listed(value) for path in str(part).split(",") if path.startswith("/")]
             for flag, value in flags.items()
         }
         self._users = {*users} - {0}
@@ -91,6 +91,12 @@ class Belongings:
 def is_foreign_link(path: str) -> bool:
     """Tell whether this is a link that root did not make: a component may have, and it may lead anywhere."""
     return os.path.islink(path) and os.lstat(path).st_uid != 0
+
+
+def _resolve(flag: str, path: str) -> str:
+    """Resolve the links in a flag's directory. A link in the place of a file may be the component's, and lead to any file."""
+    directory, name = (path, "") if flag.endswith("-dir") else os.path.split(path)
+    return os.path.join(os.path.realpath(directory), name).rstrip("/")
 
 
 def _rotation(log: str) -> re.Pattern[str]:

@@ -52,7 +52,7 @@ def name_for(home: str, wanted: disk.Files, read: Callable[[str], disk.Files]) -
 def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
     """Write a generation under another name, sync it, and rename it, so that it is complete or absent. Raises FormulaError."""
     parent, owner = os.path.join(home, "generations"), owners.ids(owners.Account("root", group))
-    _sweep(parent)
+    sweep(parent)
     try:
         scratch = tempfile.mkdtemp(prefix=".prepare-", dir=parent)
     except OSError as exc:
@@ -69,7 +69,7 @@ def write(home: str, name: str, wanted: disk.Files, group: str) -> None:
     files.sync(parent)
 
 
-def _sweep(parent: str) -> None:
+def sweep(parent: str) -> None:
     """Delete the generations that killed runs left unfinished."""
     for name in os.listdir(parent):
         if name.startswith(".prepare-"):
@@ -115,7 +115,6 @@ def forget_failures(home: str) -> list[str]:
 def prune(home: str, keep: int) -> None:
     """Remove the oldest generations but ``keep`` of them, never one that is live or good. Those two count towards ``keep``."""
     parent, linked = os.path.join(home, "generations"), set(disk.links(home).values())
-    _sweep(parent)
     idle = [name for name in os.listdir(parent) if NAME.fullmatch(name) and name not in linked]
     idle.sort(key=lambda name: os.stat(os.path.join(parent, name)).st_ctime, reverse=True)
     for name in idle[max(keep - len(linked), 0) :]:

@@ -156,6 +156,7 @@ def purge(components: Components) -> None:
     """Delete the records, and the controller manager's former generations, which have the signing key of its predecessor."""
     if manager := components.get(MANAGER):
         store.prune(manager["home"], 0)
-        files.sync(f"{manager['home']}/generations")
+        store.sweep(directory := f"{manager['home']}/generations")
+        files.sync(directory)
     for name in ORDER:
         adoption.forget(name)
