@@ -17,6 +17,7 @@ from k8s_core.node.preflight import early
 from k8s_core.node.preflight import trust as trusted
 from k8s_core.node.report import inspection
 from k8s_core.node.report import status as diagnosis
+from k8s_core.node.rollout import decision
 from k8s_core.system import pillar
 from k8s_core.system.loader import JOB, __salt__
 
@@ -114,7 +115,8 @@ def issuers(home: str) -> list[str]:
     return schema.listed(disk.flags(home).get("service-account-issuer", []))
 
 
-def refusals(overrides: dict[str, Any], flags_only: bool = False) -> list[str]:
+def refusals(overrides: dict[str, Any], has_final_files: bool = False) -> list[str]:
     """Internal. What the preflight will refuse of the pillar with these ``overrides``, as far as this node alone can tell."""
     config = pillar.valid(JOB, pillar={**pillar.refresh(JOB), **overrides})
-    return early.refusals(config["components"], flags_only)
+    changing = {name: component for name, component in config["components"].items() if decision.drift(component)}
+    return early.refusals(config["components"], changing, has_final_files)

@@ -1,7 +1,7 @@
 # The defaults that are documents, or differ between components. _utils/k8s_core/model/config/sections.py declares each key with
 # any other default, and docs/pillar-keys.md lists them all. docs/pillar.md says how the pillar is merged over the defaults, and
 # what the words in braces stand for.
-version: 1.1.0 # of the formula; after a change, run tools/stamp-version
+version: 1.1.1 # of the formula; after a change, run tools/stamp-version
 
 apiserver:
   user: kube-apiserver

@@ -250,7 +250,9 @@ class Cluster:
         self.offset_s += seconds
 
     def _clock(self):
-        return mock.patch.multiple(time, time=self.now, sleep=self.wait, gmtime=lambda at=None: REAL_GMTIME(at or self.now()))
+        return mock.patch.multiple(
+            time, time=self.now, monotonic=self.now, sleep=self.wait, gmtime=lambda at=None: REAL_GMTIME(at or self.now())
+        )
 
     def boot(self, node):
         """systemd starts whatever is live. etcd ends without data that it can use."""
@@ -507,6 +509,7 @@ class Cluster:
             "controllers": self.config["controllers"],
             "files": {name: file_fingerprint(text) for name, text in self.share(node).items()},
             "runs": [name for name in live if name in machine.running],
+            "stopped": [name for name in machine.live if name not in machine.running],
             "live": live,
             "good": [*live],
             "data": machine.data is not None,

@@ -57,6 +57,14 @@ def test_source(members, known, best, quorum):
     assert (first.url, first.quorum, first.cluster) == (best, quorum, "aa")
 
 
+@pytest.mark.parametrize(
+    ("first", "second", "urls"),
+    [((5, 6, 7), (9, 7, 8), ""), ((1, 90, 90), (2, 91, 91), "a"), ((5, 5, 90), (5, 5, 90), "c"), ((1, 90), (1, 90), "ab")],
+)
+def test_member_that_is_behind_or_ahead(first, second, urls):
+    assert backup.out_of_step(*(dict(zip("abc", revisions, strict=False)) for revisions in (first, second))) == [*urls]
+
+
 def name(position):
     return f"kubernetes-202001{position + 1:02}T000000Z"
 

@@ -12,6 +12,7 @@ from k8s_core.master.parallel import Processes
 from k8s_core.master.pki import links
 from k8s_core.master.workflows import fleet
 from k8s_core.model.config import clusters
+from k8s_core.system import archives
 
 ONE, KEY = "kubernetes_controller", "kubernetes_controller_clusters"
 
@@ -124,17 +125,14 @@ def test_a_minion_in_two_clusters_is_refused_for_both_and_for_no_third():
     assert clusters.declared(pillar, "c")
 
 
-def test_worker_of_another_cluster_is_refused():
-    workers = {"workers": {"m-2": "10.8.0.201"}}
-    assert refused({KEY: {"a": of("m-1", **workers), "b": of("m-3", **workers)}}, "a").startswith(
-        "m-2 is a worker of a and of b."
-    )
-    assert "a worker of a and a controller of b" in refused({KEY: {"a": of("m-1", **workers), "b": of("m-2")}}, "a")
-
-
-def test_directory_that_contains_another_clusters_keys_is_refused():
-    pillar = {KEY: {"a": of("m-1", pki={"directory": "/x"}), "b": of("m-2", pki={"directory": "/x/b"})}}
-    assert "/x/b of b is inside the pki:directory of a" in refused(pillar, "a")
+def test_backup_leaves_out_another_clusters_directory(tmp_path):
+    pillar = {KEY: {"a": of("m-1", pki={"directory": str(tmp_path)}), "b": of("m-2", pki={"directory": f"{tmp_path}/b"})}}
+    (tmp_path / "b").mkdir()
+    for path in ("own.key", "b/other.key"):
+        (tmp_path / path).touch()
+    assert [*archives.read_directory(str(tmp_path), clusters.foreign_paths(pillar, "a"))] == ["own.key"]
+    assert [*archives.read_directory(f"{tmp_path}/b", clusters.foreign_paths(pillar, "b"))] == ["other.key"]
+    assert clusters.foreign_machines(pillar, "a") == {"m-2"}
 
 
 @pytest.mark.parametrize(

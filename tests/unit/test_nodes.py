@@ -148,11 +148,12 @@ def test_node_is_refused_before_the_control_plane_changes(cluster, fault):
     assert (trace.outcome, batches(trace), cluster.due("c3"), trace.advice) == (Outcome.FAILED, [], [], [])
 
 
-def test_node_blocks_no_repair_of_the_control_plane(cluster):
+@pytest.mark.parametrize("component", ["kube-apiserver", "kube-scheduler"])
+def test_node_blocks_no_repair_of_the_control_plane(cluster, component):
     cluster.machines["w4"].kubelet.facts = {"swap": ["/swap"]}
-    cluster.machines["c1"].running.discard("kube-apiserver")
+    cluster.machines["c1"].running.discard(component)
     cluster.declare(worker=MORE_PODS)
-    assert (cluster.run("deploy").outcome, cluster.serving("c1")) == (Outcome.FAILED, True)
+    assert (cluster.run("deploy").outcome, cluster.due("c1")) == (Outcome.FAILED, [])
 
 
 def test_reboot_is_refused_before_the_first_machine(cluster):

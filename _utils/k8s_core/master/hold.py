@@ -36,8 +36,9 @@ def describe(run: Run) -> str:
         return ""
     commands = ", ".join(f"`{name}` of {began}" for name, began in holds.items())
     return (
-        f"{commands} has not finished, so scheduled runs only renew certificates. Keep or revert its change in the pillar, and "
-        f"roll out. Next: `{command(run.request, 'deploy')}`"
+        f"{commands} has not finished, so scheduled runs only renew certificates. A component with a pending change waits until "
+        "a week before its certificates expire, and then gets both. Keep or revert the change in the pillar, and roll out. "
+        f"Next: `{command(run.request, 'deploy')}`"
     )
 
 

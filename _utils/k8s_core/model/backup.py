@@ -117,13 +117,23 @@ def rank(members: Sequence[Member], declared: int, known: Mapping[str, Any]) -> 
 
     def judge(member: Member) -> Member:
         is_outvoted = len(digests) > 1 and digests[member.digest] < needed
-        diverged = member not in related or 0 < member.peers < needed or is_outvoted
+        diverged = member.diverged or member not in related or 0 < member.peers < needed or is_outvoted
         cluster = uid if member.cluster is None else member.cluster
         return member._replace(quorum=member.quorum and not diverged, diverged=diverged, cluster=cluster)
 
     return sorted(
         map(judge, members), key=lambda member: (not member.quorum, member.diverged, 0 if member.quorum else -member.revision)
     )
+
+
+def out_of_step(first: Mapping[str, int], second: Mapping[str, int]) -> list[str]:
+    """
+    Return the members whose revision contradicts that of most others, given two rounds of linearizable reads by URL.
+
+    If two members have the same data, neither returns less in the second round than the other did in the first.
+    """
+    agreeing = {url: sum(second[url] >= first[other] and second[other] >= first[url] for other in second) for url in second}
+    return [url for url, count in agreeing.items() if count < quorum(len(second))]
 
 
 def note(facts: Mapping[str, Any], release: str | None, complete: bool) -> Note:

@@ -56,6 +56,7 @@ class NodeStatus(TypedDict, total=False):
     runs: list[str]  # of API server and etcd, those whose units run
     live: dict[str, str | None]  # of these two, the releases of the live generations
     good: list[str]  # of these two, those with a generation that has passed its gate
+    stopped: list[str]  # of all components, those that are installed and do not run
     data: bool  # it has data of a managed etcd
     keys: InUse
     backup_keys: str  # the digest of the master's part of backups that it has

@@ -5,7 +5,7 @@ import io
 import os
 import tarfile
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import IO
 
 from k8s_core.model import backup
@@ -37,10 +37,10 @@ def text(content: str) -> File:
     return File(0o600, content.encode())
 
 
-def read_directory(directory: str) -> dict[str, File]:
+def read_directory(directory: str, excluded: Collection[str] = ()) -> dict[str, File]:
     """Return a cluster's own files in its directory, with what links lead to: a link would lead nowhere on a new master."""
     members = {}
-    for path in tree.own_files(directory, strict=True):
+    for path in tree.own_files(directory, strict=True, excluded=excluded):
         if not os.path.basename(path).startswith(files.SCRATCH):
             with open(os.path.join(directory, path), "rb") as file:
                 members[path] = File(os.fstat(file.fileno()).st_mode & 0o777, file.read())

@@ -65,8 +65,9 @@ def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
             warnings.append(f"Backups lack the pillar key {':'.join(reference)}, because the master's own id does not have it.")
         else:
             values = with_overrides(values, value)
+    foreign = clusters.foreign_paths(stored, run.request.cluster) if run.request.cluster else ()
     text = "#!yaml\n" + yaml.safe_dump(json.loads(json.dumps(values, default=_plain)), sort_keys=False)
-    return Part(archives.read_directory(config["pki"]["directory"]), text, warnings)
+    return Part(archives.read_directory(config["pki"]["directory"], foreign), text, warnings)
 
 
 def facts(config: Config, live: list[Any]) -> dict[str, Any]:

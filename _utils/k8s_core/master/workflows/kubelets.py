@@ -20,7 +20,7 @@ from k8s_core.model import messages, nodes, upgrade
 from k8s_core.model.config import downloads, workers
 from k8s_core.model.config.schema import API, PILLAR
 from k8s_core.model.config.types import Config
-from k8s_core.model.request import command
+from k8s_core.model.request import Workflow, command
 from k8s_core.model.result import Outcome, Result
 from k8s_core.model.status import ClusterStatus
 from k8s_core.system import mirror
@@ -41,12 +41,14 @@ def check_first(run: Run) -> Iterator[Step]:
     """
     Run the nodes' preflight before the control plane changes. It runs again when their turn has come.
 
-    No node may hold up a repair of the control plane or a scheduled renewal, so these leave it out.
+    No node may hold up a repair of the control plane or a renewal, so these leave it out.
     """
     config, cluster = run.config, run.cluster
     plan, ignore = planning.rollout(config, cluster), config["rollout"]["ignore"]
     is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
-    if is_repair or run.request.scheduled or SKIP in ignore or len(plan.converged) == len(config["controllers"]):
+    is_repair = is_repair or any(status.get("stopped") for status in cluster.nodes.values())
+    is_renewal = run.request.scheduled or run.request.workflow is Workflow.RENEW
+    if is_repair or is_renewal or SKIP in ignore or len(plan.converged) == len(config["controllers"]):
         return
     survey_nodes = _survey(run)
 

@@ -42,7 +42,8 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
             settings = {node: _settings(status.get("pending", {}), expected) for node, status in run.cluster.nodes.items()}
             yield from _notice([*changes, *survey.grouped(settings)])
             yield from refusals.of_rollout(run)
-            yield from _preflight(run, [node for node in settings if settings[node]], is_rotation)
+            nodes = [node for node, status in run.cluster.nodes.items() if releases or settings[node] or not status["live"]]
+            yield from _preflight(run, nodes, is_rotation)
 
     return Plan(TITLE, expand)
 
@@ -58,8 +59,9 @@ def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
         with suppress(ValueError):  # ``IssueCertificates`` explains it
             shared.refuse_strangers(pki)
             material.refuse_if_in_use(pki, run.cluster.keys)
-            has_final_files = not material.differences(pki)
-    responses = run.transport.call(nodes, "k8s_controller.refusals", options(run.config).pillar(), not has_final_files)
+            # The end of an adoption changes the generations, and lifts the checks of the way back.
+            has_final_files = not material.differences(pki) and not run.request.finish
+    responses = run.transport.call(nodes, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
     if errors := survey.grouped({node: texts for node, texts in responses.items() if isinstance(texts, list)}):
         yield refusal(TITLE, "\n".join([*errors, "Fix or revert that change of the pillar first. Nothing was changed."]))
 

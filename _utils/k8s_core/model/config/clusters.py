@@ -77,7 +77,18 @@ def unchecked(pillar: Mapping[str, Any], name: str | None) -> Any:
 
 def foreign_machines(pillar: Mapping[str, Any], name: str) -> set[str]:
     """Return the controllers and workers that the other clusters declare."""
-    return {minion for other, theirs in _named(pillar).items() if other != name for minion in _roles(theirs)}
+    groups = [_section(theirs, key) for theirs in _others(pillar, name) for key in ("controllers", "workers")]
+    return {minion for group in groups for minion, entry in group.items() if entry is not None}
+
+
+def foreign_paths(pillar: Mapping[str, Any], name: str) -> set[str]:
+    """Return the directories and files that the other clusters have on the master."""
+    places = [_section(theirs, section).get(key) for theirs in _others(pillar, name) for section, key in OWN]
+    return {place for place in places if isinstance(place, str) and place.startswith("/")}
+
+
+def _others(pillar: Mapping[str, Any], name: str) -> list[dict[str, Any]]:
+    return [declared for other, declared in _named(pillar).items() if other != name]
 
 
 def pillar_of(pillar: Mapping[str, Any], name: str | None) -> Any:
@@ -109,12 +120,6 @@ def _own_errors(name: str, pillar: Any) -> list[str]:
     return [*map(str, listed(pillar.get("_errors") or []))] if isinstance(pillar, dict) else []
 
 
-def _roles(declared: dict[str, Any]) -> dict[str, str]:
-    """Return whether each machine is a worker or a controller."""
-    roles = ("worker", "controller")
-    return {minion: role for role in roles for minion, value in _section(declared, f"{role}s").items() if value is not None}
-
-
 def _merged(base: Mapping[str, Any], override: Mapping[str, Any]) -> dict[str, Any]:
     """Merge as Salt merges pillars: dictionaries recursively, anything else is replaced. Returns a copy."""
     merged = copy.deepcopy({**base, **override})
@@ -141,20 +146,9 @@ def _common(name: str, named: dict[str, dict[str, Any]]) -> Iterator[str]:
     for other, theirs in named.items():
         if other == name:
             continue
-        their_roles, directory = _roles(theirs), _section(mine, "pki").get("directory")
-        for minion, role in _roles(mine).items():
-            if their_role := their_roles.get(minion):
-                both = f"a {role} of {name} and {'' if role == their_role else f'a {their_role} '}of {other}"
-                yield f"{minion} is {both}. A minion belongs to one cluster: take it out of one."
-        for section, key in OWN if directory else ():
-            if (
-                str(place := _section(theirs, section).get(key)).startswith(f"{str(directory).rstrip('/')}/")
-                and section != "rollout"
-            ):
-                yield (
-                    f"{PILLAR}:{section}:{key}: {place} of {other} is inside the pki:directory of {name}, whose backups would "
-                    "contain it. Move one of them."
-                )
+        for minion in _section(mine, "controllers"):
+            if minion in _section(theirs, "controllers"):
+                yield f"{minion} is a controller of {name} and of {other}. A minion belongs to one cluster: take it out of one."
         for section, key in OWN:
             place = _section(mine, section).get(key)
             rivals = BACKUPS if (section, key) in BACKUPS else [(section, key)]

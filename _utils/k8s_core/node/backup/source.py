@@ -1,7 +1,7 @@
 """The snapshot of a backup, for the master and for the timer: from which member it comes, and whose data it has."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
@@ -33,9 +33,12 @@ def members(component: Component, neighbours: Sequence[str] = (), scan: bool = F
         raise FormulaError(f"No member of etcd can provide a snapshot: {str(responses[0]).rstrip('.')}.")
     known = files.load(os.path.join(component["home"], identity.FILE))
     revisions = {member.url: member.revision for member in backup.rank(sources, len(servers), known) if member.quorum}
-    if len(revisions) > 1:
-        digests = survey.digests(component, access, revisions, scan or quota.is_small(component))
-        sources = [member._replace(digest=digests.get(member.url, "")) for member in sources]
+    diverged = _out_of_step(component, access, revisions)
+    if others and len(sources) == 1 and known.get("etcd_cluster") not in (None, sources[0].etcd_cluster):
+        diverged = [sources[0].url]  # one member of several cannot vouch for a new cluster ID
+    revisions = {url: revision for url, revision in revisions.items() if url not in diverged}
+    digests = survey.digests(component, access, revisions, scan or quota.is_small(component)) if len(revisions) > 1 else {}
+    sources = [member._replace(digest=digests.get(member.url, ""), diverged=member.url in diverged) for member in sources]
     return backup.rank(sources, len(servers), known)
 
 
@@ -55,6 +58,15 @@ def save(component: Component, path: str, sources: list[Member]) -> dict[str, An
         raise FormulaError("the snapshot is empty")
     origin = {"member": member.url, "cluster": member.cluster, "etcd_cluster": member.etcd_cluster, "quorum": member.quorum}
     return facts | origin
+
+
+def _out_of_step(component: Component, access: etcdctl.Access, revisions: Mapping[str, int]) -> list[str]:
+    """Read again if the members' revisions differ, to tell a write between the reads from other data."""
+    urls = [*revisions] if len({*revisions.values()}) > 1 else []
+    responses = observations.parallel(lambda url: _probe(component, etcdctl.at(access, url)), urls).values()
+    return backup.out_of_step(
+        revisions, {member.url: member.revision for member in responses if isinstance(member, Member) and member.quorum}
+    )
 
 
 def _probe(component: Component, access: etcdctl.Access) -> Member | str:

@@ -39,19 +39,33 @@ def refusals(component: Component, directory: str) -> list[str]:
     known, after = before(component), disk.staged_flags(component, directory)
     if not known:
         return _unknown_to_pods(component, after) if component["name"] == schema.API else []
+    errors = _broken_guarantees(component, known, after)
+    if component["name"] != schema.API:
+        return errors
+    services = guarantees.held({schema.API: known})["service-cidr"]
+    errors += _lost_key(component, known, after) + _lost_authorities(component, known, after)
+    return errors + _moved_port(component, known, after) + _lost_names(component, known, after, services)
+
+
+def flag_refusals(component: Component) -> list[str]:
+    """Return the part of ``refusals`` that the declared flags alone show."""
+    if not (known := before(component)):
+        return []
+    errors = _broken_guarantees(component, known, component["settings"])
+    return errors + _moved_port(component, known, component["settings"]) if component["name"] == schema.API else errors
+
+
+def _broken_guarantees(component: Component, known: Settings, after: Settings) -> list[str]:
     old, new = guarantees.held({component["name"]: known}), guarantees.held({component["name"]: after})
     if component["name"] != schema.API:
         return guarantees.refusals(old, new, component["ignore"]) + _taken_pods(component, old, new)
-    services = old["service-cidr"]
-    if not guarantees.is_extended(services, new["service-cidr"]):
+    if not guarantees.is_extended(old["service-cidr"], new["service-cidr"]):
         stored = apiserver.peek(component, RANGES) or {}
         if stored.get("metadata", {}).get("deletionTimestamp"):
             del old["service-cidr"]  # the operator has the cluster leave it
         else:
-            old["service-cidr"] = stored.get("spec", {}).get("cidrs") or services  # not what a flag made of it
-    errors = guarantees.refusals(old, new, component["ignore"])
-    errors += _lost_key(component, known, after) + _lost_authorities(component, known, after)
-    return errors + _moved_port(component, known, after) + _lost_names(component, known, after, services)
+            old["service-cidr"] = stored.get("spec", {}).get("cidrs") or old["service-cidr"]  # not what a flag made of it
+    return guarantees.refusals(old, new, component["ignore"])
 
 
 def bind_address_warnings(component: Component, directory: str) -> list[str]:

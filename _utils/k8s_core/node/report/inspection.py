@@ -64,9 +64,9 @@ def survey(
     files = share.items() if isinstance(share, dict) else ()
     status["files"] = {name: file_fingerprint(text) for name, text in files if isinstance(text, (str, bytes))}
     status["test"] = job.forbids_changes
-    if not (test or status["test"] or status["errors"]):
-        housekeeping.run(job, config["components"])
     with outages.known(triage.find_outages(config["components"]) if pending and known is None else {}):  # as before a restore
+        if not (test or status["test"] or status["errors"]):
+            housekeeping.run(job, config["components"])
         return {**status, **_observe(job, config, status, known, lost, compare, pending)}
 
 
@@ -130,6 +130,7 @@ def _components(config: NodeConfig) -> NodeStatus:
         "notes": config.get("notes", []),
         "controllers": config["controllers"],
         "runs": [name for name in homes if _is_active(name) or stages.get(name) == "pending"],
+        "stopped": [name for name, component in components.items() if disk.is_installed(component) and not _is_active(name)],
         "live": {name: disk.release(home) for name, home in homes.items() if links[name]["live"]},
         "good": [name for name in homes if links[name]["good"]],
         "data": "etcd" in components and datadir.has_data(components["etcd"]),

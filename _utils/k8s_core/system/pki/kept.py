@@ -55,7 +55,9 @@ def listed(directory: str, name: str = "**") -> list[str]:
 
 def sweep(directory: str) -> int:
     """Remove the temporary files of interrupted writes, and return their number. The caller must hold ``locked``."""
-    paths = [path for path in tree.own_files(directory) if os.path.basename(path).startswith(files.SCRATCH)]
+    present = tree.own_files(directory)
+    nested = tuple(path.removesuffix(".lock") for path in present if path.endswith("/.lock"))  # other clusters may be writing
+    paths = [path for path in present if os.path.basename(path).startswith(files.SCRATCH) and not path.startswith(nested)]
     for path in paths:
         os.unlink(os.path.join(directory, path))
     return len(paths)

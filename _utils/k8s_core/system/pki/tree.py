@@ -7,7 +7,7 @@ nothing else lists ``hosts/``, or walks the directory.
 
 import glob
 import os
-from collections.abc import Iterator
+from collections.abc import Collection, Iterator
 
 HOSTS = "hosts"
 
@@ -30,21 +30,22 @@ def host_files(directory: str, pattern: str = "*/*") -> list[str]:
     return sorted(path for name in machines(directory) for path in glob.glob(f"{glob.escape(f'{hosts}/{name}')}/{pattern}"))
 
 
-def own_files(directory: str, strict: bool = False) -> list[str]:
+def own_files(directory: str, strict: bool = False, excluded: Collection[str] = ()) -> list[str]:
     """
     Return the relative paths of all files of this cluster. Links that the operator has made are followed. With ``strict``,
-    a directory that cannot be read raises OSError.
+    a directory that cannot be read raises OSError. ``excluded`` has paths of other clusters, which may lie in the directory.
 
     Releases up to 1.1.0 archived files of other clusters' machines in ``kept/``. These are left out, too.
     """
     foreign = {*glob.glob("*", root_dir=os.path.join(directory, HOSTS))} - {*machines(directory)}
+    skipped = {*map(os.path.realpath, excluded)}
 
     def walk(prefix: str, parents: tuple[str, ...]) -> Iterator[str]:
         path = os.path.realpath(os.path.join(directory, prefix))
         if path in parents or not (strict or os.access(path, os.R_OK | os.X_OK, effective_ids=True)):
             return
         for name in sorted(os.listdir(path)):
-            if machine_of(prefix + name) in foreign:
+            if machine_of(prefix + name) in foreign or f"{path}/{name}" in skipped:
                 continue
             if os.path.isfile(f"{path}/{name}"):
                 yield prefix + name
