@@ -14,7 +14,8 @@ Place = tuple[str | None, int | None]  # host and port
 
 class Kind(enum.Enum):
     UNREACHABLE = enum.auto()  # its machine does not respond
-    DOWN = enum.auto()  # it refuses connections, or serves none
+    HANGING = enum.auto()  # it accepts connections, and serves none
+    DOWN = enum.auto()
     LEADERLESS = enum.auto()  # a member of etcd that serves only what needs no quorum
 
 

@@ -23,7 +23,7 @@ ROUND_S = 5
 
 def listed(api: Instance, names: Collection[str] | None = None, probe: bool = False) -> dict[str, NodeObject]:
     """Return these Nodes, as far as they exist, or all. Raises FormulaError."""
-    with Client(api, TRIES) as client:
+    with Client(api, 1 if probe else TRIES) as client:
         objects = client.items(NODES, probe=probe) if names is None else (client.find(f"{NODES}/{name}") for name in names)
         return {node["metadata"]["name"]: nodes.summarize(node) for node in objects if node}
 

@@ -38,7 +38,7 @@ def _probe(url: str, access: Access) -> Outage | None:
         try:
             session.request(*address, "/version", *identity, whole_s=etcdctl.TIMEOUT_S)
         except https.NoAnswer as exc:
-            return Outage(Kind.DOWN, "it listens, but does not respond") if isinstance(exc.__cause__, TimeoutError) else None
+            return Outage(Kind.HANGING, "it listens, but does not respond") if isinstance(exc.__cause__, TimeoutError) else None
         with suppress(https.NoAnswer):
             if "NO LEADER" in session.request(*address, "/health", *identity, whole_s=LEADER_S)["body"]:
                 return Outage(Kind.LEADERLESS, "etcdserver: no leader")

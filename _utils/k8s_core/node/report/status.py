@@ -37,31 +37,38 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
     if errors:
         return {"findings": [Finding(Cause.INVALID_PILLAR, error) for error in errors]}
     cfg = pillar.valid(job, pillar=present)
-    with outages.known(triage.find_outages(cfg["components"])):
-        return _report(cfg, started, timeout_s)
+    dead = triage.find_outages(cfg["components"])
+    remaining_s = timeout_s and timeout_s - (time.monotonic() - started)
+    if remaining_s and any(outage.kind is outages.Kind.HANGING for outage in dead.values()):
+        remaining_s /= 2  # requests to the API hang on that member until the API server drops it, and the cause is known
+    with outages.known(dead):
+        return _report(cfg, timeout_s and max(remaining_s or 0, LEAST_S))
 
 
-def _report(cfg: NodeConfig, started: float, timeout_s: float | None) -> Diagnosis:
-    components, remaining_s = cfg["components"], timeout_s and max(timeout_s - (time.monotonic() - started), LEAST_S)
-    with concurrent.futures.ThreadPoolExecutor(1) as pool:
-        future = pool.submit(contextvars.copy_context().run, health.run, cfg, remaining_s, (remaining_s or math.inf) / 2)
-        report: Diagnosis = {
-            "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
-            "releases": {name: release for name, component in components.items() if (release := disk.release(component["home"]))},
-            "certificates": expiry.expiry(components),
-            "restore": hold.last_note(components),
-        }
-        findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
-        with suppress(CommandExecutionError, OSError):  # the checks report it
-            report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
-        if "etcd" in components and (member := _member(components["etcd"])):
-            report["etcd"] = member
-        with suppress(CommandExecutionError, OSError):  # the master asks all controllers, and tells if none has listed them
-            if API in components:
-                report["nodes"] = {
-                    name: {**node, "labels": {}} for name, node in nodes.listed(components[API], probe=True).items()
-                }
-        results = future.result()
+def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
+    components, started, pool = cfg["components"], time.monotonic(), concurrent.futures.ThreadPoolExecutor(2)
+    checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
+    listing = (
+        pool.submit(contextvars.copy_context().run, nodes.listed, components[API], probe=True) if API in components else None
+    )
+    pool.shutdown(wait=False)
+    report: Diagnosis = {
+        "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
+        "releases": {name: release for name, component in components.items() if (release := disk.release(component["home"]))},
+        "certificates": expiry.expiry(components),
+        "restore": hold.last_note(components),
+    }
+    findings = checks.attempt("the local backups", lambda: _list_backups(report, cfg["backups"]["directory"]))
+    with suppress(CommandExecutionError, OSError):  # the checks report it
+        report["tasks"] = scheduled.states(cfg, scheduled.read(cfg), time.time()) if components else {}
+    if "etcd" in components and (member := _member(components["etcd"])):
+        report["etcd"] = member
+    results = checking.result()
+    # The master asks all controllers, and tells if none has listed them.
+    with suppress(CommandExecutionError, OSError, concurrent.futures.TimeoutError):
+        if listing:
+            objects = listing.result(timeout_s and max(timeout_s - (time.monotonic() - started), 0))
+            report["nodes"] = {name: {**node, "labels": {}} for name, node in objects.items()}
     # The master reports the unfinished adoption, with its next command.
     previous = [
         name for name, component in components.items() if adoption.pending(component) and not disk.is_installed(component)
