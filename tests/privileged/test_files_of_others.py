@@ -7,6 +7,10 @@ from pathlib import Path
 
 import pytest
 
+from k8s_core.errors import FormulaError
+from k8s_core.master.backup import catalog
+from k8s_core.node.backup import transfer
+from k8s_core.node.etcd import exchange, snapshot
 from k8s_core.node.generation import adoption, binaries, service, store
 from k8s_core.node.kubelet import layout, lifecycle
 from k8s_core.node.probe import installer
@@ -216,3 +220,31 @@ def test_removal_leaves_the_kubelet_of_another_installer(worker):
     certificate = write(Path(layout.STATE, "pki/kubelet-client-current.pem"))
     lifecycle.remove()
     assert worker[0].exists() and certificate.exists()
+
+
+def test_repair_moves_only_etcds_files_aside(tmp_path):
+    (tmp_path / "etcd/member").mkdir(parents=True)
+    (tmp_path / "etcd/snapshot.db").touch()
+    (aside,) = exchange.move_aside({"settings": {"data-dir": str(tmp_path / "etcd")}}, "repair")
+    assert (os.listdir(aside), os.listdir(tmp_path / "etcd")) == (["member"], ["snapshot.db"])
+
+
+def test_pruning_leaves_the_operators_snapshots(tmp_path, monkeypatch):
+    others = {"etcd-1-before-upgrade.db", "restore-me.db"}
+    ours = ("etcd-20200101T000000Z-before-x.db", "restore-20200101T000000Z.db.gz", transfer.partial_path(str(tmp_path), "a" * 64))
+    for name in (*others, *ours):
+        (tmp_path / name).touch()
+        os.utime(tmp_path / name, (0, 0))
+    monkeypatch.setattr(snapshot, "save", lambda component, target, verified: (tmp_path / target).touch())
+    path = snapshot.keep({"snapshots": {"directory": str(tmp_path), "keep": 1}}, "y")
+    transfer.sweep(str(tmp_path))
+    assert {*os.listdir(tmp_path)} == {*others, os.path.basename(path)}
+
+
+def test_shared_directory_is_not_closed_for_backups(tmp_path):
+    (tmp_path / "report.txt").touch()
+    for path in (tmp_path, tmp_path / "report.txt"):
+        path.chmod(0o755)
+    with pytest.raises(FormulaError, match="backups:sets: .* report.txt"):
+        catalog.provide(str(tmp_path))
+    assert tmp_path.stat().st_mode & 0o777 == 0o755

@@ -22,6 +22,7 @@ MIB = 1 << 20
 RESERVE = 64 * MIB  # of a disk, which a backup leaves free
 SAMPLE, SAMPLES = 2048, 8
 STAMP = "%Y%m%dT%H%M%SZ"
+ANY_STAMP = f"{'[0-9]' * 8}T{'[0-9]' * 6}Z"  # as a glob pattern; an operator's file with a similar name must not match
 DIVERGED = "does not have the data of the cluster's majority."
 NO_QUORUM = "was taken outside the cluster's quorum, so its data may be old. It is marked as such, and nothing was pruned."
 

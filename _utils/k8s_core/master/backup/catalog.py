@@ -4,6 +4,7 @@ import contextlib
 import json
 import math
 import os
+import shlex
 import shutil
 import time
 from collections.abc import Iterator, Sequence
@@ -13,7 +14,7 @@ from k8s_core.master import cluster as cluster_state
 from k8s_core.master.backup import keys, reading, signing, transfer
 from k8s_core.master.pki import material
 from k8s_core.master.step import Run
-from k8s_core.model import backup
+from k8s_core.model import backup, messages
 from k8s_core.model.backup import Contents, Copy
 from k8s_core.model.formats import rclone
 from k8s_core.system import archives, backups, files, mounts
@@ -29,6 +30,11 @@ def provide(directory: str) -> None:
     mounts.require(directory, "kubernetes_controller:backups:sets")
     try:
         os.makedirs(directory, mode=0o700, exist_ok=True)
+        if os.stat(directory).st_mode & 0o077 and (names := _files_of_others(directory)):
+            raise FormulaError(
+                f"kubernetes_controller:backups:sets: {directory} must be private, but others use {messages.some(names, 3)} in "
+                f"it. Name a directory of its own, or run `chmod 700 {shlex.quote(directory)}`."
+            )
         os.chmod(directory, 0o700)
     except OSError as exc:
         raise FormulaError(f"kubernetes_controller:backups:sets: {files.explain(exc, directory)}") from exc
@@ -65,6 +71,14 @@ def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[s
         except (FormulaError, OSError) as exc:
             errors.append(files.explain(exc))
     return listed, errors
+
+
+def _files_of_others(directory: str) -> list[str]:
+    """Return the entries other than backups that another account owns or can read."""
+    statuses = {
+        name: os.lstat(os.path.join(directory, name)) for name in sorted(os.listdir(directory)) if not backup.is_ours(name)
+    }
+    return [name for name, status in statuses.items() if status.st_uid not in (0, os.geteuid()) or status.st_mode & 0o077]
 
 
 def is_name(text: str) -> bool:

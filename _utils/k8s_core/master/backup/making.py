@@ -22,7 +22,7 @@ from k8s_core.system.destination import Upload
 from k8s_core.system.pki import fingerprints
 
 PENDING = ".pending.json"  # the snapshot that is being fetched
-UNFINISHED = ("kubernetes-*.part", ".*Z.db.gz", ".*Z.db.gz.part", PENDING, catalog.STAGED, catalog.ENCRYPTION)
+UNFINISHED = (f"kubernetes-{backup.ANY_STAMP}.*.part", f".{backup.ANY_STAMP}.db.gz*", PENDING, catalog.STAGED, catalog.ENCRYPTION)
 RESUME_S = 3600  # an older snapshot is not what the operator asks for now
 URGENT_S = 60  # for the upload before a repair or an eviction
 NOT_ENCRYPTED = "This backup is NOT encrypted, although kubernetes_controller:backups:recipients is set"

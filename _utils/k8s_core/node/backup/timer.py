@@ -189,7 +189,11 @@ def _was_taken(settings: Settings, since: float) -> bool:
 @contextlib.contextmanager
 def _scratch(directory: str) -> Iterator[str]:
     """Yield a private directory, after removing what a run that was killed has left."""
-    for pattern in (f"{SCRATCH}*", "kubernetes-*Z.*.part", "etcd-*Z.*.part"):
+    for pattern in (
+        SCRATCH + "[a-z0-9_]" * 8,
+        f"kubernetes-{backup.ANY_STAMP}.tar*.part",
+        f"etcd-{backup.ANY_STAMP}.db.gz*.part",
+    ):
         for path in glob.glob(f"{glob.escape(directory)}/{pattern}"):
             (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)
     with tempfile.TemporaryDirectory(prefix=SCRATCH, dir=directory) as scratch:

@@ -121,7 +121,7 @@ def received(components: Components, order: Order) -> str:
 
 def sweep(directory: str) -> None:
     """Remove what interrupted backups and restores left."""
-    patterns = (f"{PREFIX}*.db*", f"{snapshot.PLACE}{PREFIX}*.db*")
+    patterns = (f"{PREFIX}{backup.ANY_STAMP}.db*", f"{PREFIX}{'[0-9a-f]' * 16}.db.part", f"{snapshot.PLACE}{PREFIX}*.db*")
     for path in [path for pattern in patterns for path in glob.glob(f"{glob.escape(directory)}/{pattern}")]:
         if time.time() - os.path.getmtime(path) > OLD_S:
             (shutil.rmtree if os.path.isdir(path) else os.unlink)(path)

@@ -16,12 +16,11 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import restore
 from k8s_core.model.config.types import Component
 from k8s_core.node.etcd import hold, snapshot
-from k8s_core.node.generation import owners
+from k8s_core.node.generation import belongings, owners
 from k8s_core.system import files, run
 
 BEFORE, READY, EMPTY = "before", "restored", "empty"
 MADE = "made"  # etcdutl wants to make the directories itself, and has one of its own for that
-LEFT = "lost+found"
 
 
 def former(etcd: Component, name: str) -> str | None:
@@ -129,14 +128,14 @@ def _places(etcd: Component) -> dict[str, str]:
 
 def _move(source: str, target: str, place: str) -> None:
     """
-    Move what lies in one directory to another in the same file system; what lies aside stays.
+    Move what lies in one directory to another in the same file system. Only etcd's own files leave the data's ``place``.
 
     If the node was powered off in the middle of an exchange, systemd has started etcd where no data were. It exited, but left a
     directory in the data's place, which goes out of the way.
     """
     owners.make(target, "0700")
     for entry in sorted(os.listdir(source)) if os.path.isdir(source) else ():  # it is gone when all was moved
-        if entry != LEFT and not (source == place and entry.startswith((f"{BEFORE}-", f"{READY}-", f"{EMPTY}-"))):
+        if source != place or entry == "member" or belongings.WAL_FILE.fullmatch(entry):
             if os.path.lexists(os.path.join(target, entry)):
                 os.rename(os.path.join(place, entry), files.aside(place, f"{EMPTY}-{entry}-{time.time_ns()}"))
             if os.path.lexists(os.path.join(source, entry)):

@@ -15,13 +15,14 @@ from typing import Any
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import FormulaError
-from k8s_core.model import clock, messages
+from k8s_core.model import backup, clock, messages
 from k8s_core.model.config.types import Component
 from k8s_core.node.clients import etcdctl
 from k8s_core.system import files, run
 
 MIB = 1 << 20
 DRAFT, PLACE = "snapshot.db", ".snapshot-"  # while it is written: its name, and how that of its directory begins
+KEPT = f"etcd-{backup.ANY_STAMP}-before-*.db"
 ALL_S = 300  # for a program that reads or writes all of the data
 ROOM = 2.2  # the snapshot, and what is restored from it
 ROOM_MOVED, LOG_MIB = 1.1, 192  # for a rehearsal, which frees the one as it writes the other; and a new etcd's log
@@ -92,7 +93,7 @@ def keep(component: Component, label: str) -> str | None:
     except OSError as exc:
         error = f"{directory}: {exc.strerror} (kubernetes_controller:rollout:snapshots:directory). {override}"
         raise FormulaError(error) from exc
-    for leftover in glob.glob(f"{directory}/{PLACE}etcd-*"):  # of a run that was killed: the restart lock has one holder
+    for leftover in glob.glob(f"{glob.escape(directory)}/{PLACE}{KEPT}*"):  # of a killed run: the restart lock has one holder
         shutil.rmtree(leftover, ignore_errors=True)
     target = f"{directory}/etcd-{clock.compact(time.time())}-before-{label}.db"
     try:
@@ -103,7 +104,7 @@ def keep(component: Component, label: str) -> str | None:
         raise FormulaError(f"{str(exc).rstrip('.')}. {override}") from exc
     files.sync(target)
     files.sync(directory)
-    for stale in sorted(glob.glob(f"{directory}/etcd-*-before-*.db"))[:-number]:
+    for stale in sorted(glob.glob(f"{glob.escape(directory)}/{KEPT}"))[:-number]:
         os.unlink(stale)
     return target
 
