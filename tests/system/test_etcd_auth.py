@@ -132,6 +132,7 @@ def test_denied_snapshot_names_the_role(api_server, tmp_path, user):
 def scheduled_backup(row, directory):
     """Return the exit status of the timer's program."""
     declared = {"directory": str(directory), "keep": 1, "recipients": [], "command": "", "destination": "", "timeout_s": 600}
+    declared["schedule"] = "daily"
     client = {key: row[key] for key in ("name", "home", "address", "etcdctl", "turn")} | {"api": {"home": row["home"]}}
     settings = {"node": "controller-1", "place": 0, "controllers": 1, "backups": declared, "client": client, "components": {}}
     (directory.parent / schedule.SETTINGS).write_text(json.dumps(settings))
