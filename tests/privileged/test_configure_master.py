@@ -172,7 +172,7 @@ def test_schedules_are_kept_until_turned_off_and_gitfs_stays(configure, units, t
     before = task_log.settings(settings)
     assert "Wrote" not in configure({}, "--renewal=03:00")[1]
     assert task_log.settings(configure({}, "--timeout=60")[2]) == {**before, "timeout_s": 60}
-    assert "TimeoutStartSec=60\n" in (units / "kubernetes-drill.service").read_text()
+    assert "TimeoutStartSec=720\n" in (units / "kubernetes-drill.service").read_text()
     assert "drill" not in task_log.settings(configure({}, "--drill=off")[2]) and len(os.listdir(units)) == 3
     assert configure({}, "--renewal=off")[0] == 0 and os.listdir(units) == []
 

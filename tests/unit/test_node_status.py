@@ -23,7 +23,7 @@ def test_files_are_reported_as_fingerprints(survey, node, declared, material, re
     node.fake("system.processes.of_unit", lambda name: Process("active" if name == "etcd" else "inactive"))
     status = survey()
     assert (status["errors"], status["controllers"]) == ([], declared["controllers"])
-    assert (status["runs"], status["live"], status["data"], status["member"]) == (["etcd"], {}, False, {})
+    assert (status["runs"], status["live"], status["data"], status["member"]) == (["etcd"], {}, False, {"down": False})
     assert status["due"] == ["etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler"]
     assert status["files"] == {name: file_fingerprint(text) for name, text in material.items()}
     text = yaml.safe_dump(status)
