@@ -50,7 +50,7 @@ The CNI plugins are where pod networks expect them:
   cmd.run:
     - name: >-
         mkdir -p /opt/cni/bin && cd /opt/cni/bin && rm -rf .new && cp -rL /usr/lib/cni .new && sync --file-system . &&
-        find .new -type f ! -name loopback -exec sh -c 'for new; do [ -e "${new##*/}" ] || mv "$new" . || exit; done' sh {} + &&
+        (cd .new && find . -type f ! -name loopback ! -exec test -e ../{} ';' -exec mv -t .. {} +) &&
         mv .new/loopback . && rm -r .new
     - shell: /bin/sh
     - creates: /opt/cni/bin/loopback
