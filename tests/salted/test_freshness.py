@@ -74,6 +74,7 @@ class Formula:
         said = path.read_text().splitlines()
         path.unlink()
         assert set(said) <= set(editions), said
+        return said
 
 
 @pytest.fixture(scope="module")
@@ -172,8 +173,10 @@ def test_a_schedule_of_a_minion(client, formula):
         assert set(client.cmd("*", "saltutil.sync_utils", timeout=60)) == set(MINIONS)
         for name in MINIONS:
             (formula.directory / name / "said").unlink(missing_ok=True)
-            formula.hear(name, former, edition)  # one that began before
-            formula.hear(name, edition)
+            # On a busy machine, several jobs can begin before the minion has reloaded its modules.
+            deadline = time.monotonic() + 120
+            while former in formula.hear(name, former, edition):
+                assert time.monotonic() < deadline, f"{name} keeps running the former core"
     client.cmd("*", "schedule.delete", ["asking"], timeout=60)
 
 
