@@ -193,6 +193,11 @@ def test_a_cluster_with_a_name_has_files_of_its_own_and_its_minion_gets_them_by_
         assert sentence in refused.stdout
     synced.run("k8s_rollout.plan", "a")
     assert [record["test"] for record in synced.records("records-a")] == [False, True]
+    synced.pillar(synced.declared)
+    assert f"{MINION} belongs to another cluster" in said(synced.orchestrate(PKI)[0])
+    shutil.rmtree(synced.directory / "a")  # as the error advises. Later tests need the minion again
+    states, status = synced.orchestrate(PKI)
+    assert status == 0, said(states)
 
 
 # -- the runner's answers, as the shell sees them ------------------------------------------------------------------------
@@ -269,7 +274,9 @@ def test_stored_pillar_keys_steer_nothing_but_passed_ones_do(synced, helpers):
     (synced.directory / "pillar/declared.sls").write_text(f"#!yaml\n{yaml.safe_dump(stored)}")
 
     def renewed(*arguments):  # the permission to bootstrap in cluster.json is renewed by the clock
-        return [path for path in synced.orchestrate(*renew, *arguments)[0][CERTIFICATES]["changes"] if path.endswith(".crt")]
+        states, _ = synced.orchestrate(*renew, *arguments)
+        assert CERTIFICATES in states, said(states)
+        return [path for path in states[CERTIFICATES]["changes"] if path.endswith(".crt")]
 
     assert not renewed()
     assert renewed("pillar={force: true}")
