@@ -36,7 +36,7 @@ def handlers(cluster, address):
         return {
             **{"test": False, "arch": "amd64", "is_debian": True, "addresses": [address(name)], "swap": [], "cgroup_v1": False},
             **{"server_error": "", "advertised": [], "foreign": "", "downloads": [], "unfinished": False, "stopped": []},
-            **{"foreign_settings": {}, "static_pods": []},
+            **{"foreign_settings": {}, "static_pods": [], "untrusted": ""},
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
             "unprepared": [] if own.prepared else ["containerd"],
             "releases": [own.release] * bool(own.release),

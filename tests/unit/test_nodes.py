@@ -208,6 +208,7 @@ def test_blocked_drain_ends_and_uncordons(cluster):
         ({"runtime": {"managed": True, "version": "", "error": ""}, "is_debian": False}, "has no container runtime"),
         ({"foreign": "/usr/lib/systemd/system/kubelet.service"}, "has a kubelet that the formula did not install"),
         ({"advertised": ["eth0"]}, "eth0 would lose its IPv6 default route"),
+        ({"untrusted": "/etc/kubernetes lets another account replace what root runs."}, "lets another account"),
         ({"test": True}, "`test: True`"),
     ],
 )

@@ -212,3 +212,9 @@ def test_mistake_is_refused_before_a_restore_or_repair(cluster, mistake):
             cluster.run("repair", confirm=True)
         ]
         assert ({trace.outcome for trace in traces}, repr(cluster.machines)) == ({Outcome.FAILED}, before)
+
+
+def test_check_of_pending_changes_that_cannot_run_is_named(cluster):
+    cluster.declare(scheduler={"settings": {"v": 3}})
+    cluster.responses["k8s_controller.refusals"] = "ERROR: No space left on device"
+    assert "may still refuse them:\nc1, c2, c3: No space left on device" in cluster.run("restore", source=OWN).text

@@ -159,6 +159,8 @@ def preflight(config: Config, target: Target, machine: Machine, api_serves: bool
     if target.node.address not in machine["addresses"]:
         own = ", ".join(address for address in machine["addresses"] if not re.match(r"127\.|::1$|fe80:", address))
         yield f"{PILLAR}:workers: {target.node.address} is not an address of this machine, which has {own or 'none'}."
+    if machine["untrusted"]:
+        yield machine["untrusted"]
     if machine["swap"] and settings.get("failSwapOn") is not False:
         yield (
             f"swap is on ({', '.join(machine['swap'])}), so the kubelet would not start. Run `swapoff -a` and remove it from "

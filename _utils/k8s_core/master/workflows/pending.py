@@ -7,7 +7,7 @@ from k8s_core.master import eviction, operations, survey
 from k8s_core.master import plan as planning
 from k8s_core.master.backup import restoring
 from k8s_core.master.pki import material, shared
-from k8s_core.master.step import Plan, Run, Step, refusal, warning
+from k8s_core.master.step import Plan, Run, Step, error_of, refusal, warning
 from k8s_core.master.steps.nodes import options
 from k8s_core.master.workflows import refusals
 from k8s_core.model import operation
@@ -63,7 +63,10 @@ def _preflight(run: Run, nodes: list[str], is_rotation: bool) -> Iterator[Step]:
             has_final_files = not material.differences(pki) and not run.request.finish
     responses = run.transport.call(nodes, "k8s_controller.refusals", options(run.config).pillar(), has_final_files)
     if errors := survey.grouped({node: texts for node, texts in responses.items() if isinstance(texts, list)}):
-        yield refusal(TITLE, "\n".join([*errors, "Fix or revert that change of the pillar first. Nothing was changed."]))
+        yield refusal(TITLE, "\n".join([*errors, "Fix that first, or revert the change of the pillar. Nothing was changed."]))
+    if failures := {node: [error_of(responses.get(node))] for node in nodes if not isinstance(responses.get(node), list)}:
+        lines = ["The pending changes could not be checked now. The rollout at the end may still refuse them:"]
+        yield warning(TITLE, "\n".join([*lines, *survey.grouped(failures)]))
 
 
 def _refusal(run: Run, changes: list[str]) -> str:

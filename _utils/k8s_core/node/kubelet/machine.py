@@ -47,6 +47,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "advertised": _advertised() if question["ipv6"] else [],
         "runtime": own,
         "server_error": question["server"] and _server_error(question["server"]),
+        "untrusted": files.untrusted(layout.HOME),
         "foreign": foreign,
         "foreign_settings": _foreign_settings() if foreign else {},
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if foreign else [],
