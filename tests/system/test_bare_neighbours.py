@@ -10,6 +10,7 @@ import tarfile
 from concurrent.futures import ThreadPoolExecutor
 
 import pytest
+import released
 import stored
 import yaml
 from advice import follow, run
@@ -75,6 +76,23 @@ def test_first_cluster_leaves_the_second_alone(cluster):
         assert [name for name in backup.getnames() if "controller-2" in name or "worker-1" in name] == []
     cluster.kubectl("create", "deployment", "hello", f"--image={worker.POD_IMAGE}")
     cluster.kubectl("rollout", "status", "deployment/hello", "--timeout=120s")
+
+
+def test_changelog_repairs_what_the_previous_release_did(cluster):
+    authority = cluster.lab.workers[0].root / "etc/kubernetes/ca.crt"
+    own = authority.read_text()
+    with released.formula(cluster.lab, "1.1.0"):
+        run(cluster, "renew", "old", "pillar={kubernetes_controller: {worker: {ready_timeout_s: 10}}}")
+    assert authority.read_text() != own
+    assert "hosts/controller-2" in follow(cluster, f"ls -d {master.PKI}/kept/*/hosts/*")
+    follow(cluster, "salt-run k8s_rollout.deploy new")
+    follow(cluster, f"rm -rf {master.PKI}/kept/*/hosts/controller-2 {master.PKI}/kept/*/hosts/worker-1")
+    follow(cluster, "salt-run k8s_rollout.deploy old")
+    assert authority.read_text() == own
+    cluster.kubectl("run", "afterwards", f"--image={worker.POD_IMAGE}")
+    cluster.kubectl("wait", "--for=condition=Ready", "--timeout=120s", "pod/afterwards")
+    assert cluster.kubectl("exec", "afterwards", "--", "hostname").stdout == "afterwards\n"
+    cluster.kubectl("delete", "pod", "afterwards", "--now")
 
 
 @pytest.mark.parametrize(("typo", "error"), [("kubernetes_controler:", f"no key {KEY}"), (f"{KEY}: [", "old.sls, line")])

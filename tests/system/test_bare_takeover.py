@@ -16,6 +16,7 @@ from types import SimpleNamespace
 
 import new_master
 import pytest
+import released
 import yaml
 from kclab import master as lab_master
 from kclab import packages, worker
@@ -31,7 +32,7 @@ ANNOUNCED = {"0.1.0": {"unit", "flags", "files"}, "0.2.0": {"unit"}}
 # Where the update restarts components, three controllers show that old and new generations serve side by side.
 # The newest comes first: pytest groups tests by a case's index, which has to be the same in each selection of ``since``.
 CASES = [(version, 3 if version in ANNOUNCED else 1) for version in reversed(RELEASES)]
-PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", "/srv/release"
+PKI, RECORDS, UNPACKED = lab_master.PKI, "/var/log/kubernetes_controller", released.UNPACKED
 OLD_KUBECONFIG = "root/old-kubeconfig"
 HOME = "/var/lib/kubernetes"
 IDENTITY, DESTINATION = "/root/backup.key", "/mnt/backups"
@@ -79,13 +80,7 @@ def install(lab, release, nodes):
     """Make the master one that has only ever had this release, with a pillar that it knows."""
     root = lab.master.root
     forget_formula(lab)
-    (root / UNPACKED[1:]).mkdir()
-    interface.export(release["commit"], root / UNPACKED[1:])
-    for part in lab_master.FORMULA_PARTS:
-        link = root / lab_master.FORMULA[1:] / part
-        link.unlink(missing_ok=True)
-        if (root / UNPACKED[1:] / part).is_dir():
-            link.symlink_to(f"{UNPACKED}/{part}")
+    released.link(lab, release)
     path = root / "srv/pillar/kubernetes_controller.sls"
     pillar = yaml.safe_load(path.read_text())["kubernetes_controller"]
     pillar = {key: value for key, value in pillar.items() if key in release["pillar"]}
