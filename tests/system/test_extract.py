@@ -110,6 +110,11 @@ def follow(cluster, result, output):
     return command
 
 
+def is_bound(cluster):
+    claim, volume = get(cluster, "pvc", "data"), get(cluster, "pv", "shop")
+    return claim["status"]["phase"] == "Bound" and volume["spec"]["claimRef"].get("uid") == claim["metadata"]["uid"]
+
+
 def test_deleted_namespace_comes_back(cluster, backup, output):
     cluster.kubectl("delete", "namespace", "shop")
     cluster.wait_for("a released volume", lambda: get(cluster, "pv", "shop")["status"]["phase"] == "Released")
@@ -122,7 +127,9 @@ def test_deleted_namespace_comes_back(cluster, backup, output):
     assert re.search(r"controllers make them again: .*replicasets.apps 1", result.stdout)
     assert "tokens of service accounts: secrets 1" in result.stdout
 
-    follow(cluster, result, output)
+    for _ in range(2):
+        follow(cluster, result, output)
+        cluster.wait_for("a bound volume", lambda: is_bound(cluster), 60)
     output.unlink()
     leaks.nowhere(cluster, watch, {"the password": PASSWORD})
     assert base64.b64decode(get(cluster, "secret", "db")["data"]["password"]).decode() == PASSWORD
@@ -136,11 +143,10 @@ def test_deleted_namespace_comes_back(cluster, backup, output):
 def test_retained_volume_is_bound_by_a_server_side_apply(cluster, backup, output):
     cluster.kubectl("-n", "shop", "delete", "pvc", "data")
     cluster.kubectl("patch", "cm/large", "-p", '{"data": {"a": "edited"}}')
-    assert "--server-side" in follow(
-        cluster, extract(cluster, backup, "kind=cm,pvc,job,svc,deploy", "name=large,data,import,web"), output
-    )
-    cluster.wait_for("a bound claim", lambda: get(cluster, "pvc", "data")["status"]["phase"] == "Bound", 120)
-    assert get(cluster, "pv", "shop")["spec"]["claimRef"]["uid"] == get(cluster, "pvc", "data")["metadata"]["uid"]
+    result = extract(cluster, backup, "kind=cm,pvc,job,svc,deploy", "name=large,data,import,web")
+    for _ in range(2):
+        assert "--server-side" in follow(cluster, result, output)
+        cluster.wait_for("a bound volume", lambda: is_bound(cluster), 60)
 
 
 def test_deleted_definition_comes_with_its_objects(cluster, backup, output):

@@ -150,6 +150,7 @@ def test_claim_finds_its_volume(policy, phase, claim, has_volume, is_bound):
     assert any("EMPTY" in note for note in extraction.notes) is not is_bound
     if has_volume:
         assert taken["PersistentVolume/v"]["spec"]["claimRef"].get("uid", "absent") == (None if live else "absent")
+    assert extraction.reclaimed == (["shop/a"] if has_volume and live else [])
 
 
 @pytest.mark.parametrize(

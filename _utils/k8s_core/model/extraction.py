@@ -40,6 +40,8 @@ class Extraction:
         self._by_name = {resource.name: resource for resource in served}
         self._selecting: set[tuple[str, str]] = set()
         self._taken: set[tuple[str, str]] = set()  # resource and name of cluster-scoped objects
+        self._freed: set[str] = set()  # volumes
+        self._claims: dict[str, str] = {}  # NAMESPACE/NAME by volume
         self._needed: dict[tuple[str, str], None] = {}
         self._subjects: dict[str, list[str]] = collections.defaultdict(list)  # by note
         self.omitted: dict[str, collections.Counter[str]] = collections.defaultdict(collections.Counter)  # by reason and resource
@@ -52,6 +54,11 @@ class Extraction:
     def definitions(self) -> list[str]:
         """Return the CustomResourceDefinitions that must be served before all objects can be applied."""
         return self._subjects.get(TWICE, [])
+
+    @property
+    def reclaimed(self) -> list[str]:
+        """Return the claims whose volumes the manifests free, as NAMESPACE/NAME."""
+        return [claim for volume, claim in self._claims.items() if volume in self._freed]
 
     def manifests(self) -> Iterator[Object]:
         """Raises FormulaError for a kind that the backup does not have."""
@@ -117,6 +124,7 @@ class Extraction:
             self._subjects[NEW_TOKEN].append(label)
         elif resource.name == VOLUMES and self._is_released(self._live(resource, label), stored):
             manifest["spec"]["claimRef"] |= {"uid": None, "resourceVersion": None}  # kubectl removes them, which frees the volume
+            self._freed.add(label)
         elif resource.name == CLAIMS and manifest["spec"].get("volumeName"):
             claim = self._live(resource, label)
             if claim and not _is_deleted(claim) and claim["spec"].get("volumeName") not in (None, manifest["spec"]["volumeName"]):
@@ -124,6 +132,7 @@ class Extraction:
                 return
             if claim and _is_deleted(claim):
                 self._subjects[TERMINATING].append(f"{resource.kind} {label}")
+            self._claims[manifest["spec"]["volumeName"]] = label
             yield from self._take_volume(manifest, label)
         yield manifest
 

@@ -1,5 +1,6 @@
 """Objects of a backup as a file for ``kubectl apply``. The cluster is not changed, and need not serve."""
 
+import itertools
 import os
 import shlex
 import time
@@ -17,7 +18,9 @@ from k8s_core.model.request import Request, Selection
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import files
 
+BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 ANNOTATION_BYTES = 256 << 10  # a client-side apply keeps a copy of each object in an annotation
+REBIND = "It frees retained volumes for their claims. If you apply it more than once, `kubectl annotate` has to follow."
 
 
 def extract(config: Config, request: Request) -> Iterator[Step]:
@@ -57,7 +60,8 @@ class ExtractObjects(Step):
             *remarks,
             *["The file has unencrypted Secrets, so delete it afterwards."] * ("Secret" in written.kinds),
             "Applying it also resets those of its objects that still exist.",
-            f"  Next: {_command(run, path, written.largest, report.get('definitions', []))}",
+            *([REBIND] if report.get("reclaimed") else []),
+            f"  Next: {_command(run, path, written.largest, report)}",
         ]
         fields = {"extraction": {"path": path, "objects": dict(written.kinds), "omitted": report["omitted"]}}
         if unreadable:
@@ -65,7 +69,7 @@ class ExtractObjects(Step):
         return Result(f"{path} was written.", changes={path: "written"}, summary="\n".join(lines), fields=fields)
 
 
-def _command(run: Run, path: str, largest: int, definitions: list[str]) -> str:
+def _command(run: Run, path: str, largest: int, report: dict[str, Any]) -> str:
     """Return the command that applies the file. ``largest`` is the size of its largest object."""
     # With several clusters, the operator's current context may be that of another one.
     kubeconfig = run.config["admin"]["kubeconfig"] if run.request.cluster else ""
@@ -73,8 +77,16 @@ def _command(run: Run, path: str, largest: int, definitions: list[str]) -> str:
     # Others own fields of the objects that still exist, as the controller manager owns the claimRef of a retained volume.
     options = ["--server-side", "--force-conflicts"] if largest > ANNOTATION_BYTES - 4096 else []
     apply = shlex.join([*kubectl, "apply", *options, "-f", path])
-    wait = shlex.join([*kubectl, "wait", "--for=condition=Established", *(f"crd/{name}" for name in definitions)])
-    return f"{apply} || ({wait} && {apply})" if definitions else apply
+    command = apply
+    if definitions := report.get("definitions"):
+        wait = shlex.join([*kubectl, "wait", "--for=condition=Established", *(f"crd/{name}" for name in definitions)])
+        command += f" || ({wait} && {apply})"
+    # A second apply frees a volume that is bound by then, and its claim becomes Lost. Without this annotation, it binds again.
+    claims = sorted(claim.split("/") for claim in report.get("reclaimed", ()))
+    for namespace, group in itertools.groupby(claims, key=lambda claim: claim[0]):
+        names = [name for _, name in group]
+        command += f" && {shlex.join([*kubectl, '-n', namespace, 'annotate', 'pvc', *names, f'{BIND_COMPLETED}-'])}"
+    return command
 
 
 def _output(run: Run) -> str:

@@ -54,6 +54,7 @@ def offer(components: Components, order: transfer.Order) -> dict[str, Any]:
         "omitted": {reason: dict(counts) for reason, counts in extraction.omitted.items()},
         "notes": extraction.notes,
         "definitions": extraction.definitions,
+        "reclaimed": extraction.reclaimed,
         "unreadable": messages.some(source.unreadable, NAMED),
     }
 
