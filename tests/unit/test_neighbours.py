@@ -8,14 +8,17 @@ from pathlib import Path
 import pytest
 
 sys.path.append(str(Path(__file__).parent))
+from types import SimpleNamespace
+
 from operator_machine import tree as contents
 from simulation import Cluster, Machine, address
 
 from k8s_core.master.backup import keys
 from k8s_core.master.pki import archive, material, workers
 from k8s_core.master.report import reporter
+from k8s_core.master.workflows import fleet
 from k8s_core.model.backup import File
-from k8s_core.model.request import Worker
+from k8s_core.model.request import Request, Worker, Workflow
 from k8s_core.model.result import Outcome
 from k8s_core.system import files
 
@@ -99,3 +102,13 @@ def test_deploy_repairs_what_release_1_1_0_did(old, new):
     shutil.rmtree(new.directory / "hosts/c2/kubernetes_controller_pki")
     assert (new.run("deploy").errors, (share / "ca.crt").read_text()) == ([], authority)
     assert new.machines["w1"].kubelet.credentials == workers.credentials(new.config["pki"], "w1")
+
+
+def test_timer_spares_a_cluster_that_the_fleet_has_not_reached(old, monkeypatch):
+    monkeypatch.setattr(fleet, "roll", lambda *_: {"staging": (False, "failed")})
+    declaration = SimpleNamespace(opts={}, declared=lambda name: {}, record_dir=lambda name: str(old.state))
+    old.declare(scheduler={"settings": {"v": 3}})
+    fleet.deploy(["staging", "old"], 1, Request(Workflow.DEPLOY), declaration)
+    assert (old.run("renew", scheduled=True).errors, [*old.pending("c1")]) == ([], ["kube-scheduler"])
+    assert old.run("deploy").errors == []
+    assert "only renew" not in old.run("renew", scheduled=True).text

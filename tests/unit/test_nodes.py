@@ -111,11 +111,22 @@ def test_timer_does_not_finish_a_stopped_rollout(cluster, kind, step):
         cluster.wait(30 * 86400)
         trace = cluster.run("renew", scheduled=True)
         assert (trace.errors, repr(cluster.machines)) == ([], before)
+        assert not {"objects", "backups"} & {sls for step in trace.steps for sls in getattr(step, "sls", ())}
     assert "Next: `salt-run k8s_rollout.deploy`" in trace.text
     credentials = of_kubelets(cluster, "credentials")
     assert cluster.run("renew", scheduled=True, force=True).errors == []
     assert all(renewed != credentials[name] for name, renewed in of_kubelets(cluster, "credentials").items())
     assert cluster.run("deploy").errors == []
+    cluster.declare(scheduler={"settings": {"v": 4}})
+    assert (cluster.run("renew", scheduled=True).errors, cluster.pending("c1")) == ([], {})
+
+
+@pytest.mark.parametrize(
+    ("workflow", "arguments"), [("rotate_ca", {"authority": "service-account"}), ("abandon", {"confirm": True})]
+)
+def test_timer_rolls_out_again_once_a_rotation_has_ended(cluster, workflow, arguments):
+    cluster.run("rotate_service_account", Interruption("stop", "AdvanceRotation"))
+    assert cluster.run(workflow, **arguments).errors == []
     cluster.declare(scheduler={"settings": {"v": 4}})
     assert (cluster.run("renew", scheduled=True).errors, cluster.pending("c1")) == ([], {})
 

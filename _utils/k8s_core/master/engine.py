@@ -104,7 +104,7 @@ def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
                 restoring.clear(run.config["backups"]["sets"])
         hold.begin(run)
         if holds and run.request.scheduled and run.request.workflow in ROLLOUTS:
-            run.config["rollout"]["mode"] = "manual"
+            hold.restrict(run.config)
             yield warning("Check for a stopped rollout", hold.describe(run))
         elif text := operations.introduction(run, unfinished):
             yield warning("Resume the unfinished operation", text)

@@ -3,7 +3,7 @@
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from k8s_core.master import operations
+from k8s_core.master import hold, operations
 from k8s_core.master.step import Plan, Run, Step, answer, question, refusal
 from k8s_core.master.steps import drain
 from k8s_core.master.steps.nodes import Survey
@@ -12,7 +12,7 @@ from k8s_core.master.steps.rotation import CancelRotation
 from k8s_core.master.workflows import adopt, deploy, pending, restore
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
-from k8s_core.model.request import Request, command
+from k8s_core.model.request import Request, Workflow, command
 from k8s_core.model.result import Result
 
 TITLE = "Check the unfinished operation"
@@ -74,6 +74,12 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
         yield Forget(f"Abandon the {operation.title}", operation)
         if operation.kind is Kind.ROTATION:
             yield from deploy.rollout(config)
+            yield Plan("Release the hold on scheduled rollouts", _release_hold)
+
+
+def _release_hold(run: Run) -> list[Step]:
+    hold.release(run, Workflow.ROTATE_CA)
+    return []
 
 
 @dataclass(frozen=True)

@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import replace
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import commands, engine
+from k8s_core.master import commands, engine, hold
 from k8s_core.master.declaration import Declaration
 from k8s_core.master.parallel import Processes
 from k8s_core.master.report import status as overview
@@ -35,6 +35,8 @@ def deploy(names: str | list[str], at_once: int, request: Request, declaration: 
         raise FormulaError("This master has a single cluster, without a name: `salt-run k8s_rollout.deploy`.")
     for name in chosen:
         declaration.declared(name)
+    for name in () if request.test else chosen:  # a timer must not reach the clusters that a failure or a stop has spared
+        hold.announce(declaration.record_dir(name), "fleet")
     show = terminal.printer(declaration.opts)
     ended = roll(dict.fromkeys(chosen), at_once, deploy_cluster, show)
     if left := [name for name in chosen if name not in ended]:
