@@ -13,7 +13,9 @@ from types import SimpleNamespace
 from operator_machine import tree as contents
 from simulation import Cluster, Machine, address
 
+from k8s_core.errors import ConfigError
 from k8s_core.master.backup import keys
+from k8s_core.master.declaration import Declaration
 from k8s_core.master.pki import archive, material, workers
 from k8s_core.master.report import reporter
 from k8s_core.master.workflows import fleet
@@ -112,3 +114,16 @@ def test_timer_spares_a_cluster_that_the_fleet_has_not_reached(old, monkeypatch)
     assert (old.run("renew", scheduled=True).errors, [*old.pending("c1")]) == ([], ["kube-scheduler"])
     assert old.run("deploy").errors == []
     assert "only renew" not in old.run("renew", scheduled=True).text
+
+
+def test_copied_pillar_blocks_only_the_copy(old, tmp_path):
+    declaration, controllers = Declaration({}), {"c1": address("c1")}
+    declaration.stored = {
+        "kubernetes_controller_clusters": {
+            name: {"kubernetes_controller": {"controllers": controllers, "pki": {"directory": str(directory)}}}
+            for name, directory in (("old", old.directory), ("copy", tmp_path / "copy"))
+        }
+    }
+    assert declaration.declared("old")["controllers"] == controllers
+    with pytest.raises(ConfigError, match="c1 is a controller of copy and of old"):
+        declaration.declared("copy")

@@ -11,12 +11,18 @@ import salt.utils.minions
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.master.formula import Formula
+from k8s_core.model import bootstrap
 from k8s_core.model.config import clusters, consistency, normalise, resolve
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import with_overrides
 from k8s_core.system import pillar, rendering, schedules
 
 RECORD_DIR = "/var/log/kubernetes_controller"
+
+
+def is_deployed(directory: str) -> bool:
+    """Tell whether a rollout has begun with this ``pki:directory``."""
+    return os.path.exists(os.path.join(directory, bootstrap.FILE))
 
 
 @dataclass
@@ -47,7 +53,8 @@ class Declaration:
 
     def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
         """Return the key ``kubernetes_controller`` of one cluster. Raises ConfigError if it is not clear which one is meant."""
-        return clusters.declared(with_overrides(normalise.of_whole(self.stored), normalise.of_whole(overrides or {})), cluster)
+        merged = with_overrides(normalise.of_whole(self.stored), normalise.of_whole(overrides or {}))
+        return clusters.declared(merged, cluster, is_deployed)
 
     def unchecked(self, cluster: str | None) -> Any:
         """Return what a cluster declares, as far as that is known, even if it does not render or conflicts with another one."""

@@ -17,6 +17,7 @@ from typing import Any
 import yaml
 
 from k8s_core.master.backup import signing
+from k8s_core.master.declaration import is_deployed
 from k8s_core.master.step import Run
 from k8s_core.model import backup, clock, encoding
 from k8s_core.model.backup import File
@@ -51,7 +52,7 @@ class Part:
 def collect(run: Run, releases: Mapping[str, str | None]) -> Part:
     """``releases`` are those that wrote the data, by component. They replace the declared ones in the pillar."""
     config, stored = run.config, run.declaration.stored
-    declared = clusters.declared(stored, run.request.cluster)  # without the overrides of this run
+    declared = clusters.declared(stored, run.request.cluster, is_deployed)  # without the overrides of this run
     pinned = {
         "release": releases.get(API) or config["release"],
         "etcd": {"release": releases.get("etcd") or config["etcd"]["release"]},

@@ -6,7 +6,7 @@ All else has the configuration of one cluster, and knows of no other.
 
 import copy
 import re
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Callable, Iterable, Iterator, Mapping
 from typing import Any
 
 from k8s_core.errors import ConfigError
@@ -38,7 +38,9 @@ def names(pillar: Mapping[str, Any]) -> list[str]:
     return list(_named(pillar))
 
 
-def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
+def declared(
+    pillar: Mapping[str, Any], name: str | None = None, is_deployed: Callable[[str], bool] = lambda directory: False
+) -> Any:
     """
     Return what the master's pillar declares for one cluster, as its minions have it below ``kubernetes_controller``, normalised.
 
@@ -47,6 +49,8 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
         what counts for this run.
     name
         Which cluster (default: the one that the pillar of the run names). Needed only if there are several.
+    is_deployed
+        Tells whether a ``pki:directory`` has a cluster. One that was never deployed cannot block one that was.
 
     Raises ConfigError if it is not clear which one is meant, or if another one has something of it.
     """
@@ -63,7 +67,8 @@ def declared(pillar: Mapping[str, Any], name: str | None = None) -> Any:
             f"The master's pillar has {PILLAR}:controllers beside {CLUSTERS}, so their cluster is not known. In top.sls, give "
             f"the master only {CLUSTERS}, not the pillar of a cluster."
         ])  # fmt: skip
-    if errors := [*_common(name, named)]:
+    deployed = {other: theirs for other, theirs in named.items() if is_deployed(str(_section(theirs, "pki").get("directory")))}
+    if errors := [*_common(name, deployed if name in deployed else named)]:
         raise ConfigError(errors)
     return _merged(named[name], once or {})
 
