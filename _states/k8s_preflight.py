@@ -12,7 +12,7 @@ from k8s_core.model.causes import Cause
 from k8s_core.model.config.types import Components
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import build
-from k8s_core.node.preflight import address, suite
+from k8s_core.node.preflight import address, directories, suite
 from k8s_core.system.loader import JOB, Outcome, state
 
 
@@ -48,6 +48,7 @@ def passed(name: str, components: Components, notes: Sequence[str] = (), shared:
     findings = suite.check(changing, components, JOB.test) if changing or errors or unknowable else []
     warnings = [finding.detail for finding in findings if finding.cause is Cause.RISKY]
     errors += [finding.detail for finding in findings if finding.cause is not Cause.RISKY and not finding.uncertain]
+    errors += directories.untrusted_homes(components)
     errors += address.refusals(**shared) if shared else []
     outcome, unknown = {"warnings": warnings} if warnings else {}, ["Not known yet: " + "; ".join(unknowable)] * bool(unknowable)
     if errors:

@@ -67,6 +67,21 @@ def test_directory_that_others_use_is_refused(node, rows, name, owner, mode, is_
     assert (str(path) in "".join(node.core["node.preflight.directories.refusals"](api))) is is_refused
 
 
+def test_directory_that_others_use_is_refused_before_a_restore(node, rows):
+    components = {API: rows()[API]}
+    path = write(Path(*components[API]["directories"], "web.log"), "games")
+    node.fake("node.probe.host.unfit", return_value=[])
+    node.fake("node.probe.triage.find_outages", return_value={})
+    assert str(path) in "".join(node.core["node.preflight.early.refusals"](components, components, False))
+
+
+def test_open_parent_of_a_home_is_refused_without_a_change(node, rows, tmp_path):
+    parent = give(write(tmp_path / "open/file").parent, "games", 0o755)
+    node.fake("node.preflight.suite.compare", return_value=({}, [], []))
+    result = node.state("k8s_preflight.passed", "preflight", components=rows({"conf_dir": f"{parent}/kubernetes"}))
+    assert result.result is False and f"chown root {parent} " in result.comment
+
+
 def test_pillar_that_would_delete_audit_logs_is_refused(node, rows):
     api = rows()[API]
     flags = {"audit-log-path": str(write(Path(api["settings"]["audit-log-path"]))), "audit-log-maxbackup": "5"}

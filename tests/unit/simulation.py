@@ -97,6 +97,7 @@ class Machine:
     is_on: bool = True  # its kubelet runs, whether or not its minion responds
     kubelet: Kubelet = field(default_factory=Kubelet)
     is_adopted: bool = False  # and can still be given back
+    untrusted: tuple = ()  # errors about its directories
     boots: int = 0
     on_reboot: str = "boot"  # "hang": it boots and is silent; "stay": it is only drained; "stay silent": and is silent
     requires_reboot: bool | None = None  # None: always
@@ -516,7 +517,7 @@ class Cluster:
             "keys": self.keys(node),
             "restore": dict(machine.note),
             "adoption": dict.fromkeys(machine.live if machine.is_adopted else (), "adopted"),
-            **({"pending": self.pending(node)} if pending else {}),
+            **({"pending": self.pending(node), "untrusted": [*machine.untrusted]} if pending else {}),
             "member": {"leads": node == self.leader, "full": self.etcd_full, "ended": False, "changes": changes},
             "due": due,
             "health": {"serving": API in machine.running if API in live else None, "certificates": {}},
@@ -553,6 +554,8 @@ class Cluster:
         if sls == "rehearsal":
             if unknown := self._unknown_flags():
                 raise Refused(unknown[0])
+            if any(self.machines[node].untrusted for node in nodes):
+                raise Refused("a directory is open to another account")
             if "overlap" not in rollout["ignore"]:
                 self._check_trust(declared)
             self.rehearsed |= declared

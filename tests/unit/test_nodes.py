@@ -259,10 +259,19 @@ def test_dead_worker_blocks_nothing_and_catches_up(cluster, workflow, arguments)
     }
 
 
+def test_rotation_is_refused_for_a_silent_worker_that_joined_by_hand(cluster):
+    cluster.machines["w9"] = Machine(responds=False)
+    assert cluster.run("worker", worker=Worker("w9", address("w9"))).errors == []
+    before, trace = repr(cluster.machines), cluster.run("rotate_ca", authority="kubernetes")
+    assert ("w9: The minion does not respond" in trace.text, repr(cluster.machines)) == (True, before)
+
+
 def test_rotation_does_not_cut_off_a_kubelet_whose_minion_is_silent(cluster):
     cluster.machines["w2"].responds = False
     assert "would be cut off. Nothing was changed" in cluster.run("rotate_ca", authority="kubernetes").text
     assert cluster.run("rotate_ca", authority="kubernetes", until="trust").errors == []
+    assert "would be cut off. Nothing was changed" in cluster.run("rotate_ca", authority="kubernetes").text
+    assert cluster.run("rotate_ca", authority="kubernetes", until="sign").errors == []
     assert "Both CAs are still trusted" in cluster.run("rotate_ca", authority="kubernetes").text
     cluster.machines["w2"].responds = True
     assert cluster.run("rotate_ca", authority="kubernetes").errors == []

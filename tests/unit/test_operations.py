@@ -218,3 +218,11 @@ def test_check_of_pending_changes_that_cannot_run_is_named(cluster):
     cluster.declare(scheduler={"settings": {"v": 3}})
     cluster.responses["k8s_controller.refusals"] = "ERROR: No space left on device"
     assert "may still refuse them:\nc1, c2, c3: No space left on device" in cluster.run("restore", source=OWN).text
+
+
+def test_open_directory_is_refused_before_a_repair(cluster):
+    cluster.machines["c1"].untrusted = ("/opt lets another account replace what root runs.",)
+    cluster.machines["c3"].damaged = True
+    cluster.machines["c3"].running.discard("etcd")
+    before, trace = repr(cluster.machines), cluster.run("repair", confirm=True)
+    assert ("c1: /opt lets another account" in trace.text, repr(cluster.machines)) == (True, before)

@@ -49,7 +49,7 @@ class Machine(TypedDict):
     advertised: list[str]  # interfaces that would lose their IPv6 default route when forwarding is enabled
     runtime: Runtime
     server_error: str
-    untrusted: str  # why root must not take units from the kubelet's directory
+    untrusted: str  # an error if another account could replace what root runs
     foreign: str  # the unit of a kubelet that has none of the formula's files
     foreign_settings: dict[str, str]  # its flags, and what its configuration sets, as JSON
     static_pods: list[str]  # the manifests that it runs

@@ -67,6 +67,7 @@ class NodeStatus(TypedDict, total=False):
     restore: Note  # of the last restore
     adoption: dict[str, str]  # by component that has a predecessor: pending, adopted or finishing
     foreign: dict[str, str]  # an error by component that runs and is not the formula's
+    untrusted: list[str]  # with ``pending``: errors about directories, for which even a rollout without changes is refused
     pending: dict[str, str]  # if asked for: what a rollout would change, by component or SLS
 
 

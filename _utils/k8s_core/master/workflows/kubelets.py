@@ -106,10 +106,14 @@ def require_credentials(config: Config) -> Step:
     return Plan("Check the credentials of the nodes", expand)
 
 
-def require_minions(config: Config) -> Step:
-    """Return the step that refuses a rotation at its start if ``require_credentials`` would stop it at its end."""
+def require_minions(config: Config, manual: Sequence[str]) -> Step:
+    """Return the step that refuses a rotation if a worker would stop it later. ``manual`` are those of ``k8s_rollout.worker``."""
 
     def expand(run: Run) -> Iterator[Step]:
+        responses = run.transport.call(manual, "test.ping") if manual else {}
+        if silent := [name for name in manual if name not in responses]:
+            advice = 'Start it, or see docs/workers.md, "Remove a worker". Nothing was changed.'
+            yield refusal("Check the workers", f"{some(silent)}: The minion does not respond, and would be cut off. {advice}")
         if managed := shares.managed(config["pki"]):
             yield from (SurveyNodes(names=managed), kubelets.CheckReachable())
 

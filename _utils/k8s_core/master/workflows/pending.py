@@ -42,6 +42,8 @@ def check(config: Config, is_rotation: bool = False, own: Collection[str] = (), 
             settings = {node: _settings(status.get("pending", {}), expected) for node, status in run.cluster.nodes.items()}
             yield from _notice([*changes, *survey.grouped(settings)])
             yield from refusals.of_rollout(run)
+            if errors := survey.grouped({node: status.get("untrusted", []) for node, status in run.cluster.nodes.items()}):
+                yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
             nodes = [node for node, status in run.cluster.nodes.items() if releases or settings[node] or not status["live"]]
             yield from _preflight(run, nodes, is_rotation)
 

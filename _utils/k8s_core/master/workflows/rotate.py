@@ -63,8 +63,9 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     yield from todo.rewinds
     if todo.begins:
         yield CheckHealth(deploy.HEALTH, list(config["controllers"]), options=options(config))
-        if "drop" in todo.stages and {*todo.names} & {*workers.AUTHORITIES}:
-            yield kubelets.require_minions(config)
+    if {"trust", "drop"} <= {*todo.stages} and {*todo.names} & {*workers.AUTHORITIES}:
+        yield kubelets.require_minions(config, todo.minion_workers)
+    if todo.begins:
         yield BackUpFirst()
     waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
     stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]

@@ -47,7 +47,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "advertised": _advertised() if question["ipv6"] else [],
         "runtime": own,
         "server_error": question["server"] and _server_error(question["server"]),
-        "untrusted": files.untrusted(layout.HOME),
+        "untrusted": _untrusted(own, downloads.get(arch, [])),
         "foreign": foreign,
         "foreign_settings": _foreign_settings() if foreign else {},
         "static_pods": sorted(glob.glob(f"{installer.manifests()}/*")) if foreign else [],
@@ -61,6 +61,12 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
     }
+
+
+def _untrusted(own: Runtime, downloads: list[Download]) -> str:
+    """Return an error if another account could replace the units, programs or CNI plugins that root runs."""
+    errors = [files.untrusted(layout.HOME), *map(binaries.untrusted, downloads), untrusted_plugins() if own["managed"] else ""]
+    return next(filter(None, errors), "")
 
 
 def _needs_fetch(download: Download) -> bool:

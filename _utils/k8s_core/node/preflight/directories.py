@@ -7,7 +7,7 @@ from collections.abc import Iterator
 from k8s_core.model import messages
 from k8s_core.model.config import predictions
 from k8s_core.model.config.schema import API, PILLAR
-from k8s_core.model.config.types import Component
+from k8s_core.model.config.types import Component, Components
 from k8s_core.node.generation import disk, owners
 from k8s_core.node.generation.belongings import Belongings
 from k8s_core.system import files
@@ -16,7 +16,7 @@ MAX_NAMES = 3
 
 
 def refusals(component: Component) -> Iterator[str]:
-    """Yield an error for each directory that others use, and for a home that another account could replace."""
+    """Yield an error for each directory that others use."""
     users, key = owners.users(component), f"{PILLAR}:{component['key']}"
     own = Belongings(component["settings"], users)
     of_systemd = predictions.systemd_directories(component["unit"]["Service"])
@@ -32,8 +32,14 @@ def refusals(component: Component) -> Iterator[str]:
                 f"{component['user']}, but has files of others: {messages.some(paths, MAX_NAMES)}. Give {component['name']} a "
                 "directory of its own, or move them."
             )
-    if error := files.untrusted(os.path.dirname(os.path.realpath(component["home"]))):
-        yield f"{PILLAR if component['name'] == API else key}:conf_dir: {error}"
+
+
+def untrusted_homes(components: Components) -> Iterator[str]:
+    """Yield an error for each ``conf_dir`` that another account could replace. That also counts if nothing changes."""
+    for name, component in components.items():
+        if error := files.untrusted(os.path.dirname(os.path.realpath(component["home"]))):
+            key = PILLAR if name == API else f"{PILLAR}:{component['key']}"
+            yield f"{key}:conf_dir: {error}"
 
 
 def _is_used_by_others(entry: os.stat_result, directory: os.stat_result) -> bool:

@@ -1,5 +1,6 @@
 """The part of the preflight that needs no healthy cluster, for commands that repair one before they roll out the pillar."""
 
+import itertools
 from collections.abc import Iterable
 
 from salt.exceptions import CommandExecutionError
@@ -8,8 +9,8 @@ from k8s_core.errors import suppress
 from k8s_core.model.causes import Cause, Finding
 from k8s_core.model.config.types import Components
 from k8s_core.node.generation import build
-from k8s_core.node.preflight import accepted, clients, suite, units, versions
-from k8s_core.node.probe import host, ports, triage
+from k8s_core.node.preflight import accepted, clients, suite, versions
+from k8s_core.node.probe import host, triage
 from k8s_core.system import observations, outages
 
 
@@ -20,14 +21,15 @@ def refusals(components: Components, changing: Components, has_final_files: bool
 
     Keys and certificates are checked only with ``has_final_files``: the master may be about to issue others.
     """
-    errors: list[str] = []
-    with suppress(CommandExecutionError, OSError), outages.known(triage.find_outages(components)):
-        errors += _details(host.unfit(changing) + host.masked(changing)) + units.refusals(changing)
-        errors += versions.refusals(components, {}) if changing else []
-        for component in changing.values():
-            errors += _details(ports.conflicts(component)) + clients.flag_refusals(component) + accepted.unknown_flags(component)
+    errors = _details(host.unfit(changing) or suite.of_machine(changing))
+    with outages.known(triage.find_outages(components)):
+        with suppress(CommandExecutionError, OSError):
+            errors += versions.refusals(components, {}) if changing else []
+        for component, check in itertools.product(changing.values(), (clients.flag_refusals, accepted.unknown_flags)):
+            with suppress(CommandExecutionError, OSError):
+                errors += check(component)
         if has_final_files and not errors:
-            with build.drafted(changing) as drafts:
+            with suppress(CommandExecutionError, OSError), build.drafted(changing) as drafts:
                 errors += _details(finding for name, path in drafts.items() for finding in suite.problems(changing[name], path))
     return errors
 

@@ -65,11 +65,7 @@ def check(changing: Components, components: Components, test: bool = False) -> l
     """
     if findings := _run(host.unfit, changing):  # all other checks would fail for it, with misleading errors
         return findings
-    findings += _run(host.masked, changing) + _run(units.refusals, changing)
-    for component in changing.values():
-        for refusals in (ports.conflicts, directories.refusals, way_back.lost_audit_logs):
-            findings += _run(refusals, component)
-    findings += _run(capacity.free_space, changing) + _run(lambda: capacity.memory(components, stamps.due(components)))
+    findings += of_machine(changing) + _run(lambda: capacity.memory(components, stamps.due(components)))
     try:
         with build.drafted(changing) as drafts:
             for name, directory in drafts.items():
@@ -78,6 +74,15 @@ def check(changing: Components, components: Components, test: bool = False) -> l
     except (CommandExecutionError, OSError) as exc:
         findings.append(Finding(Cause.REFUSED, describe(exc)))
     return findings
+
+
+def of_machine(changing: Components) -> list[Finding]:
+    """Return what this machine has against the components: units, ports, directories and disk space."""
+    findings = _run(host.masked, changing) + _run(units.refusals, changing)
+    for component in changing.values():
+        for refusals in (ports.conflicts, directories.refusals, way_back.lost_audit_logs):
+            findings += _run(refusals, component)
+    return findings + _run(capacity.free_space, changing)
 
 
 def problems(component: Component, directory: str) -> list[Finding]:

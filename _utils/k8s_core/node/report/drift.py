@@ -23,7 +23,7 @@ from k8s_core.node.backup import program
 from k8s_core.node.cluster import cluster_info, objects
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import binaries
-from k8s_core.node.preflight import address
+from k8s_core.node.preflight import address, directories
 from k8s_core.node.probe import vip
 from k8s_core.node.report import health
 from k8s_core.node.rollout import balancer
@@ -58,6 +58,8 @@ def _binaries(job: Job, config: NodeConfig) -> bool:
 
 def _preflight(job: Job, config: NodeConfig) -> bool:
     hold.refuse_if_held(config["components"])
+    if any(directories.untrusted_homes(config["components"])):
+        return True
     endpoint, ignore = config["endpoint"], config["rollout"]["ignore"]
     if not endpoint["managed"]:
         return False

@@ -22,8 +22,9 @@ from k8s_core.node.clients import readiness
 from k8s_core.node.cluster import identity
 from k8s_core.node.etcd import datadir, hold, leader, members, quota
 from k8s_core.node.etcd import survey as etcd_survey
-from k8s_core.node.generation import adoption, cluster_mark, disk, keys
+from k8s_core.node.generation import adoption, binaries, cluster_mark, disk, keys
 from k8s_core.node.operations import housekeeping
+from k8s_core.node.preflight import directories
 from k8s_core.node.probe import foreign, triage
 from k8s_core.node.report import drift
 from k8s_core.node.report.health import risks
@@ -89,7 +90,10 @@ def _observe(
         status["converged"] = drift.is_converged(
             job, pillar.valid(job, pillar={**job.pillar, **compare}) if is_overridden else config
         )
+    if pending:
+        status["untrusted"] = [*directories.untrusted_homes(config["components"])]
     if pending and status["live"] and not base["errors"]:
+        status["untrusted"] += filter(None, map(binaries.untrusted, config["downloads"]))
         status["pending"] = _pending(job, config, status["due"], bool(status["health"]["serving"]))
     return status
 
