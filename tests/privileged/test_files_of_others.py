@@ -189,6 +189,8 @@ def test_root_runs_no_program_that_others_can_replace(tmp_path):
     program = shutil.copy("/bin/true", give(write(tmp_path / "etcd/file").parent, "games", 0o755))
     with pytest.raises(run.Failed, match="lets another account replace"):
         run.program([program], account=run.Account(0, 0))
+    with pytest.raises(run.Failed, match="lets another account replace"):
+        run.program(["true"], {"PATH": f"{tmp_path}/etcd:/usr/bin"})
 
 
 def test_uninstalling_leaves_files_and_links_of_others(node, download, tmp_path):
@@ -242,6 +244,12 @@ def test_repair_moves_only_etcds_files_aside(tmp_path):
     (tmp_path / "etcd/snapshot.db").touch()
     (aside,) = exchange.move_aside({"settings": {"data-dir": str(tmp_path / "etcd")}}, "repair")
     assert (os.listdir(aside), os.listdir(tmp_path / "etcd")) == (["member"], ["snapshot.db"])
+
+
+def test_repair_saves_all_files_of_a_directory_that_etcd_will_delete(tmp_path):
+    write(tmp_path / "wal/copy.bak")
+    (aside,) = exchange.move_aside({"settings": {"wal-dir": str(tmp_path / "wal")}}, "repair")
+    assert os.listdir(aside) == ["copy.bak"]
 
 
 def test_pruning_leaves_the_operators_snapshots(tmp_path, monkeypatch):

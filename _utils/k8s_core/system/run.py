@@ -4,6 +4,7 @@ import collections
 import os
 import select
 import selectors
+import shutil
 import signal
 import subprocess
 import threading
@@ -73,7 +74,7 @@ def program(
     A program that reads or writes all of the data runs ``within`` a systemd slice, with a low weight, as the first victim if
     memory runs out, and exits with this process.
     """
-    _require_trusted(command, account)
+    _require_trusted(command, account, env)
     arguments = [*(_low_priority(within) if within else []), *(as_account(account) if account else []), *command]
     try:
         process = subprocess.Popen(
@@ -162,7 +163,7 @@ class Companion:
 
     def __init__(self, command: Command, env: Mapping[str, str] | None = None, account: Account = NOBODY) -> None:
         """Start it, see ``program``. Raises Failed."""
-        _require_trusted(command, account)
+        _require_trusted(command, account, env)
         tied = [*as_account(account, end="TERM"), *command]
         try:
             self._process = subprocess.Popen(
@@ -202,10 +203,11 @@ class Companion:
             self._complaints.append(part)
 
 
-def _require_trusted(command: Command, account: Account | None) -> None:
+def _require_trusted(command: Command, account: Account | None, env: Mapping[str, str] | None) -> None:
     """Raise Failed if a program is to run as root, and another account could have replaced it."""
-    path = os.fsdecode(command[0])
-    if account and account.user == ROOT.user and os.path.isabs(path) and (error := files.untrusted(path)):
+    is_root = (account.user if account else os.geteuid()) == ROOT.user
+    path = shutil.which(os.fsdecode(command[0]), path=_environment(env)["PATH"]) if is_root else None
+    if path and (error := files.untrusted(os.path.abspath(path))):
         raise Failed(command, error)
 
 

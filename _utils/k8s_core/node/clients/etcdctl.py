@@ -16,7 +16,7 @@ from cryptography.x509.oid import NameOID
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model import net
-from k8s_core.model.config.types import Component
+from k8s_core.model.config.types import Component, Settings
 from k8s_core.model.etcd.space import NO_SPACE
 from k8s_core.model.etcd.types import Answer, State
 from k8s_core.model.pki import pem
@@ -65,6 +65,12 @@ def environment(component: Component, directory: str | None = None) -> Access:
     else:
         of = component if etcd else component["api"]
         flags = adoption.flags(of) if of else {}
+    return from_flags(component, flags)
+
+
+def from_flags(component: Component, flags: Settings) -> Access:
+    """Return the access that the flags of a member or an API server give. Raises FormulaError if they give none."""
+    etcd = component["name"] == "etcd"
     access = [flags.get(name, "") for name in (MEMBER if etcd else CLIENT)]
     if not all(access):
         raise FormulaError(f"no generation of {'etcd' if etcd else 'kube-apiserver'} with access to etcd is live here")

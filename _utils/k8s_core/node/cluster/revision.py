@@ -53,11 +53,11 @@ def checkpoint(component: Component, directory: str | None = None) -> None:
         files.write(_path(component), json.dumps({"key": _key(component), **position._asdict()}) + "\n")
 
 
-def regression(component: Component) -> str:
+def regression(component: Component, access: etcdctl.Access | None = None) -> str:
     """Return an error if a component's data are behind its checkpoint, or "". Raises FormulaError if etcd does not tell."""
     if not _is_tracked(component) or not (saved := _load(component)):
         return ""
-    access = etcdctl.environment(component)
+    access = access or etcdctl.environment(component)
     # A member that only lags catches up before it answers the second, linearizable read.
     for consistency in ("s", "l"):
         if not (position := read(component, access, consistency)).is_behind(saved):

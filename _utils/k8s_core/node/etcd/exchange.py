@@ -116,7 +116,8 @@ def move_aside(etcd: Component, name: str) -> list[str]:
     """Move the present data aside while etcd does not run, and return where they are."""
     targets = {place: files.aside(place, f"{BEFORE}-{name}") for place in _places(etcd).values() if os.path.isdir(place)}
     for place, target in targets.items():
-        _move(place, target, place)
+        # A member that joins deletes its wal-dir with all that is in it.
+        _move(place, target, place, whole=place == _places(etcd).get("wal-dir") and not os.path.ismount(place))
     return list(targets.values())
 
 
@@ -126,16 +127,16 @@ def _places(etcd: Component) -> dict[str, str]:
     return {flag: os.path.realpath(place) for flag, place in directories.items() if place}
 
 
-def _move(source: str, target: str, place: str) -> None:
+def _move(source: str, target: str, place: str, whole: bool = False) -> None:
     """
-    Move what lies in one directory to another in the same file system. Only etcd's own files leave the data's ``place``.
+    Move the entries of a directory within its file system. Unless ``whole``, only etcd's own leave the data's ``place``.
 
     If the node was powered off in the middle of an exchange, systemd has started etcd where no data were. It exited, but left a
     directory in the data's place, which goes out of the way.
     """
     owners.make(target, "0700")
     for entry in sorted(os.listdir(source)) if os.path.isdir(source) else ():  # it is gone when all was moved
-        if source != place or entry == "member" or belongings.WAL_FILE.fullmatch(entry):
+        if whole or source != place or entry == "member" or belongings.WAL_FILE.fullmatch(entry):
             if os.path.lexists(os.path.join(target, entry)):
                 os.rename(os.path.join(place, entry), files.aside(place, f"{EMPTY}-{entry}-{time.time_ns()}"))
             if os.path.lexists(os.path.join(source, entry)):

@@ -12,7 +12,7 @@ from k8s_core.model.causes import Check, failed
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component
 from k8s_core.model.pki import pem
-from k8s_core.node.clients import readiness
+from k8s_core.node.clients import etcdctl, readiness
 from k8s_core.node.cluster import revision
 from k8s_core.node.etcd import leader
 from k8s_core.node.generation import adoption, disk, live, owners, service
@@ -189,7 +189,7 @@ def _wait(component: Component, record: Record, began: float) -> Check:
         error = _probe(component, record)
         if not error and component["name"] == "etcd":
             try:
-                if error := revision.regression(component):
+                if error := revision.regression(component, etcdctl.from_flags(component, record["flags"])):
                     break
             except FormulaError as exc:
                 error = f"cannot read etcd's revision: {exc}"
