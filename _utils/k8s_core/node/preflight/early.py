@@ -1,7 +1,7 @@
 """The part of the preflight that needs no healthy cluster, for commands that repair one before they roll out the pillar."""
 
-import itertools
 from collections.abc import Iterable
+from functools import partial
 
 from salt.exceptions import CommandExecutionError
 
@@ -21,18 +21,22 @@ def refusals(components: Components, changing: Components, has_final_files: bool
 
     Keys and certificates are checked only with ``has_final_files``: the master may be about to issue others.
     """
-    errors = _details(host.unfit(changing) or suite.of_machine(changing))
-    with outages.known(triage.find_outages(components)):
-        with suppress(CommandExecutionError, OSError):
-            errors += versions.refusals(components, {}) if changing else []
-        for component, check in itertools.product(changing.values(), (clients.flag_refusals, accepted.unknown_flags)):
+    if not changing:
+        return []
+    errors: list[str] = []
+    checks = [partial(host.unfit, changing), *suite.machine_checks(changing), partial(versions.refusals, components, {})]
+    for component in changing.values():
+        checks += [partial(clients.flag_refusals, component), partial(accepted.unknown_flags, component)]
+    with suppress(CommandExecutionError, OSError), outages.known(triage.find_outages(components)):
+        for check in checks:
             with suppress(CommandExecutionError, OSError):
-                errors += check(component)
+                errors += _details(check())
         if has_final_files and not errors:
-            with suppress(CommandExecutionError, OSError), build.drafted(changing) as drafts:
+            with build.drafted(changing) as drafts:
                 errors += _details(finding for name, path in drafts.items() for finding in suite.problems(changing[name], path))
     return errors
 
 
-def _details(findings: Iterable[Finding]) -> list[str]:
+def _details(results: Iterable[Finding | str]) -> list[str]:
+    findings = (Finding(Cause.REFUSED, result) if isinstance(result, str) else result for result in results)
     return [finding.detail for finding in findings if finding.cause is not Cause.RISKY and not finding.uncertain]

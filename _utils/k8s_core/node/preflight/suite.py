@@ -1,5 +1,6 @@
 """The preflight: all checks of a node's declaration, before anything is prepared or touched."""
 
+import functools
 from collections.abc import Callable, Iterable, Iterator
 from typing import ParamSpec
 
@@ -65,7 +66,9 @@ def check(changing: Components, components: Components, test: bool = False) -> l
     """
     if findings := _run(host.unfit, changing):  # all other checks would fail for it, with misleading errors
         return findings
-    findings += of_machine(changing) + _run(lambda: capacity.memory(components, stamps.due(components)))
+    for probe in machine_checks(changing):
+        findings += _run(probe)
+    findings += _run(lambda: capacity.memory(components, stamps.due(components)))
     try:
         with build.drafted(changing) as drafts:
             for name, directory in drafts.items():
@@ -76,13 +79,14 @@ def check(changing: Components, components: Components, test: bool = False) -> l
     return findings
 
 
-def of_machine(changing: Components) -> list[Finding]:
-    """Return what this machine has against the components: units, ports, directories and disk space."""
-    findings = _run(host.masked, changing) + _run(units.refusals, changing)
+def machine_checks(changing: Components) -> Iterator[Callable[[], Iterable[Finding | str]]]:
+    """Yield the checks that need only this machine: units, ports, directories and disk space."""
+    yield functools.partial(host.masked, changing)
+    yield functools.partial(units.refusals, changing)
     for component in changing.values():
         for refusals in (ports.conflicts, directories.refusals, way_back.lost_audit_logs):
-            findings += _run(refusals, component)
-    return findings + _run(capacity.free_space, changing)
+            yield functools.partial(refusals, component)
+    yield functools.partial(capacity.free_space, changing)
 
 
 def problems(component: Component, directory: str) -> list[Finding]:
