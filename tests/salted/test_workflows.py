@@ -186,7 +186,11 @@ def test_soft_kill_stops_the_run_of_a_reactor(salted, master):
 
 def test_refused_rollout_takes_certificates_back_despite_failhard(salted, helpers):
     """Something of the formula is live there. The minion finds no binaries, and the same pillar asks for other names."""
-    before = helpers.tree(salted.pki / "hosts")
+
+    def without_mark(entries):  # the permission to bootstrap in cluster.json is renewed by the clock
+        return {path: entry for path, entry in entries.items() if Path(path).name != "cluster.json"}
+
+    before = without_mark(helpers.tree(salted.pki / "hosts"))
     live = salted.directory / "node/kubernetes/live"
     live.parent.mkdir(parents=True)
     live.symlink_to("nowhere")
@@ -198,9 +202,10 @@ def test_refused_rollout_takes_certificates_back_despite_failhard(salted, helper
     finally:
         shutil.rmtree(live.parent)
     assert (status, "https://127.0.0.1:9" in json.dumps(states)) == (1, True), states
-    assert {Path(path).name for path in states[CERTIFICATES]["changes"]} == {"apiserver.crt", "apiserver.key"}
-    assert states["Revert the new certificates"]["changes"].keys() == states[CERTIFICATES]["changes"].keys()
-    assert helpers.tree(salted.pki / "hosts") == before
+    issued = without_mark(states[CERTIFICATES]["changes"])
+    assert {Path(path).name for path in issued} == {"apiserver.crt", "apiserver.key"}
+    assert without_mark(states["Revert the new certificates"]["changes"]).keys() == issued.keys()
+    assert without_mark(helpers.tree(salted.pki / "hosts")) == before
 
 
 def test_override_keeps_the_rest_of_the_pillar_despite_overwrite(salted):
