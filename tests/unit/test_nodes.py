@@ -266,6 +266,15 @@ def test_rotation_is_refused_for_a_silent_worker_that_joined_by_hand(cluster):
     assert ("w9: The minion does not respond" in trace.text, repr(cluster.machines)) == (True, before)
 
 
+def test_rotation_resumes_although_no_api_server_lists_the_nodes(cluster):
+    assert cluster.run("rotate_ca", authority="kubernetes", until="trust").errors == []
+    switch_off(cluster, "w2")
+    cluster.machines["c1"].running.discard("kube-apiserver")
+    cluster.responses["k8s_node.listed"] = "ERROR: the API server does not respond"
+    cluster.run("rotate_ca", authority="kubernetes")
+    assert cluster.due("c1") == []
+
+
 def test_rotation_does_not_cut_off_a_kubelet_whose_minion_is_silent(cluster):
     cluster.machines["w2"].responds = False
     assert "would be cut off. Nothing was changed" in cluster.run("rotate_ca", authority="kubernetes").text

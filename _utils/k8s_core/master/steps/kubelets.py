@@ -5,7 +5,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any, cast
 
-from k8s_core.errors import FormulaError
+from k8s_core.errors import FormulaError, suppress
 from k8s_core.master import minion_keys, node_plan, survey
 from k8s_core.master.node_plan import Change, Target
 from k8s_core.master.pki import links, material, workers
@@ -165,6 +165,9 @@ class CheckReachable(Step):
 
     def execute(self, run: Run) -> Result:
         errors = {name: FORBIDDEN for name, machine in run.nodes.machines.items() if is_forbidden(run, machine)}
+        if errors or run.nodes.unavailable:
+            with suppress(FormulaError):  # a resumed rotation may be what starts the API again; it checks once more later
+                run.nodes.objects = drain.listed(run)
         _refuse_to_cut_off(run, errors, "Nothing was changed.")
         return Result("Passed.")
 

@@ -115,7 +115,7 @@ def require_minions(config: Config, manual: Sequence[str]) -> Step:
             advice = 'Start it, or see docs/workers.md, "Remove a worker". Nothing was changed.'
             yield refusal("Check the workers", f"{some(silent)}: The minion does not respond, and would be cut off. {advice}")
         if managed := shares.managed(config["pki"]):
-            yield from (SurveyNodes(names=managed), kubelets.CheckReachable())
+            yield from (SurveyNodes(names=managed, with_objects=False), kubelets.CheckReachable())
 
     return Plan("Check the nodes", expand)
 
