@@ -24,7 +24,8 @@ def refusals(components: Components, changing: Components, has_final_files: bool
     if not changing:
         return []
     errors: list[str] = []
-    checks = [partial(host.unfit, changing), *suite.machine_checks(changing), partial(versions.refusals, components, {})]
+    checks = [*suite.machine_checks(changing)]
+    checks += [partial(host.unfit, changing), partial(versions.refusals, components, {})]
     for component in changing.values():
         checks += [partial(clients.flag_refusals, component), partial(accepted.unknown_flags, component)]
     with suppress(CommandExecutionError, OSError), outages.known(triage.find_outages(components)):
