@@ -20,7 +20,7 @@ from k8s_core.system import files
 
 BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
 ANNOTATION_BYTES = 256 << 10  # a client-side apply keeps a copy of each object in an annotation
-REBIND = "It frees retained volumes for their claims. If you apply it more than once, `kubectl annotate` has to follow."
+REBIND = "Run the whole command below. Without its `kubectl annotate`, a second apply unbinds the retained volumes."
 
 
 def extract(config: Config, request: Request) -> Iterator[Step]:

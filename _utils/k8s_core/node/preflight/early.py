@@ -1,6 +1,6 @@
 """The part of the preflight that needs no healthy cluster, for commands that repair one before they roll out the pillar."""
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from functools import partial
 
 from salt.exceptions import CommandExecutionError
@@ -24,8 +24,9 @@ def refusals(components: Components, changing: Components, has_final_files: bool
     if not changing:
         return []
     errors: list[str] = []
-    checks = [*suite.machine_checks(changing)]
-    checks += [partial(host.unfit, changing), partial(versions.refusals, components, {})]
+    # A missing mount comes first, because it explains the other errors.
+    checks: list[Callable[[], Iterable[Finding | str]]] = [partial(host.unfit, changing), *suite.machine_checks(changing)]
+    checks.append(partial(versions.refusals, components, {}))
     for component in changing.values():
         checks += [partial(clients.flag_refusals, component), partial(accepted.unknown_flags, component)]
     with suppress(CommandExecutionError, OSError), outages.known(triage.find_outages(components)):
