@@ -9,14 +9,15 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import cluster, minion_keys
-from k8s_core.master import plan as planning
+from k8s_core.master.commands.standalone import Standalone
+from k8s_core.master.controllers import certificates
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.engine.step import CONFIRM
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.nodes import manual as worker_steps
 from k8s_core.master.pki import admin, forecast
-from k8s_core.master.standalone import Standalone
-from k8s_core.master.step import CONFIRM
-from k8s_core.master.steps import certificates
-from k8s_core.master.steps import workers as worker_steps
-from k8s_core.master.steps.nodes import Survey
+from k8s_core.master.state import cluster
 from k8s_core.master.workflows import apiserver
 from k8s_core.master.workflows import evict as eviction
 from k8s_core.model.config.types import Config

@@ -16,10 +16,10 @@ from salt.exceptions import CommandExecutionError
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import signer
+from k8s_core.master.commands.runner import Runner
+from k8s_core.master.minions.transport import Transport
+from k8s_core.master.pki import signer
 from k8s_core.master.report import terminal
-from k8s_core.master.runner import Runner
-from k8s_core.master.transport import Transport
 from k8s_core.model.arguments import KnownName, Switch
 from k8s_core.system import files
 from k8s_core.system.loader import __context__, __opts__

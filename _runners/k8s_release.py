@@ -18,10 +18,10 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import FormulaError
-from k8s_core.master import pins
-from k8s_core.master.declaration import Declaration
-from k8s_core.master.runner import Runner
-from k8s_core.master.transport import Transport
+from k8s_core.master.commands import pins
+from k8s_core.master.commands.runner import Runner
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.transport import Transport
 from k8s_core.model.arguments import KnownName, Switch, output_file
 from k8s_core.model.config import schema, values
 from k8s_core.model.config.types import Config

@@ -12,16 +12,16 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError, log_ignored
-from k8s_core.master import commands
 from k8s_core.master.backup import catalog
-from k8s_core.master.declaration import RECORD_DIR, Declaration
+from k8s_core.master.commands import execution
+from k8s_core.master.commands import fleet as several
+from k8s_core.master.commands import scheduled as unattended
+from k8s_core.master.commands.runner import Runner
+from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
 from k8s_core.master.pki import admin
 from k8s_core.master.report import page, store, summary
 from k8s_core.master.report import plan as planned
-from k8s_core.master.runner import Runner
 from k8s_core.master.workflows import adopt as adoption
-from k8s_core.master.workflows import fleet as several
-from k8s_core.master.workflows import scheduled as unattended
 from k8s_core.model import arguments, extraction, request
 from k8s_core.model.arguments import (
     Address,
@@ -170,7 +170,7 @@ def plan(cluster: KnownName = None, pillar: Overrides = None, **environments: An
         durations = store.durations(declaration.record_dir(wanted.cluster)) if record["rows"] else {}
         return planned.text(record, durations, planned.command(wanted))
 
-    record = commands.run(wanted, declaration, "plan", text)
+    record = execution.run(wanted, declaration, "plan", text)
     record["retcode"] = planned.status(record)
     return RUNNER.answer(record)
 
@@ -391,7 +391,7 @@ def worker(name: ExactName, address: Address, server: Url = "", **common: Any) -
         return "\n\n".join([*record["warnings"], record["summary"]]) if joins else summary.summary(record)
 
     prepared = _prepare(Workflow.WORKER, worker=Worker(name, address, server), **common)
-    return RUNNER.answer(commands.run(*prepared, answer=guide))
+    return RUNNER.answer(execution.run(*prepared, answer=guide))
 
 
 @RUNNER.command()
@@ -432,7 +432,7 @@ def backups(cluster: KnownName = None, pillar: Overrides = None, **environments:
 
         salt-run k8s_rollout.backups
     """
-    return RUNNER.answer(commands.query(*_prepare(Workflow.BACKUPS, cluster, pillar, test=True, **environments)))
+    return RUNNER.answer(execution.query(*_prepare(Workflow.BACKUPS, cluster, pillar, test=True, **environments)))
 
 
 @RUNNER.command()
@@ -582,7 +582,7 @@ def restore(
         return RUNNER.failed("Name one source: FILE, from=CONTROLLER or former=RESTORE.\nNothing was started.")
     values = {"source": source, "token": confirm, "identity": identity, "signer": signer}
     prepared = _prepare(Workflow.RESTORE, cluster, pillar, options.get("test"), saltenv, pillarenv, **values)
-    return RUNNER.answer(commands.run(*prepared))
+    return RUNNER.answer(execution.run(*prepared))
 
 
 @RUNNER.command()
@@ -608,7 +608,7 @@ def status(cluster: KnownName = None, timeout_s: Seconds = request.STATUS_S, **e
     wanted, declaration = _prepare(Workflow.STATUS, cluster, test=True, timeout_s=timeout_s, **environments)
     if not cluster and len(clusters.names(declaration.stored)) > 1:
         return RUNNER.answer(several.status(wanted, declaration))
-    return RUNNER.answer(commands.query(wanted, declaration))
+    return RUNNER.answer(execution.query(wanted, declaration))
 
 
 @RUNNER.command()
@@ -794,7 +794,7 @@ def support(path: OutputPath = None, cluster: KnownName = None, **environments: 
     """
     place = os.path.abspath(path) + "/" * arguments.is_directory(path) if path else ""
     prepared = _prepare(Workflow.SUPPORT, cluster, test=True, path=place, timeout_s=60, **environments)
-    return RUNNER.answer(commands.query(*prepared))
+    return RUNNER.answer(execution.query(*prepared))
 
 
 @RUNNER.command()
@@ -939,7 +939,7 @@ def scheduled(
 
 
 def _run(workflow: Workflow, **values: Any) -> Record:
-    return RUNNER.answer(commands.run(*_prepare(workflow, **values)))
+    return RUNNER.answer(execution.run(*_prepare(workflow, **values)))
 
 
 def _prepare(

@@ -8,12 +8,12 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master.standalone import Standalone
-from k8s_core.master.step import Plan
-from k8s_core.master.steps import backup
-from k8s_core.master.steps.nodes import Survey
-from k8s_core.master.steps.restore import AdoptKeys, CheckConfirmation
-from k8s_core.master.steps.restore_preview import TrySnapshot, UnpackCertificates
+from k8s_core.master.backup import steps as backup
+from k8s_core.master.backup.restore import AdoptKeys, CheckConfirmation
+from k8s_core.master.backup.restore_preview import TrySnapshot, UnpackCertificates
+from k8s_core.master.commands.standalone import Standalone
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.engine.step import Plan
 from k8s_core.master.workflows import restore
 from k8s_core.model.config import clusters
 from k8s_core.model.config.types import Config, Pki

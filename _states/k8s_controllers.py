@@ -7,12 +7,12 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master import plan
-from k8s_core.master.standalone import Standalone
-from k8s_core.master.steps import nodes
-from k8s_core.master.steps.certificates import AwaitCertificates
-from k8s_core.master.steps.rotation import RejectMinion
-from k8s_core.master.transport import QUEUE
+from k8s_core.master.commands.standalone import Standalone
+from k8s_core.master.controllers import plan
+from k8s_core.master.controllers import steps as nodes
+from k8s_core.master.controllers.certificates import AwaitCertificates
+from k8s_core.master.controllers.rotation import RejectMinion
+from k8s_core.master.minions.transport import QUEUE
 from k8s_core.model.result import Result
 from k8s_core.system.loader import __context__, __opts__, __states__
 

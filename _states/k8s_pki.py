@@ -7,10 +7,10 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.master.commands.standalone import Standalone
+from k8s_core.master.controllers import certificates, rotation
+from k8s_core.master.nodes import manual as worker_steps
 from k8s_core.master.pki.rotation import Step as Stage
-from k8s_core.master.standalone import Standalone
-from k8s_core.master.steps import certificates, rotation
-from k8s_core.master.steps import workers as worker_steps
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.request import Worker

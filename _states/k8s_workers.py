@@ -7,8 +7,8 @@ from typing import Any
 import k8s_core
 
 k8s_core.renew(__file__)
-from k8s_core.master.standalone import Standalone
-from k8s_core.master.steps.workers import RenewWorkers
+from k8s_core.master.commands.standalone import Standalone
+from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.model.config.types import Config
 from k8s_core.system.loader import __context__, __opts__
 

@@ -11,9 +11,9 @@ import k8s_core
 
 k8s_core.renew(__file__)
 from k8s_core.errors import ConfigError, FormulaError
-from k8s_core.master import commands, runner
 from k8s_core.master.backup import catalog
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.commands import execution, runner
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model import arguments, request
 from k8s_core.model.config import clusters
 from k8s_core.model.config.schema import PILLAR
@@ -47,7 +47,7 @@ def run(name: str, workflow: str) -> dict[str, Any]:
         wanted = _request(workflow, declaration, *typed)
         if not wanted.test:
             runner.sync_runners(declaration)
-        return commands.run_as_state(name, wanted, declaration, jid)
+        return execution.run_as_state(name, wanted, declaration, jid)
     except FormulaError as exc:
         return {"name": name, "result": False, "changes": {}, "comment": f"{exc}\nNothing was started."}
 

@@ -347,10 +347,10 @@ class Minions:
 @pytest.fixture
 def minions(monkeypatch, defaults):
     """Replace the master's jobs, its list of keys and its file server. By default, minions take the formula's code by a sync."""
-    from k8s_core.master import minion_keys, survey
-    from k8s_core.master.formula import Formula
-    from k8s_core.master.steps import certificates
-    from k8s_core.master.transport import Transport
+    from k8s_core.master.controllers import certificates, survey
+    from k8s_core.master.minions import minion_keys
+    from k8s_core.master.minions.formula import Formula
+    from k8s_core.master.minions.transport import Transport
     from k8s_core.system import synced
 
     minions, formula = Minions(), Formula("base", defaults, {"modules/k8s_controller.py": b"code"})

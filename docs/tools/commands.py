@@ -49,7 +49,7 @@ Without `confirm=True`, a command that needs it only shows what it would do.
 | 2 | `plan`: something would change; `last`: the rollout is still running |
 | 3 | a rotation has paused for pods that depend on the old CA or key; follow its message, then run it again |
 """
-# What ``**common`` and ``**environments`` of a runner stand for, as in master/runner.py.
+# What ``**common`` and ``**environments`` of a runner stand for, as in master/commands/runner.py.
 SHARED_ARGUMENTS = {"common": ("cluster", "pillar", "test", "saltenv", "pillarenv"), "environments": ("saltenv", "pillarenv")}
 ARGUMENT = re.compile(r"^(\w+(?:, \w+)*)\n((?: {4}.+\n?)+)", re.M)
 # What HEADER says once for all runners, and what the signature shows.

@@ -21,10 +21,11 @@ sys.path[:0] = [str(ROOT / directory) for directory in ("_utils", "tests/unit")]
 
 import simulation  # noqa: E402
 
-from k8s_core.master import engine, minion_keys  # noqa: E402
+from k8s_core.master.engine import loop  # noqa: E402
+from k8s_core.master.engine.reporter import Reporter  # noqa: E402
+from k8s_core.master.minions import minion_keys  # noqa: E402
+from k8s_core.master.minions.transport import Transport  # noqa: E402
 from k8s_core.master.report import summary  # noqa: E402
-from k8s_core.master.report.reporter import Reporter  # noqa: E402
-from k8s_core.master.transport import Transport  # noqa: E402
 from k8s_core.master.workflows import deploy  # noqa: E402
 from k8s_core.model.request import Request, Workflow  # noqa: E402
 
@@ -67,8 +68,8 @@ def roll_out(cluster, responses):
     )
     request = Request(Workflow.DEPLOY)
     reporter = Reporter("1", "rollout", request, lambda line: None, print)
-    with mock.patch.object(engine, "Transport", Simulated), mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys):
-        engine.run(deploy.deploy, request, declaration, reporter)
+    with mock.patch.object(loop, "Transport", Simulated), mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys):
+        loop.run(deploy.deploy, request, declaration, reporter)
     assert (text := summary.summary(reporter.record)).endswith("Nothing to do."), text
     return jobs
 

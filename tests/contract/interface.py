@@ -72,6 +72,8 @@ JSON_SOURCES = {
     "k8s_upgrade.migrate": [f"{CORE}/model/upgrade.py:Migration"],
     "k8s_upgrade.usage": [f"{CORE}/model/upgrade.py:Usage"],
     "k8s_rollout.fleet": [
+        f"{CORE}/master/commands/fleet.py:deploy",
+        f"{CORE}/master/commands/runner.py:Runner.failed",
         f"{CORE}/master/workflows/fleet.py:deploy",
         f"{CORE}/master/runner.py:Runner.failed",
         f"{CORE}/rollout/fleet.py:deploy",

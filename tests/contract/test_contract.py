@@ -13,11 +13,11 @@ import salt.config
 import salt.loader
 import salt.minion
 
-from k8s_core.master import commands
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.commands import execution
+from k8s_core.master.commands.runner import Runner
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import summary
 from k8s_core.master.report.record import Recorder
-from k8s_core.master.runner import Runner
 from k8s_core.model.result import Outcome, Result
 
 sys.path.append(str(Path(__file__).parent))
@@ -177,7 +177,7 @@ def test_positional_runner_arguments(version, name, salt_run, monkeypatch):
         assert len(runs) == 1, (args, kwargs, result)
         return runs[0]
 
-    monkeypatch.setattr(commands, "run", run)
+    monkeypatch.setattr(execution, "run", run)
     defaults = parameters(RELEASES[version]["runners"][name])[0]
     choices = [[SAMPLES[key]] if default is REQUIRED else [default, SAMPLES[key]] for key, default in defaults.items()]
     distinct_runs = set()
@@ -230,7 +230,7 @@ def test_top_level_pillar(release):
 
 @pytest.mark.parametrize(("fields", "status"), [({}, 0), ({"rows": [{}]}, 2), ({"others": [{}]}, 2), ({"retcode": 1}, 1)])
 def test_exit_status_of_plan(salt_run, runners, monkeypatch, fields, status):
-    monkeypatch.setattr(commands, "run", lambda *_: {**new_record(), "result": "ok", "retcode": 0, **fields})
+    monkeypatch.setattr(execution, "run", lambda *_: {**new_record(), "result": "ok", "retcode": 0, **fields})
     assert salt_run("k8s_rollout.plan")["retcode"] == runners.pack["__context__"]["retcode"] == status
 
 

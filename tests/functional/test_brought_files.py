@@ -11,7 +11,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ed25519
 
-from k8s_core.master import eviction
+from k8s_core.master.pki import eviction
 from k8s_core.model.pki import contents, pem
 from k8s_core.system.pki import expiry, issue, kubeconfig
 

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 import k8s_core
-from k8s_core.master import minion_keys
-from k8s_core.master.steps import certificates
+from k8s_core.master.controllers import certificates
+from k8s_core.master.minions import minion_keys
 from k8s_core.model.status import file_fingerprint
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102"}

@@ -15,8 +15,8 @@ import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.backup import restoring
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.state import restoring
 
 PKI = "kubernetes_controller_pki"
 KEY2 = {"encryption": [{"resources": ["secrets"], "providers": [{"secretbox": {"keys": ["key2"]}}, {"identity": {}}]}]}
@@ -66,8 +66,8 @@ def cluster(node, minions, resolve, rows, tmp_path):
         shutil.copytree(copy, root)
 
     minions.functions |= {"k8s_controller.survey": survey, "k8s_controller.holds": survey}
-    node.fake("master.backup.transfer.ask", side_effect=step)
-    node.fake("master.backup.transfer.ask_any", side_effect=lambda *arguments: (step(*arguments), []))
+    node.fake("master.minions.orders.ask", side_effect=step)
+    node.fake("master.minions.orders.ask_any", side_effect=lambda *arguments: (step(*arguments), []))
     node.fake("master.backup.transfer.fetch", side_effect=lambda *arguments: Path(arguments[-1]).write_bytes(SNAPSHOT))
     node.fake("master.backup.transfer.deliver", side_effect=lambda *arguments: bool(Path(arguments[-1]).read_bytes()))
     this.manage, this.deploy, this.go_back = manage, deploy, go_back

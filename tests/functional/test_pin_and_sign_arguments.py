@@ -4,8 +4,8 @@ import runpy
 
 import pytest
 
-from k8s_core.master import pins
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.commands import pins
+from k8s_core.master.minions.declaration import Declaration
 
 
 @pytest.fixture
@@ -44,6 +44,8 @@ def test_verify_decides_on_cosign(node, run, minions, declared, monkeypatch, key
     monkeypatch.setattr("shutil.which", lambda name: f"/usr/bin/{name}")
     monkeypatch.setattr(Declaration, "stored", {"kubernetes_controller": declared})
     minions.functions["grains.get"] = lambda node, grain: "x86_64"
-    found = node.fake("master.pins.collect", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")])
+    found = node.fake(
+        "master.commands.pins.collect", return_value=[pins.Pin("binaries", "kubectl", "amd64", "sha256:00", "proof")]
+    )
     assert "amd64: sha256:00" in run("k8s_release.pin", "1.37.2", **keywords)
     assert found.call_args.args[2:] == ({"amd64"}, cosign)

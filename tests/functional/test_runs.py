@@ -9,9 +9,9 @@ from collections.abc import Callable
 
 import pytest
 
-from k8s_core.master import declaration
-from k8s_core.master.lock import run_lock
-from k8s_core.master.step import Step
+from k8s_core.master.engine.step import Step
+from k8s_core.master.minions import declaration
+from k8s_core.master.state.lock import run_lock
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model.request import Workflow
 from k8s_core.model.result import Outcome, Result

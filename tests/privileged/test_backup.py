@@ -11,7 +11,7 @@ import pytest
 from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError
-from k8s_core.master.backup import restoring
+from k8s_core.master.state import restoring
 from k8s_core.model.causes import Cause, Check
 from k8s_core.model.config import schedule
 from k8s_core.model.job import Job

@@ -29,7 +29,7 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog, drill, keys, part, reading, signing
-from k8s_core.master.step import Run
+from k8s_core.master.engine.step import Run
 from k8s_core.model import backup
 from k8s_core.model.config import schedule
 from k8s_core.model.pki import pem

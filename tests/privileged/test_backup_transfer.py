@@ -15,7 +15,7 @@ import pytest
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import making, transfer
-from k8s_core.master.step import Run, Stopped
+from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.model import sealed
 from k8s_core.model.job import Job
 from k8s_core.model.request import Request, Workflow

@@ -11,7 +11,7 @@ import pytest
 import salt.config
 import yaml
 
-from k8s_core.master import task_log, timers
+from k8s_core.master.state import task_log, timers
 
 ROOT = Path(__file__).parents[2]
 PKI = {"file_tree": {"root_dir": "/srv/kubernetes_controller/pki", "follow_dir_links": False, "keep_newline": True}}

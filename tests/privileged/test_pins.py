@@ -87,7 +87,9 @@ def sign(mirror, signer=SIGNER):
 def test_the_rows_fit_the_pillar_and_each_says_what_vouches_for_it(core, cluster, mirror, resolve, cosign):
     sign(mirror)
     for program, said in ((None, "not verified, as cosign was not used"), (cosign, f"verified by cosign: {SIGNER}")):
-        text = core["master.pins.text"](core["master.pins.collect"](cluster(), {"amd64", "arm64"}, program), "Digests")
+        text = core["master.commands.pins.text"](
+            core["master.commands.pins.collect"](cluster(), {"amd64", "arm64"}, program), "Digests"
+        )
         rows = yaml.safe_load(text)["kubernetes_controller"]
         assert text.count(f"# {said}") == 2 * len(NAMES)
         assert text.count("# not verified, as its releases have no signature") == 2
@@ -109,24 +111,24 @@ def test_nothing_is_pinned_without_the_signature_of_kubernetes(core, cluster, mi
         mirror.files |= {path: b"another", f"{path}.sha256": digest(b"another").encode()}
     says = r"cannot fetch .*kube-scheduler\.sig: 404" if fault == "no signature" else "cosign does not verify it: Error: .*pinned"
     with pytest.raises(CommandExecutionError, match=says):
-        list(core["master.pins.collect"](cluster(), {"amd64"}, cosign))
+        list(core["master.commands.pins.collect"](cluster(), {"amd64"}, cosign))
 
 
 def test_what_anybody_on_the_way_could_have_said_is_no_pin(core, cluster):
     config = cluster({"rollout": {"ignore": []}})
     with pytest.raises(CommandExecutionError, match="is plain http, .* add `verify=False`"):
-        list(core["master.pins.collect"](config, {"amd64"}, None))
-    assert len(list(core["master.pins.collect"](config, {"amd64"}, None, trust_http=True))) == len(NAMES) + 1
+        list(core["master.commands.pins.collect"](config, {"amd64"}, None))
+    assert len(list(core["master.commands.pins.collect"](config, {"amd64"}, None, trust_http=True))) == len(NAMES) + 1
 
 
 def test_a_release_of_etcd_that_the_pillar_leaves_open_is_not_pinned(core, cluster):
     cfg = {**cluster(), "unsaid": ["etcd:release"]}
-    assert {pin.section for pin in core["master.pins.collect"](cfg, {"amd64"}, None)} == {"binaries"}
+    assert {pin.section for pin in core["master.commands.pins.collect"](cfg, {"amd64"}, None)} == {"binaries"}
 
 
 def test_what_the_master_hands_out_is_not_pinned(core, cluster):
     cfg = cluster({"binaries": {"mirror": "salt://kubernetes"}})
-    assert {pin.section for pin in core["master.pins.collect"](cfg, {"amd64"}, None)} == {"etcd"}
+    assert {pin.section for pin in core["master.commands.pins.collect"](cfg, {"amd64"}, None)} == {"etcd"}
 
 
 def test_what_is_installed_without_a_pin_is_told_before_and_not_after(core, resolve, tmp_path):

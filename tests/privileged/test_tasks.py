@@ -10,10 +10,11 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.errors import ConfigError
-from k8s_core.master import commands, engine, task_log
 from k8s_core.master.backup import offsite
-from k8s_core.master.task_log import TaskLog
-from k8s_core.master.workflows import scheduled
+from k8s_core.master.commands import execution, scheduled
+from k8s_core.master.engine import loop
+from k8s_core.master.state import task_log
+from k8s_core.master.state.task_log import TaskLog
 from k8s_core.model import clock, tasks
 from k8s_core.model.causes import Cause
 from k8s_core.model.request import Request, Workflow
@@ -86,10 +87,10 @@ def master(node, resolve, tmp_path, monkeypatch):
         published.append(order["tasks"])
         return ({"c2": {}}, []) if nodes == ["c2"] else ({}, ["c1 is silent"])
 
-    monkeypatch.setattr(commands, "run", run)
-    node.fake("master.backup.transfer.ask_any", side_effect=ask_any)
+    monkeypatch.setattr(execution, "run", run)
+    node.fake("master.minions.orders.ask_any", side_effect=ask_any)
     node.fake("model.config.clusters.names", return_value=["a", "b"])
-    node.fake("master.workflows.scheduled._wait_for_minions")
+    node.fake("master.commands.scheduled._wait_for_minions")
     node.fake("master.report.summary.failures", return_value="It\nbroke.")
     node.fake("master.report.summary.verdict", return_value="")
 
@@ -149,12 +150,12 @@ def test_schedule_never_bootstraps(master, tmp_path):
 def test_stop_of_one_run_starts_no_other(master, monkeypatch):
     def run(request, _):
         master.requests.append(request)
-        with engine.stop_signals() as stop:
+        with loop.stop_signals() as stop:
             os.kill(os.getppid(), signal.SIGTERM)
             assert stop.wait(120)
         return {"result": "failed"}
 
-    monkeypatch.setattr(commands, "run", run)
+    monkeypatch.setattr(execution, "run", run)
     assert master.start() == (1, [("a", "renew")])
 
 
@@ -170,7 +171,7 @@ def test_invalid_pillar_is_recorded_and_stops_no_other_cluster(master):
 
 
 def test_cluster_that_hangs_and_crashes_holds_up_no_other(master, monkeypatch):
-    def run(request, declaration, run=commands.run):
+    def run(request, declaration, run=execution.run):
         if request.cluster == "b":
             return run(request, declaration)
         deadline = time.monotonic() + 120
@@ -179,7 +180,7 @@ def test_cluster_that_hangs_and_crashes_holds_up_no_other(master, monkeypatch):
         master.requests.append(request)
         os._exit(3)
 
-    monkeypatch.setattr(commands, "run", run)
+    monkeypatch.setattr(execution, "run", run)
     monkeypatch.setattr(scheduled, "STAGGER_S", 0.1)
     assert (master.start("renewal"), master.causes("b")) == ((1, [("b", "renew"), ("a", "renew")]), [])
 

@@ -18,10 +18,16 @@ MAY_IMPORT = {
     "master": {"errors", "model", "system", "master"},
 }
 # Each imports only from those before it, as docs/architecture.md shows.
-ROOMS = [
-    *("generation", "clients", "etcd", "cluster", "probe", "kubelet", "rehearsal"),
-    *("preflight", "rollout", "backup", "operations", "report", "compat"),
-]
+ROOMS = {
+    "node": [
+        *("generation", "clients", "etcd", "cluster", "probe", "kubelet", "rehearsal"),
+        *("preflight", "rollout", "backup", "operations", "report", "compat"),
+    ],
+    "master": [
+        *("minions", "pki", "report", "state", "engine", "controllers", "nodes"),
+        *("backup", "adoption", "diagnosis", "workflows", "commands"),
+    ],
+}
 MODULES = {".".join(path.relative_to(CORE).with_suffix("").parts): path for path in sorted(CORE.rglob("*.py"))}
 ENTRY_POINTS = {
     f"{kind}/{path.stem}": path for kind in ("_modules", "_states", "_runners") for path in sorted((ROOT / kind).glob("*.py"))
@@ -118,14 +124,20 @@ def test_only_entry_points_use_loader_globals():
     assert users == ["system.loader"]
 
 
-def test_rooms_of_a_node_import_only_earlier_ones():
+@pytest.mark.parametrize("side", ROOMS)
+def test_rooms_import_only_earlier_ones(side):
     def room(module):
-        return ROOMS.index(module.split(".")[1])
+        return ROOMS[side].index(module.split(".")[1])
 
-    modules = {name: path for name, path in modules_of("node").items() if name != "node.__init__"}
-    edges = {(name, target) for name, path in modules.items() for target in core_imports(path) if layer(target) == "node"}
+    modules = {name: path for name, path in modules_of(side).items() if name != f"{side}.__init__"}
+    assert {name.split(".")[1] for name in modules} == {*ROOMS[side]}
+    edges = {(name, target) for name, path in modules.items() for target in core_imports(path) if layer(target) == side}
     assert {(name, target) for name, target in edges if room(target) > room(name)} == set()
-    assert re.findall(r"^\| `node/(\w+)/`", (ROOT / "docs/architecture.md").read_text(), re.M) == ROOMS
+    assert re.findall(rf"^\| `{side}/(\w+)/`", (ROOT / "docs/architecture.md").read_text(), re.M) == ROOMS[side]
+
+
+def test_workflows_define_no_step():
+    assert [path.name for path in (CORE / "master/workflows").glob("*.py") if "def execute(" in path.read_text()] == []
 
 
 def test_no_two_files_of_a_node_differ_by_a_suffix():

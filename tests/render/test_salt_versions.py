@@ -7,7 +7,7 @@ import pytest
 import salt.version
 import yaml
 
-from k8s_core.master.runner import Runner
+from k8s_core.master.commands.runner import Runner
 
 MINIONS = {(3005, 5): False, (3006, 9): False, (3006, 10): True, (3007, 1): False, (3007, 2): True, (3008, 0): True}
 MASTERS = {(3006, 30): False, (3007, 17): False, (3008, 1): False, (3008, 2): True, (3009, 0): True}

@@ -9,7 +9,7 @@ import salt.config
 import salt.fileserver
 import yaml
 
-from k8s_core.master.formula import Formula
+from k8s_core.master.minions.formula import Formula
 from k8s_core.system import synced
 
 PARTS = ("kubernetes_controller", "_utils", "_modules", "_states", "_runners")

@@ -17,7 +17,7 @@ import salt.utils.event
 import yaml
 from pytestshellutils.utils.ports import get_unused_localhost_port
 
-from k8s_core.master.lock import run_lock
+from k8s_core.master.state.lock import run_lock
 from k8s_core.system import synced
 
 MINION, NO_ARCHIVE = "controller-1", "controller-2"

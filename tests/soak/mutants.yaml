@@ -14,7 +14,7 @@ mutmut:
 areas:
   planning:
     code:
-      master/plan.py:
+      master/controllers/plan.py:
         [mode, rollout, needs, live_releases, target_releases, changes_release, is_healthy, _has_quorum, _is_downgrade,
          replaced, _kept, _without_member, _membership, _workers_cut_off]
     tests: [tests/unit/test_plan.py]

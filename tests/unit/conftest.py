@@ -7,12 +7,13 @@ from unittest import mock
 
 import pytest
 
-from k8s_core.master import engine, minion_keys
-from k8s_core.master.declaration import Declaration
-from k8s_core.master.formula import Formula
-from k8s_core.master.runner import Runner
-from k8s_core.master.step import Run
-from k8s_core.master.transport import Transport
+from k8s_core.master.commands.runner import Runner
+from k8s_core.master.engine import loop
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.formula import Formula
+from k8s_core.master.minions.transport import Transport
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.status import file_fingerprint
 from k8s_core.system import synced
@@ -128,5 +129,5 @@ def runner(helpers, master_opts, master_pillar, minions, monkeypatch):
     module.__opts__, module.context = master_opts, {}
     module.RUNNER.__init__("k8s_rollout", master_opts, module.context)
     monkeypatch.setattr(Runner, "sync", lambda self, declaration: None)
-    monkeypatch.setattr(engine, "Transport", connect)
+    monkeypatch.setattr(loop, "Transport", connect)
     return module

@@ -19,7 +19,7 @@ from hypothesis import strategies as st
 from hypothesis.stateful import RuleBasedStateMachine, invariant, precondition, rule, run_state_machine_as_test
 from simulation import BUNDLES, Cluster, Interruption, Machine, address, public_keys
 
-from k8s_core.master.backup import restoring
+from k8s_core.master.state import restoring
 from k8s_core.model import restore
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.operation import EXPIRY_S

@@ -26,10 +26,11 @@ from simulated_data import Etcd
 from simulated_nodes import Kubelet
 
 from k8s_core import errors
-from k8s_core.master import engine, minion_keys
 from k8s_core.master.backup import making, transfer
-from k8s_core.master.step import Run
-from k8s_core.master.steps.nodes import Apply
+from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.engine import loop
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import minion_keys
 from k8s_core.master.workflows.catalog import WORKFLOWS
 from k8s_core.model import bootstrap, restore
 from k8s_core.model.causes import Cause, Finding
@@ -77,7 +78,7 @@ def _fast():
     """Without flushes, and without a debug message for each file that does not exist yet."""
     with (
         mock.patch("os.fsync", lambda descriptor: None),
-        mock.patch.object(engine, "flush", lambda config: None),
+        mock.patch.object(loop, "flush", lambda config: None),
         mock.patch.object(errors.log, "disabled", True),
     ):
         yield
@@ -227,7 +228,7 @@ class Cluster:
         ):
             try:
                 with run.cleanup:
-                    trace.outcome = engine.perform(WORKFLOWS[request.workflow].steps, run, trace)
+                    trace.outcome = loop.perform(WORKFLOWS[request.workflow].steps, run, trace)
             except Killed:
                 trace.outcome = None
         assert not (bugs := [message for message, _ in trace.errors if message.startswith("Internal error")]), bugs

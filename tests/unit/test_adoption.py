@@ -10,7 +10,7 @@ import pytest
 import yaml
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import adoption
+from k8s_core.master.adoption import predecessors
 from k8s_core.master.report import adoption as report
 from k8s_core.model.adoption import inspection, proposal
 from k8s_core.model.config import predictions, resolve
@@ -184,7 +184,9 @@ def test_secrets_stay_out_of_pillar_and_report(cluster, files, tmp_path):
     )
     assert "s3cr3t" not in output and SECRET not in output and "PRIVATE KEY" not in output
     assert "variable HTTPS_PROXY may be a secret" in output and "NO_PROXY" in str(components(proposed)[API]["unit"])
-    imported = {Path(path).name: text for path, text in adoption.imports(pki(proposed, tmp_path), proposed.material)[0].items()}
+    imported = {
+        Path(path).name: text for path, text in predecessors.imports(pki(proposed, tmp_path), proposed.material)[0].items()
+    }
     webhook = yaml.safe_load(imported["adopted-apiserver-audit-webhook-config"])
     assert webhook["clusters"][0]["cluster"]["certificate-authority"] == "/var/lib/kubernetes/live/hook-ca.pem"
     assert imported["adopted-apiserver-token-auth.csv"] == texts["/etc/tokens.csv"]
@@ -208,7 +210,7 @@ def pki(proposed, directory, **settings):
 def test_key_of_one_controller_is_enough(cluster, files, tmp_path):
     change(cluster, API, texts={f"{ansible_role.PKI}/ca-k8s-apiserver-key.pem": None}, nodes=["controller-1", "controller-2"])
     proposed = propose(cluster)
-    imported, _ = adoption.imports(pki(proposed, tmp_path), proposed.material)
+    imported, _ = predecessors.imports(pki(proposed, tmp_path), proposed.material)
     assert imported[f"{tmp_path}/authorities/kubernetes-ca.key"] == files["ca-k8s-apiserver-key.pem"]
     assert imported[f"{tmp_path}/shared/key1"] == SECRET
 
@@ -216,25 +218,25 @@ def test_key_of_one_controller_is_enough(cluster, files, tmp_path):
 def test_without_a_key_certificates_are_brought(cluster, files, tmp_path):
     change(cluster, API, texts={f"{ansible_role.PKI}/ca-k8s-apiserver-key.pem": None})
     proposed = propose(cluster)
-    imported, _ = adoption.imports(pki(proposed, tmp_path), proposed.material)
+    imported, _ = predecessors.imports(pki(proposed, tmp_path), proposed.material)
     assert imported[f"{tmp_path}/brought/scheduler.key"] == files["cert-k8s-scheduler-key.pem"]
     assert "tls-cert-file" not in components(proposed)[SCHEDULER]["settings"]
     managed = pki(proposed, tmp_path, authorities={})
     with pytest.raises(FormulaError, match="No controller has the key of the kubernetes CA"):
-        adoption.imports(managed, proposed.material)
+        predecessors.imports(managed, proposed.material)
     (tmp_path / "authorities").mkdir()
     (tmp_path / "authorities/kubernetes-ca.key").write_text(files["ca-k8s-apiserver-key.pem"])
-    assert f"{tmp_path}/authorities/kubernetes-ca.crt" in adoption.imports(managed, proposed.material)[0]
+    assert f"{tmp_path}/authorities/kubernetes-ca.crt" in predecessors.imports(managed, proposed.material)[0]
 
 
 def test_keys_of_the_master_are_never_replaced(cluster, tmp_path):
     proposed = propose(cluster)
     (tmp_path / "shared").mkdir()
     (tmp_path / "shared/key1").write_text(f"{SECRET}\n")
-    assert f"{tmp_path}/shared/key1" not in adoption.imports(pki(proposed, tmp_path), proposed.material)[0]
+    assert f"{tmp_path}/shared/key1" not in predecessors.imports(pki(proposed, tmp_path), proposed.material)[0]
     (tmp_path / "shared/key1").write_text("another")
     with pytest.raises(FormulaError, match="The cluster does not use .*shared/key1"):
-        adoption.imports(pki(proposed, tmp_path), proposed.material)
+        predecessors.imports(pki(proposed, tmp_path), proposed.material)
 
 
 def test_address_of_one_controller_stays_a_literal(cluster):

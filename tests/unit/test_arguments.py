@@ -12,7 +12,7 @@ from cryptography.hazmat.primitives import serialization
 from cryptography.hazmat.primitives.asymmetric import ec, ed25519, rsa
 
 from k8s_core.errors import ConfigError
-from k8s_core.master import commands
+from k8s_core.master.commands import execution
 from k8s_core.master.report import plan
 from k8s_core.model import arguments, masking, request
 
@@ -30,7 +30,7 @@ def salt_run(runner, master_opts, monkeypatch):
     def start(wanted, declaration, what=None, answer=None):
         raise Started(vars(wanted))
 
-    monkeypatch.setattr(commands, "run", start)
+    monkeypatch.setattr(execution, "run", start)
 
     def call(line, is_typed=True):
         name, *words = shlex.split(line)

@@ -6,9 +6,10 @@ from unittest.mock import Mock
 
 import pytest
 
+from k8s_core.master.diagnosis.repair import MoveDataAside
+from k8s_core.master.diagnosis.status import diagnose
+from k8s_core.master.engine.step import Report
 from k8s_core.master.report import status
-from k8s_core.master.step import Report
-from k8s_core.master.steps.status import MoveDataAside, diagnose
 from k8s_core.master.workflows import pending, repair
 from k8s_core.model import causes
 from k8s_core.model.causes import ETCD, READS, SAME_DATA, WRITES, Cause, Finding

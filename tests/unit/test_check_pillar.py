@@ -12,7 +12,7 @@ import pytest
 import salt.config
 
 from k8s_core.errors import ConfigError
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.config import limits
 
 ROOT, KEY = Path(__file__).parents[2], "kubernetes_controller"

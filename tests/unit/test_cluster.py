@@ -5,8 +5,8 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.master import cluster
-from k8s_core.master.steps.nodes import RecordCluster
+from k8s_core.master.controllers.steps import RecordCluster
+from k8s_core.master.state import cluster
 from k8s_core.system import pillar
 
 NOW = 1_800_000_000

@@ -7,10 +7,10 @@ import pytest
 import yaml
 
 from k8s_core.errors import ConfigError
-from k8s_core.master import engine
-from k8s_core.master.parallel import Processes
+from k8s_core.master.commands import fleet
+from k8s_core.master.commands.parallel import Processes
+from k8s_core.master.engine import loop
 from k8s_core.master.pki import links
-from k8s_core.master.workflows import fleet
 from k8s_core.model.config import clusters
 from k8s_core.system import archives
 
@@ -294,7 +294,7 @@ def test_a_process_that_dies_is_a_failure():
 
 
 def test_process_that_ignores_its_timeout_is_killed():
-    with engine.stop_signals():  # whose handler the process inherits
+    with loop.stop_signals():  # whose handler the process inherits
         processes = Processes(lambda name, reason: reason, timeout_s=0.1, grace_s=0.1)
         processes.start("a", lambda name: time.sleep(600))
         while not (results := processes.collect(stop=False)):

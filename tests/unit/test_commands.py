@@ -8,7 +8,7 @@ from types import SimpleNamespace
 import pytest
 
 from k8s_core.master.backup import making
-from k8s_core.master.declaration import RECORD_DIR, Declaration
+from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
 from k8s_core.master.report import store
 from k8s_core.model.config.schema import ORDER
 from k8s_core.system.rendering import Unrendered

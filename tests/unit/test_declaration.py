@@ -4,8 +4,8 @@ import pytest
 import salt.config
 
 from k8s_core.errors import ConfigError
-from k8s_core.master import survey
-from k8s_core.master.declaration import RECORD_DIR, Declaration
+from k8s_core.master.controllers import survey
+from k8s_core.master.minions.declaration import RECORD_DIR, Declaration
 
 GOOD = "kubernetes_controller: {controllers: {controller-1: 10.8.0.101}}\n"
 BROKEN = "kubernetes_controller:\n  token: s3cret\n\tinterface: eth0\n"

@@ -2,9 +2,8 @@
 
 import pytest
 
-from k8s_core.master import survey
-from k8s_core.master.steps import certificates
-from k8s_core.master.steps.certificates import AwaitCertificates
+from k8s_core.master.controllers import certificates, survey
+from k8s_core.master.controllers.certificates import AwaitCertificates
 from k8s_core.model.result import Outcome
 
 NODES = ["controller-1", "controller-2", "controller-3"]

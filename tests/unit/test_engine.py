@@ -10,12 +10,12 @@ import pytest
 import salt.utils.msgpack
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import engine
-from k8s_core.master.declaration import Declaration
-from k8s_core.master.lock import run_lock
+from k8s_core.master.engine import loop
+from k8s_core.master.engine.reporter import Reporter
+from k8s_core.master.engine.step import Plan, Report, Step, refusal
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store, summary
-from k8s_core.master.report.reporter import Reporter
-from k8s_core.master.step import Plan, Report, Step, refusal
+from k8s_core.master.state.lock import run_lock
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Outcome, Result
 
@@ -46,7 +46,7 @@ def execute(master_opts, master_pillar):
     def run(*steps, what="rollout", alert=print, **values):
         request = Request(Workflow.DEPLOY, **values)
         reporter = Reporter("1", what, request, print, alert)
-        engine.run(lambda config, request: steps, request, Declaration(master_opts), reporter)
+        loop.run(lambda config, request: steps, request, Declaration(master_opts), reporter)
         return reporter.record
 
     return run

@@ -4,8 +4,7 @@ import shutil
 
 import pytest
 
-from k8s_core.master import eviction
-from k8s_core.master.pki import material, rotation
+from k8s_core.master.pki import eviction, material, rotation
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
 MARK = {"state": "founded", "nodes": NODES}
@@ -33,7 +32,7 @@ LEFT = {node: address for node, address in NODES.items() if node != "controller-
     ],
 )
 def test_a_machine_is_evicted_that_was_a_controller_and_is_none(core, minion, controllers, known, says):
-    said = core["master.eviction.refusal"](minion, controllers, MARK, known)
+    said = core["master.pki.eviction.refusal"](minion, controllers, MARK, known)
     assert said.startswith(says) if says else said == ""
 
 
@@ -43,12 +42,12 @@ def test_all_that_a_machine_had_is_exchanged_once(core, resolve, tmp_path):
 
     core["master.pki.material.make"](master({})["pki"])
     cfg = master({"controller-2": None})
-    had, make = core["master.eviction.had"], core["master.pki.material.make"]
+    had, make = core["master.pki.eviction.had"], core["master.pki.material.make"]
     make(cfg["pki"])  # which takes its share away
     every = ["kubernetes", "signer", "etcd", "front-proxy", "service-account"]
     assert had(cfg["pki"], "controller-2") == (True, every)
     assert had(cfg["pki"], "controller-9") == (False, every)
-    keys, logins = core["master.eviction.by_hand"](cfg, "controller-2")
+    keys, logins = core["master.pki.eviction.by_hand"](cfg, "controller-2")
     assert keys.startswith("encryption-key1: what etcd stores is encrypted with it.")
     assert "backups:remotes" in logins
     core["master.pki.rotation.exchange"](cfg["pki"], every)
@@ -83,13 +82,13 @@ def test_a_machine_whose_copies_are_lost_may_have_had_the_ca(without_controller_
 def test_a_worker_loses_both_cas_that_it_knows_and_gets_nothing_new(core, resolve, tmp_path):
     """Its files have names of their own, so it counted as a machine that had nothing."""
     cfg = resolve({"pki": {"directory": str(tmp_path)}}, node=None)
-    had, make = core["master.eviction.had"], core["master.pki.material.make"]
+    had, make = core["master.pki.eviction.had"], core["master.pki.material.make"]
     make(cfg["pki"])
     for name, address in (("worker-1", "10.8.0.201"), ("worker-2", "10.8.0.202")):
         core["master.pki.material.for_worker"](cfg, name, address)
     for _ in range(2):  # killed in between, the same command goes on
         assert had(cfg["pki"], "worker-1") == (True, ["kubernetes", "signer"])
-        pods, _ = core["master.eviction.by_hand"](cfg, "worker-1")
+        pods, _ = core["master.pki.eviction.by_hand"](cfg, "worker-1")
         assert "`kubectl delete node worker-1`" in pods
         core["master.pki.workers.withdraw"](cfg["pki"], "worker-1")
     core["master.pki.rotation.exchange"](cfg["pki"], ["kubernetes", "signer"])

@@ -10,7 +10,7 @@ import yaml
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import extraction as on_master
-from k8s_core.master.step import Run, Stopped
+from k8s_core.master.engine.step import Run, Stopped
 from k8s_core.model import manifests, resources
 from k8s_core.model.backup import Contents, File
 from k8s_core.model.extraction import Extraction

@@ -7,8 +7,8 @@ from unittest import mock
 
 import pytest
 
+from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.report import store
-from k8s_core.master.step import Run, Step
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Outcome, Result
 from k8s_core.node.operations import orders

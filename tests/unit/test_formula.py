@@ -5,7 +5,7 @@ import zipfile
 
 import pytest
 
-from k8s_core.master.formula import Formula
+from k8s_core.master.minions.formula import Formula
 from k8s_core.system import synced
 
 NODE_CODE = {"states/k8s_a.py": b"1", "utils/k8s_core/node/b.py": b"2"}

@@ -15,7 +15,7 @@ from hypothesis import HealthCheck, configuration, given, settings
 from hypothesis import strategies as st
 
 from k8s_core.errors import ConfigError
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.model.config import consistency, kinds, normalise, resolve
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.request import with_overrides

@@ -4,7 +4,7 @@ import os
 
 import pytest
 
-from k8s_core.master import lock
+from k8s_core.master.state import lock
 
 
 def never_wait(holder):

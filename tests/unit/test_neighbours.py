@@ -15,10 +15,10 @@ from simulation import Cluster, Machine, address
 
 from k8s_core.errors import ConfigError
 from k8s_core.master.backup import keys
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.commands import fleet
+from k8s_core.master.engine import reporter
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.pki import archive, material, workers
-from k8s_core.master.report import reporter
-from k8s_core.master.workflows import fleet
 from k8s_core.model.backup import File
 from k8s_core.model.request import Request, Worker, Workflow
 from k8s_core.model.result import Outcome

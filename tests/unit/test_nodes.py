@@ -9,9 +9,9 @@ sys.path.append(str(Path(__file__).parent))
 from simulation import Cluster, Interruption, Machine, address
 
 from k8s_core.errors import ConfigError
+from k8s_core.master.backup.steps import RefreshBackupKeys
+from k8s_core.master.nodes.kubelets import UpdateNodes
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.steps.backup import RefreshBackupKeys
-from k8s_core.master.steps.kubelets import UpdateNodes
 from k8s_core.model import drain, nodes
 from k8s_core.model.config import workers
 from k8s_core.model.formats import toml

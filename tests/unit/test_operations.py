@@ -9,14 +9,15 @@ from unittest import mock
 
 import pytest
 
-from k8s_core.master.steps import restore_preview
+from k8s_core.master.backup import restore_preview
 
 sys.path.append(str(Path(__file__).parent))
 import operator_machine
 from operator_machine import MONTH_S, NODES, next_commands, tree
 from simulation import Interruption, Machine
 
-from k8s_core.master import operations, standalone
+from k8s_core.master.commands import standalone
+from k8s_core.master.engine import operations
 from k8s_core.model import operation
 from k8s_core.model.operation import Kind, Relation
 from k8s_core.model.request import Workflow

@@ -4,9 +4,10 @@ from pathlib import Path
 
 import pytest
 
-from k8s_core.master import cluster, plan
+from k8s_core.master.controllers import plan
+from k8s_core.master.controllers.steps import Apply, Survey
 from k8s_core.master.pki import workers
-from k8s_core.master.steps.nodes import Apply, Survey
+from k8s_core.master.state import cluster
 from k8s_core.master.workflows import deploy, refusals
 from k8s_core.model.config.schema import ORDER
 

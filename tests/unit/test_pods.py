@@ -5,7 +5,7 @@ import base64
 import pytest
 import yaml
 
-from k8s_core.master.steps.rotation import pod_advice
+from k8s_core.master.controllers.rotation import pod_advice
 from k8s_core.model import pods as model_pods
 from k8s_core.node.cluster import cluster_info
 

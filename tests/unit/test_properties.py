@@ -14,9 +14,9 @@ from hypothesis import strategies as st
 sys.path.append(str(Path(__file__).parent))
 from simulation import BUNDLES, Cluster, Interruption, Machine, public_keys
 
+from k8s_core.master.controllers.certificates import TakeBackCertificates
+from k8s_core.master.controllers.steps import Apply, AwaitAll, StartAll
 from k8s_core.master.pki import rotation
-from k8s_core.master.steps.certificates import TakeBackCertificates
-from k8s_core.master.steps.nodes import Apply, AwaitAll, StartAll
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.result import Outcome
 

@@ -14,8 +14,8 @@ sys.path.append(str(Path(__file__).parent))
 from simulation import Cluster, Interruption
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import operations
-from k8s_core.master.steps import reboot as steps
+from k8s_core.master.engine import operations
+from k8s_core.master.nodes import reboot as steps
 from k8s_core.model.causes import Cause, failed
 from k8s_core.model.request import Reboot
 from k8s_core.model.result import Outcome

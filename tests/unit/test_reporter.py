@@ -9,11 +9,11 @@ from unittest import mock
 
 import pytest
 
-from k8s_core.master.report import reporter as reporters
+from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.engine import reporter as reporters
+from k8s_core.master.engine.reporter import Reporter
+from k8s_core.master.engine.step import Report, Step
 from k8s_core.master.report import summary
-from k8s_core.master.report.reporter import Reporter
-from k8s_core.master.step import Report, Step
-from k8s_core.master.steps.nodes import Apply
 from k8s_core.model.request import Request, Workflow
 from k8s_core.model.result import Outcome, Result
 

@@ -6,9 +6,9 @@ import stat
 
 import pytest
 
+from k8s_core.master.engine.step import CONFIRM
 from k8s_core.master.report import page, store, summary
 from k8s_core.master.report.record import Recorder
-from k8s_core.master.step import CONFIRM
 
 BEGAN = 1795553659.0  # 2026-11-24T20:54:19Z
 

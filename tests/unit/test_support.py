@@ -11,10 +11,10 @@ from types import SimpleNamespace
 import pytest
 import yaml
 
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.diagnosis import support
+from k8s_core.master.minions.declaration import Declaration
 from k8s_core.master.report import store
 from k8s_core.master.report.record import Recorder
-from k8s_core.master.workflows import support
 from k8s_core.model import masking
 from k8s_core.model.job import Job
 from k8s_core.model.result import Outcome, Result

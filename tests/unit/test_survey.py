@@ -2,9 +2,11 @@
 
 import pytest
 
-from k8s_core.master import minion_keys, survey
-from k8s_core.master.formula import Formula
-from k8s_core.master.steps.nodes import Survey
+from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.engine import health
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.formula import Formula
 from k8s_core.model.result import Outcome
 
 NODES = {"controller-1": "10.8.0.101", "controller-2": "10.8.0.102", "controller-3": "10.8.0.103"}
@@ -148,6 +150,6 @@ def test_only_changed_nodes_are_asked_for_their_health(new_run, minions, respond
     del run.health["controller-1"], run.health["controller-2"]
     responses = {"controller-1": {"serving": False, "certificates": {}}, "controller-2": malformed}
     minions.functions["k8s_controller.health"] = responses.get
-    survey.complete_health(run)
+    health.complete(run)
     assert minions.targets("k8s_controller.health") == [[*responses]]
     assert {node: health["serving"] for node, health in run.health.items()} == {"controller-1": False, "controller-3": True}

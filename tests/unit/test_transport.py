@@ -7,9 +7,9 @@ import pytest
 from salt.exceptions import SaltClientError
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import minion_keys
-from k8s_core.master import transport as transports
-from k8s_core.master.transport import BUSY_S, Transport
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions import transport as transports
+from k8s_core.master.minions.transport import BUSY_S, Transport
 from k8s_core.model.status import PROGRESS
 
 FIND_JOB = "saltutil.find_job"

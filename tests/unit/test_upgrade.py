@@ -11,7 +11,7 @@ import pytest
 sys.path.append(str(Path(__file__).parent))
 from simulation import Cluster, Interruption
 
-from k8s_core.master.steps.nodes import Apply
+from k8s_core.master.controllers.steps import Apply
 from k8s_core.master.workflows.upgrade import CheckUpgrade, MigrateObjects
 from k8s_core.model import upgrade
 from k8s_core.model.result import Outcome

@@ -10,9 +10,9 @@ import yaml
 sys.path.append(str(Path(__file__).parent))
 from simulation import Cluster, Interruption, Machine, address
 
-from k8s_core.master.steps import backup
-from k8s_core.master.steps.nodes import Apply
-from k8s_core.master.steps.workers import WaitForWorkers
+from k8s_core.master.backup import steps as backup
+from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.nodes.manual import WaitForWorkers
 from k8s_core.master.workflows import rotate
 from k8s_core.model.request import Reboot, Request, Worker, Workflow
 from k8s_core.model.result import Outcome, Result

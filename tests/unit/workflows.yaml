@@ -4,7 +4,7 @@
 #   stopped, lost, silent, leader, etcd_full: what has happened to it
 #   backup_error: why no backup can be made
 #   earlier: commands that ran before                         responses: of the nodes, by function
-# A step is a class of master/steps, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
+# A step is a subclass of Step, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
 parts:
   - &certificates [Survey, IssueCertificates, AwaitCertificates]
   - &rehearsal [rehearsal on c1 c2 c3, KeepCertificates]

@@ -3,7 +3,7 @@
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import Any
+from typing import TypedDict
 
 from k8s_core.model.request import Workflow
 
@@ -34,6 +34,32 @@ class Relation(enum.Enum):
     REFUSED = "refused"
 
 
+class RebootSelection(TypedDict, total=False):
+    """The arguments that make two reboots the same."""
+
+    nodes: list[str]
+    sls: list[str]
+    if_required: bool
+
+
+class Data(TypedDict, total=False):
+    """What the workflow of an operation stores with it."""
+
+    must_finish: bool  # it cannot be abandoned
+    resumable: bool  # a restore
+    partial: bool  # an adoption: some component is not the formula's yet
+    restored: str  # an adoption: the restore that has changed its controllers
+    names: list[str]  # a rotation: its CAs or key
+    until: str | None
+
+    # A reboot; ``Progress`` explains them
+    selection: RebootSelection
+    nodes: list[str]
+    boot_ids: dict[str, str]
+    done: list[str]
+    times: dict[str, float]
+
+
 @dataclass
 class Operation:
     kind: Kind
@@ -43,7 +69,7 @@ class Operation:
     began: float = 0  # 0 if that is not known
     updated: float = 0
     done: list[tuple[float, str]] = field(default_factory=list)  # time and title of the steps that changed something
-    data: dict[str, Any] = field(default_factory=dict)  # of its workflow
+    data: Data = field(default_factory=lambda: {})
     paused: bool = False  # it waits for the operator by design
 
     def next(self, now: float) -> str:

@@ -10,10 +10,11 @@ import time
 from collections.abc import Iterator, Sequence
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master import cluster as cluster_state
 from k8s_core.master.backup import keys, reading, signing, transfer
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import orders
 from k8s_core.master.pki import material
-from k8s_core.master.step import Run
+from k8s_core.master.state import cluster as cluster_state
 from k8s_core.model import backup, messages
 from k8s_core.model.backup import Contents, Copy
 from k8s_core.model.formats import rclone
@@ -62,7 +63,7 @@ def copies(run: Run, places: Sequence[str] = PLACES) -> tuple[list[Copy], list[s
             elif place == DESTINATION and settings["destination"]:
                 listed += destination(run).copies()
             elif place == CONTROLLERS:
-                results, failures = transfer.ask_any(run.transport, [*run.config["controllers"]], "list", {})
+                results, failures = orders.ask_any(run.transport, [*run.config["controllers"]], "list", {})
                 errors += failures
                 for node, result in results.items():
                     with suppress(AttributeError, KeyError, TypeError, ValueError):
@@ -169,7 +170,7 @@ def _fetched(run: Run, copy: Copy) -> Iterator[str]:
             destination(run).download(copy, path)
         else:
             node = copy["location"]
-            transfer.fetch(run, node, transfer.ask(run.transport, [node], "offer", {"file": file})[node], path)
+            transfer.fetch(run, node, orders.ask(run.transport, [node], "offer", {"file": file})[node], path)
         yield path
     finally:
         files.remove(path)

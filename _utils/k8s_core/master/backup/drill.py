@@ -6,11 +6,13 @@ import time
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
-from k8s_core.master.step import Run
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import orders
 from k8s_core.model import backup, clock
 from k8s_core.model.backup import Contents, Copy
 from k8s_core.model.config.schema import API
 from k8s_core.model.formats import go_yaml
+from k8s_core.model.order import Order
 from k8s_core.system import files
 from k8s_core.system.pki import fingerprints
 
@@ -41,16 +43,16 @@ def prove(run: Run, source: str) -> str:
     keys.require(contents)
     keys.verify(contents, pki)
     document = keys.encryption_config(contents, pki, run.config["encryption"], node)
-    order = {"name": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
+    order: Order = {"name": time.strftime("%Y%m%dT%H%M%SZ", time.gmtime())}
     path = os.path.join(run.config["backups"]["sets"], catalog.ENCRYPTION)
     run.cleanup.callback(files.remove, path)
     try:
         transfer.deliver(run, [node], {**order, "what": "snapshot", "unpacked": contents.size}, catalog.staged(run))
         files.write(path, go_yaml.dump(document))
         transfer.deliver(run, [node], {**order, "what": "encryption"}, path)
-        result = transfer.ask(run.transport, [node], "drill", order)[node]
+        result = orders.ask(run.transport, [node], "drill", order)[node]
     finally:
-        transfer.ask_any(run.transport, [node], "clear", order)
+        orders.ask_any(run.transport, [node], "clear", order)
     if errors := fingerprints.errors(pki, contents.texts, run.cluster.keys):
         run.warnings.append(
             f"The cluster's keys have changed since this backup, so make a new one. In its pki/: {' '.join(errors)}"
@@ -90,6 +92,6 @@ def _record(run: Run, contents: Contents, copies: list[Copy], file: str) -> None
     made = 0.0
     with suppress(ValueError):
         made = min(time.time(), clock.epoch(re.sub(r" (\S+) UTC$", r"T\1Z", str(contents.facts.get("made")))))
-    results, errors = transfer.ask_any(run.transport, [*run.cluster.nodes], "proven", {"file": file, "made": made, "at": now})
+    results, errors = orders.ask_any(run.transport, [*run.cluster.nodes], "proven", {"file": file, "made": made, "at": now})
     if not results:
         run.warnings.append(f"Health and metrics do not know of this proof. {' '.join(errors)}")

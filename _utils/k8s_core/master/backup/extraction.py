@@ -12,13 +12,15 @@ from typing import Any, NamedTuple
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.master.backup import catalog, keys, transfer
-from k8s_core.master.step import Run
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import orders
 from k8s_core.model import backup, manifests
 from k8s_core.model.backup import Contents
 from k8s_core.model.config.schema import PROVIDERS
 from k8s_core.model.config.types import Config
 from k8s_core.model.encryption import configuration
 from k8s_core.model.formats import go_yaml
+from k8s_core.model.order import Order, Payload
 from k8s_core.model.request import Selection
 from k8s_core.system import checksums, files
 from k8s_core.system.pki import fingerprints
@@ -34,13 +36,13 @@ class Written(NamedTuple):
 
 def fetch(run: Run, node: str, contents: Contents, selection: Selection) -> tuple[str, dict[str, Any]]:
     """Let a node read the staged backup. Returns the path of the objects, kept until the run ends, and the node's report."""
-    directory, order = run.config["backups"]["sets"], {"name": time.strftime(backup.STAMP, time.gmtime())}
+    directory, order = run.config["backups"]["sets"], Order(name=time.strftime(backup.STAMP, time.gmtime()))
     encryption, path = os.path.join(directory, catalog.ENCRYPTION), os.path.join(directory, FETCHED)
     for file in (encryption, path, f"{path}.part"):
         files.remove(file)  # of a run that was killed
         run.cleanup.callback(files.remove, file)
     files.write(encryption, go_yaml.dump(encryption_config(contents, run.config, node)))
-    sent = {"snapshot": catalog.staged(run), "encryption": encryption}
+    sent: dict[Payload, str] = {"snapshot": catalog.staged(run), "encryption": encryption}
     sha256s = [checksums.digests(file)["sha256"] for file in sent.values()]
     try:
         for what, file in sent.items():
@@ -49,11 +51,11 @@ def fetch(run: Run, node: str, contents: Contents, selection: Selection) -> tupl
         run.stop_if_requested()
         run.say(f"{node} reads the backup in its sandbox")
         wanted = {"namespaces": [*selection.namespaces], "kinds": [*selection.kinds], "names": [*selection.names]}
-        report = transfer.ask(run.transport, [node], "extract", {**order, "selection": wanted})[node]
+        report = orders.ask(run.transport, [node], "extract", {**order, "selection": wanted})[node]
         run.stop_if_requested()
         transfer.fetch(run, node, report["offer"], path)
     finally:
-        if errors := transfer.ask_any(run.transport, [node], "discard", {**order, "sha256s": sha256s})[1]:
+        if errors := orders.ask_any(run.transport, [node], "discard", {**order, "sha256s": sha256s})[1]:
             run.warnings.append(f"The snapshot may be left in rollout:snapshots:directory until the next backup. {errors[0]}")
     return path, report
 

@@ -6,8 +6,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError
+from k8s_core.master.engine.step import Run
 from k8s_core.master.pki import archive, material
-from k8s_core.master.step import Run
 from k8s_core.model import messages
 from k8s_core.model.backup import Contents, File
 from k8s_core.model.config.certificates import encryption_keys

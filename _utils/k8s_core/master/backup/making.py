@@ -9,10 +9,11 @@ import time
 from typing import Any, NamedTuple
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import plan
 from k8s_core.master.backup import catalog, part, signing, transfer
-from k8s_core.master.step import Run, Stopped
-from k8s_core.master.task_log import TaskLog
+from k8s_core.master.controllers import plan
+from k8s_core.master.engine.step import Run, Stopped
+from k8s_core.master.minions import orders
+from k8s_core.master.state.task_log import TaskLog
 from k8s_core.model import backup, net, tasks
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config
@@ -123,7 +124,7 @@ def _fetch_snapshot(run: Run, nodes: list[str], warnings: list[str], resume: boo
         and pending["keys"] == _keys(run, pending["node"])
     ):
         node = pending["node"]
-        if offer := transfer.ask_any(run.transport, [node], "offer", {"name": pending["name"]})[0].get(node):
+        if offer := orders.ask_any(run.transport, [node], "offer", {"name": pending["name"]})[0].get(node):
             return _fetch(run, {**pending, "offer": {**pending["offer"], **offer}})
     for quorum, node in itertools.product((True, False), nodes):
         _remove_unfinished(directory)
@@ -131,7 +132,7 @@ def _fetch_snapshot(run: Run, nodes: list[str], warnings: list[str], resume: boo
         try:
             pending = {"name": name, "node": node, "at": time.time(), "keys": _keys(run, node)}
             pending = _fetch(
-                run, {**pending, "offer": transfer.ask(run.transport, [node], "save", {"name": name, "quorum": quorum})[node]}
+                run, {**pending, "offer": orders.ask(run.transport, [node], "save", {"name": name, "quorum": quorum})[node]}
             )
         except Stopped:
             raise
@@ -149,11 +150,11 @@ def _fetch(run: Run, pending: dict[str, Any]) -> dict[str, Any]:
         size = pending["offer"].get("size")
         backups.require_room(directory, 2 * size if isinstance(size, int) else 0, "the backup")
     except FormulaError:
-        transfer.ask_any(run.transport, [node], "clear", {"name": pending["name"]})
+        orders.ask_any(run.transport, [node], "clear", {"name": pending["name"]})
         raise
     files.write(os.path.join(directory, PENDING), json.dumps(pending))
     transfer.fetch(run, node, pending["offer"], os.path.join(directory, f".{pending['name']}.db.gz"))
-    transfer.ask_any(run.transport, [node], "clear", {"name": pending["name"]})
+    orders.ask_any(run.transport, [node], "clear", {"name": pending["name"]})
     return pending
 
 

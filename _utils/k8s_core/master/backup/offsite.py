@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.backup import catalog
-from k8s_core.master.step import Run
+from k8s_core.master.engine.step import Run
 from k8s_core.model import backup, clock, tasks
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding

@@ -17,8 +17,8 @@ from typing import Any
 import yaml
 
 from k8s_core.master.backup import signing
-from k8s_core.master.declaration import is_deployed
-from k8s_core.master.step import Run
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions.declaration import is_deployed
 from k8s_core.model import backup, clock, encoding
 from k8s_core.model.backup import File
 from k8s_core.model.config import clusters, schedule

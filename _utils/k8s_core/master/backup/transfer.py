@@ -15,61 +15,27 @@ import os
 import secrets
 import shutil
 import time
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.master import minion_keys
-from k8s_core.master.step import Run, Stopped
-from k8s_core.master.transport import Transport
+from k8s_core.master.engine.step import Run, Stopped
+from k8s_core.master.minions import orders
 from k8s_core.model import backup, sealed
+from k8s_core.model.order import Order
 from k8s_core.model.sealed import PIECE
 from k8s_core.system import backups, checksums, files
-from k8s_core.system.run import last_line
 
 WINDOW = 148 * PIECE  # sealed, it is within Salt's default file_recv_max_size
 EVENT_WINDOW = 32 * PIECE  # which is held in memory
 ATTEMPTS = 3  # of a window
 PROGRESS_S = 2
 DIRECTORY = "kubernetes_controller_transfer"  # in a file root, and among the files that a minion pushes
-ACTIVITIES = {  # each completes "waiting for NODE to"
-    "save": "take a snapshot", "give": "send the snapshot", "take": "receive the snapshot",
-    "check": "verify the snapshot", "rehearse": "test the snapshot", "prepare": "write the restored data",
-    "stop": "stop all components", "replace": "replace the data", "start": "start all components",
-    "drill": "start an API server on the backup", "extract": "read the objects in the backup",
-}  # fmt: skip
 NO_PUSH = "This transfer uses the event bus, and slows other Salt commands. `file_recv: True` on the master is much faster."
 NO_ROOT = (
     "The file server cannot serve this transfer, so it uses jobs: that is slow, and the ciphertext stays in the job cache. "
     "Add a directory to file_roots that the master's user can write to."
 )
-Order = dict[str, Any]
-
-
-def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> dict[str, dict[str, Any]]:
-    """Let controllers do a step of ``k8s_backup.step``, and return their results. Raises FormulaError unless all have done it."""
-    results, errors = ask_any(transport, nodes, step, order)
-    if errors:
-        raise FormulaError("\n".join(errors))
-    return results
-
-
-def ask_any(
-    transport: Transport, nodes: Sequence[str], step: str, order: Order, give_up: Callable[[], bool] = lambda: False
-) -> tuple[dict[str, dict[str, Any]], list[str]]:
-    """Return the results of the controllers that have done a step, and an error for each other one."""
-    responses = transport.call(nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up)
-    results, errors = {}, []
-    for node in nodes:
-        if node not in responses:
-            errors.append(f"{node}: {minion_keys.no_response(node, minion_keys.known(transport.opts))}")
-        elif not isinstance(responses[node], dict):
-            errors.append(f"{node}: {last_line(str(responses[node]))}")
-        elif "fault" in responses[node]:
-            errors.append(f"{node}: {responses[node]['fault']}")
-        else:
-            results[node] = responses[node]
-    return results, errors
 
 
 class Progress:
@@ -129,7 +95,7 @@ def _pieces(run: Run, node: str, offer: Mapping[str, Any], offset: int, size: in
             advised = True
         key, before = sealed.new_key(), offset
         end = min(size, offset + (min(WINDOW, limit) or EVENT_WINDOW))
-        order = {"path": offer["path"], "offset": offset, "end": end, "keys": {node: sealed.wrap(key, offer["public"])}}
+        order: Order = {"path": offer["path"], "offset": offset, "end": end, "keys": {node: sealed.wrap(key, offer["public"])}}
         for piece in (_pushed if limit else _published)(run, node, order, key):
             if len(piece) != min(PIECE, end - offset) or not piece:
                 raise ValueError("a piece has the wrong size")
@@ -148,7 +114,7 @@ def _pushed(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]:
     shutil.rmtree(directory, ignore_errors=True)  # of a run that was killed
     backups.require_room(cache, order["end"] - order["offset"], "the transfer")
     try:
-        ask(run.transport, [node], "give", {**order, "upload": f"/{DIRECTORY}/{name}"})
+        orders.ask(run.transport, [node], "give", {**order, "upload": f"/{DIRECTORY}/{name}"})
         path = os.path.join(directory, name)
         if os.path.exists(path) and os.path.getsize(path) >= order["end"] - order["offset"]:
             with open(path, "rb") as window:
@@ -167,7 +133,7 @@ def _published(run: Run, node: str, order: Order, key: bytes) -> Iterator[bytes]
                 pieces[event["offset"]] = sealed.decrypt(key, int(event["offset"]), base64.b64decode(event["piece"]))
 
     with run.transport.listening(sealed.EVENT, receive):
-        ask(run.transport, [node], "give", {**order, "upload": ""})
+        orders.ask(run.transport, [node], "give", {**order, "upload": ""})
     for offset in offsets:
         if offset not in pieces:
             return
@@ -182,7 +148,7 @@ def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
     """
     size, sha256 = os.path.getsize(source), checksums.digests(source)["sha256"]
     room = size + min(size, WINDOW) + order.get("unpacked", 0)
-    states = ask(run.transport, nodes, "expect", {**order, "size": size, "sha256": sha256, "room": room})
+    states = orders.ask(run.transport, nodes, "expect", {**order, "size": size, "sha256": sha256, "room": room})
     offsets = {node: int(state["offset"]) // PIECE * PIECE for node, state in states.items() if state["offset"] < size}
     if not offsets:
         return False
@@ -195,10 +161,11 @@ def deliver(run: Run, nodes: Sequence[str], order: Order, source: str) -> bool:
             waiting = [node for node in offsets if offsets[node] < end]
             window: Order = {"offset": offset, "size": size, "sha256": sha256}
             window["keys"] = {node: sealed.wrap(key, states[node]["public"]) for node in waiting}
-            window |= {f"{name}s": {node: states[node][name] for node in waiting} for name in ("path", "target")}
+            window["paths"] = {node: states[node]["path"] for node in waiting}
+            window["targets"] = {node: states[node]["target"] for node in waiting}
             pieces = sealed.seal(file, key, offset, end)
             window |= _serve(*served, pieces) if served else {"data": sealed.as_text(b"".join(pieces))}
-            results = ask(run.transport, waiting, "take", window)
+            results = orders.ask(run.transport, waiting, "take", window)
             offsets |= {node: end for node in waiting if results[node]["received"]}
             if min(offsets.values()) < end:
                 if not served:

@@ -1,1 +1,1 @@
-"""The master's workflows. Each yields its steps from the configuration and the request; ``engine`` executes them."""
+"""The workflows. Each yields its steps from the configuration and the request, and the engine executes them."""

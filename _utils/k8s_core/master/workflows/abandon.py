@@ -1,32 +1,20 @@
 """Give up an unfinished operation, and leave the cluster in a state from which every other command may run."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 
-from k8s_core.master import hold, operations
-from k8s_core.master.step import Plan, Run, Step, answer, question, refusal
-from k8s_core.master.steps import drain
-from k8s_core.master.steps.nodes import Survey
-from k8s_core.master.steps.reboot import Progress, Restart
-from k8s_core.master.steps.rotation import CancelRotation
+from k8s_core.master.controllers.rotation import CancelRotation
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.engine import hold, operations
+from k8s_core.master.engine.abandonment import CONSEQUENCES, Forget
+from k8s_core.master.engine.step import Plan, Run, Step, answer, question, refusal
+from k8s_core.master.nodes import drain
+from k8s_core.master.nodes.reboot import Progress, Restart
 from k8s_core.master.workflows import adopt, deploy, pending, restore
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind, Operation
-from k8s_core.model.request import Request, Workflow, command
-from k8s_core.model.result import Result
+from k8s_core.model.request import Request, Workflow
 
 TITLE = "Check the unfinished operation"
-# What is left when an operation is given up.
-CONSEQUENCES = {
-    Kind.EVICTION: "The keys that the machine had stay TRUSTED. If its Salt key was rejected, it stays so.",
-    Kind.REPAIR: "A member whose data were moved aside stays broken.",
-    Kind.MEMBERS: "The members of etcd stay as they are now, until a deploy brings them to the declared controllers.",
-    Kind.REBOOT: "A machine that was drained and not rebooted is started and uncordoned. The others are not rebooted.",
-    Kind.ADOPTION: "The components run from their static pods or units again. The master keeps the keys.",
-    Kind.ROTATION: "The current CA or key stays. The new one is archived, and a rollout stops trusting it.",
-    Kind.ENCRYPTION: "The API servers keep every key that they have now, and read all stored objects.",
-    Kind.ISSUER: "The API servers keep the issuers that they have now.",
-}
 
 
 def abandon(config: Config, request: Request) -> Iterator[Step]:
@@ -80,17 +68,3 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
 def _release_hold(run: Run) -> list[Step]:
     hold.release(run, Workflow.ROTATE_CA)
     return []
-
-
-@dataclass(frozen=True)
-class Forget(Step):
-    operation: Operation
-
-    def execute(self, run: Run) -> Result:
-        operations.end(run, self.operation)
-        message = f"The {self.operation.title} is abandoned. {CONSEQUENCES[self.operation.kind]}"
-        if self.operation.kind is Kind.ADOPTION:
-            message += "\nTake the pillar away from the controllers, or scheduled runs will keep refusing to touch them."
-        else:
-            message += f"\n  Check the result: {command(run.request, 'status')}"
-        return Result(message, changes={self.operation.kind.value: "abandoned"}, summary=message)

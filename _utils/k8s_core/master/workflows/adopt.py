@@ -5,15 +5,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from typing import Any
 
 from k8s_core.errors import FormulaError
-from k8s_core.master import adoption, operations, survey
-from k8s_core.master.declaration import Declaration
+from k8s_core.master.adoption import predecessors, steps
+from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.controllers.steps import Apply, Survey, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, question, refusal, warning
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.transport import Transport
 from k8s_core.master.report import adoption as report
-from k8s_core.master.step import Plan, Report, Run, Step, answer, question, refusal, warning
-from k8s_core.master.steps import adoption as steps
-from k8s_core.master.steps.backup import BackUpFirst
-from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.steps.nodes import Apply, Survey, options
-from k8s_core.master.transport import Transport
 from k8s_core.master.workflows import deploy, pending, refusals
 from k8s_core.model import messages
 from k8s_core.model.adoption import proposal
@@ -48,7 +49,7 @@ def generate(declaration: Declaration, nodes: Sequence[str]) -> dict[str, Any]:
     with contextlib.closing(Transport(declaration.opts, declaration.saltenv, declaration.pillarenv)) as transport:
         if errors := formula.install(transport, nodes):
             raise FormulaError("\n".join(errors))
-        inspections = adoption.inspect(transport, nodes)
+        inspections = predecessors.inspect(transport, nodes)
     proposed = proposal.propose(inspections, formula.defaults)
     if proposed.errors:
         raise FormulaError("\n".join([*proposed.errors, "No pillar was written."]))
@@ -88,7 +89,7 @@ def _adopt(run: Run) -> Iterator[Step]:
     if (operation := operations.find(run, Kind.ADOPTION)) and operation.paused and not operations.is_partial(run):
         yield steps.AwaitFinish("Keep the way back")
         return
-    inspections, defaults = adoption.inspect(run.transport, list(config["controllers"])), run.declaration.formula.defaults
+    inspections, defaults = predecessors.inspect(run.transport, list(config["controllers"])), run.declaration.formula.defaults
     if all(API in inspection["installed"] for inspection in inspections.values()):
         yield answer(TITLE, "The formula runs this control plane, so there is nothing to adopt.")
         return
@@ -100,7 +101,7 @@ def _adopt(run: Run) -> Iterator[Step]:
         yield refusal(TITLE, "\n".join([*errors, "Nothing was changed."]))
         return
     yield from refusals.of_rollout(run)
-    texts, warnings = adoption.imports(config["pki"], proposed.material)
+    texts, warnings = predecessors.imports(config["pki"], proposed.material)
     yield from [warning("Compare the files of the master", *warnings)] * bool(warnings)
     if request.is_preview:
         declared = run.declaration.declared(request.cluster, request.pillar)
@@ -164,11 +165,11 @@ def _finish(run: Run) -> Iterator[Step]:
     else:
         sources = {
             node: {path: source["text"] for own in inspection["components"].values() for path, source in own["sources"].items()}
-            for node, inspection in adoption.inspect(run.transport, [*stages]).items()
+            for node, inspection in predecessors.inspect(run.transport, [*stages]).items()
         }
         yield pending.check(config)
         yield BackUpFirst()  # with the CA keys, of which the master has the only copy afterwards
-        yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), must_finish=True)
+        yield operations.begin(Kind.ADOPTION, "adoption", command(request, "adopt", finish=True), data={"must_finish": True})
         yield steps.RemovePredecessors("Move the manifests and the CA keys off the controllers", sources)
         yield from deploy.rollout(config)
         yield steps.EndAdoption("Delete the generations that had a CA key", [*stages])

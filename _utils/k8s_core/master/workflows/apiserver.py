@@ -3,12 +3,13 @@
 from collections.abc import Iterator, Mapping
 from typing import Any
 
-from k8s_core.master import operations, survey
+from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.controllers.steps import Apply, Survey, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, refusal, warning
 from k8s_core.master.pki import material, shared
-from k8s_core.master.step import Plan, Report, Run, Step, answer, refusal, warning
-from k8s_core.master.steps.backup import BackUpFirst
-from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.steps.nodes import Apply, Survey, options
 from k8s_core.master.workflows import deploy, pending
 from k8s_core.model.config import placeholders, schema
 from k8s_core.model.config.types import Config

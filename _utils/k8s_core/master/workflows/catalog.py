@@ -2,21 +2,18 @@
 
 from typing import NamedTuple
 
-from k8s_core.master.engine import Steps
+from k8s_core.master.engine.loop import Steps
 from k8s_core.master.workflows import (
     abandon,
-    access,
     adopt,
     apiserver,
     deploy,
     evict,
-    extract,
     maintenance,
     reboot,
     repair,
     restore,
     rotate,
-    support,
     upgrade,
 )
 from k8s_core.model.request import Workflow
@@ -40,7 +37,7 @@ WORKFLOWS = {
     Workflow.BACKUP: Entry(maintenance.backup, "backup"),
     Workflow.BACKUPS: Entry(maintenance.backups, "listing"),
     Workflow.DRILL: Entry(maintenance.drill, "drill"),
-    Workflow.EXTRACT: Entry(extract.extract, "extraction"),
+    Workflow.EXTRACT: Entry(maintenance.extract, "extraction"),
     Workflow.RESTORE: Entry(restore.restore, "restore"),
     Workflow.DEFRAGMENT: Entry(maintenance.defragment, "defragmentation"),
     Workflow.WORKER: Entry(maintenance.worker, "preparation"),
@@ -50,6 +47,6 @@ WORKFLOWS = {
     Workflow.ADOPT: Entry(adopt.adopt, "adoption"),
     Workflow.REBOOT: Entry(reboot.reboot, "reboot"),
     Workflow.MIGRATE: Entry(upgrade.migrate, "migration"),
-    Workflow.SUPPORT: Entry(support.support, "support archive"),
-    Workflow.KUBECONFIG: Entry(access.kubeconfig, "kubeconfig"),
+    Workflow.SUPPORT: Entry(repair.support, "support archive"),
+    Workflow.KUBECONFIG: Entry(maintenance.kubeconfig, "kubeconfig"),
 }

@@ -3,15 +3,16 @@
 from collections.abc import Iterator
 from dataclasses import replace
 
-from k8s_core.master import cluster as cluster_state
-from k8s_core.master import eviction, operations
-from k8s_core.master import plan as planning
-from k8s_core.master.plan import RolloutPlan
-from k8s_core.master.step import Plan, Report, Run, Step, answer
-from k8s_core.master.steps.backup import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
-from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
-from k8s_core.master.steps.nodes import Apply, CheckHealth, RecordCluster, Survey, options
-from k8s_core.master.steps.workers import RenewWorkers
+from k8s_core.master.backup.steps import BackUpFirst, RefreshBackupKeys, controllers_keep_keys
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates, KeepCertificates, WriteKubeconfig
+from k8s_core.master.controllers.plan import RolloutPlan
+from k8s_core.master.controllers.steps import Apply, CheckHealth, RecordCluster, Survey, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Report, Run, Step, answer
+from k8s_core.master.nodes.manual import RenewWorkers
+from k8s_core.master.pki import eviction
+from k8s_core.master.state import cluster as cluster_state
 from k8s_core.master.workflows import kubelets, refusals, upgrade
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Config

@@ -9,15 +9,16 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import cast
 
-from k8s_core.master import cluster, eviction, operations
-from k8s_core.master import plan as planning
-from k8s_core.master.pki import rotation
-from k8s_core.master.step import Plan, Run, Step, question, refusal
-from k8s_core.master.steps import workers
-from k8s_core.master.steps.backup import BackUpFirst
-from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.steps.nodes import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
-from k8s_core.master.steps.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
+from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.controllers.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
+from k8s_core.master.controllers.steps import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Run, Step, question, refusal
+from k8s_core.master.nodes import manual
+from k8s_core.master.pki import eviction, rotation
+from k8s_core.master.state import cluster
 from k8s_core.master.workflows import deploy, pending
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
@@ -57,7 +58,7 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
     yield Survey(pending=True)
     yield pending.check(config, is_rotation=True, leaving=keys.leaving)
     yield BackUpFirst(required=False)
-    yield workers.WithdrawWorker(f"Archive any worker files of {minion}", minion)
+    yield manual.WithdrawWorker(f"Archive any worker files of {minion}", minion)
     yield Plan(f"Remove {minion} from etcd", lambda run: _remove_member(config, run.cluster, minion))
     yield from replacement_steps(config, keys) if keys.names else deploy.rollout(config)
     yield ListAccess()
@@ -95,7 +96,7 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     if keys.minion_workers:
         yield update_workers(keys.minion_workers)
     if keys.other_workers:
-        yield workers.ReportCutOffWorkers("List the workers to update manually", keys.other_workers)
+        yield manual.ReportCutOffWorkers("List the workers to update manually", keys.other_workers)
     if config["endpoint"]["managed"] and "holders" not in ignored:
         yield CheckHealth("Check the shared address", nodes, options=options(config))
 
@@ -107,7 +108,7 @@ def update_workers(names: Sequence[str]) -> Step:
 def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | None) -> Replacement:
     pki, controllers = run.config["pki"], run.config["controllers"]
     plan = rotation.plan(pki, authority, until, overlap=False)
-    minions, others = workers.affected(run, plan["names"])
+    minions, others = manual.affected(run, plan["names"])
     error = plan["fault"] or eviction.other_controllers(cluster.read(pki["directory"]), controllers)
     return Replacement(plan["names"], minions, others, eviction.ends(plan["names"], list(controllers), others), error)
 
@@ -133,7 +134,7 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     if error:
         return Replacement(refusal=error)
     names = list(plan["names"]) if plan else []
-    minions, others = ([name for name in group if name != minion] for group in workers.affected(run, names))
+    minions, others = ([name for name in group if name != minion] for group in manual.affected(run, names))
     text = eviction.question(minion, names, list(controllers), eviction.by_hand(run.config, minion), others)
     return Replacement(names, minions, others, text, stolen=stolen, leaving=leaving)
 

@@ -5,16 +5,16 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.master import node_plan, survey
-from k8s_core.master import plan as planning
-from k8s_core.master.node_plan import Change, Target
+from k8s_core.master.backup.steps import RefreshBackupKeys, controllers_keep_keys
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
+from k8s_core.master.nodes import drain, kubelets, node_plan
+from k8s_core.master.nodes.kubelets import RenewCredentials, SurveyNodes, some
+from k8s_core.master.nodes.node_plan import Change, Target
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.step import Plan, Report, Run, Step, refusal, warning
-from k8s_core.master.steps import drain, kubelets
-from k8s_core.master.steps.backup import RefreshBackupKeys, controllers_keep_keys
-from k8s_core.master.steps.kubelets import RenewCredentials, SurveyNodes, some
-from k8s_core.master.steps.nodes import Apply
 from k8s_core.master.workflows import removal
 from k8s_core.model import messages, nodes, upgrade
 from k8s_core.model.config import downloads, workers

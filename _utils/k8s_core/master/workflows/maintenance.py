@@ -1,13 +1,15 @@
-"""Backups, drills, defragmentation, and the files of a worker."""
+"""Backups, drills, extractions, defragmentation, and the files of a worker or a user."""
 
 from collections.abc import Iterator
 from dataclasses import replace
 
-from k8s_core.master import plan as planning
-from k8s_core.master.step import Plan, Step, refusal
-from k8s_core.master.steps.backup import ListBackups, ProveBackup, WriteBackup
-from k8s_core.master.steps.nodes import Apply, CheckHealth, Survey, options
-from k8s_core.master.steps.workers import PrepareWorker
+from k8s_core.master.backup.objects import ExtractObjects
+from k8s_core.master.backup.steps import ListBackups, ProveBackup, WriteBackup
+from k8s_core.master.controllers import access
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers.steps import Apply, CheckHealth, Survey, options
+from k8s_core.master.engine.step import Plan, Step, refusal
+from k8s_core.master.nodes.manual import PrepareWorker
 from k8s_core.master.workflows import deploy
 from k8s_core.model.config.types import Config
 from k8s_core.model.request import RESTART_LOCK, Request
@@ -55,3 +57,15 @@ def worker(config: Config, request: Request) -> Iterator[Step]:
     yield PrepareWorker(title, request.worker) if request.worker else refusal(title, "Run `salt-run k8s_rollout.worker NAME IP`.")
     if refresh := [*deploy.refresh_backup_keys(config)]:
         yield from (Survey(required=False), *refresh)
+
+
+def extract(config: Config, request: Request) -> Iterator[Step]:
+    yield Survey(required=False)
+    yield ExtractObjects("Extract the objects", request.source["file"], request.selection)
+
+
+def kubeconfig(config: Config, request: Request) -> Iterator[Step]:
+    assert request.user
+    user = replace(request.user, groups=tuple(dict.fromkeys(request.user.groups)))
+    title, errors = "Write the kubeconfig", [*access.name_errors(config, user)]
+    yield refusal(title, "\n".join([*errors, "Nothing was written."])) if errors else access.WriteKubeconfig(title, user)

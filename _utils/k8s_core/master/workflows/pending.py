@@ -3,12 +3,13 @@
 from collections.abc import Collection, Iterator
 
 from k8s_core.errors import suppress
-from k8s_core.master import eviction, operations, survey
-from k8s_core.master import plan as planning
-from k8s_core.master.backup import restoring
-from k8s_core.master.pki import material, shared
-from k8s_core.master.step import Plan, Run, Step, error_of, refusal, warning
-from k8s_core.master.steps.nodes import options
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.steps import options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Run, Step, error_of, refusal, warning
+from k8s_core.master.pki import eviction, material, shared
+from k8s_core.master.state import restoring
 from k8s_core.master.workflows import refusals
 from k8s_core.model import operation
 from k8s_core.model.config.types import Config

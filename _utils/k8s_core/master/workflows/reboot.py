@@ -6,13 +6,13 @@ from collections.abc import Iterator
 from dataclasses import replace
 from typing import NamedTuple
 
-from k8s_core.master import node_plan, operations
-from k8s_core.master.step import Plan, Report, Run, Step, question, refusal, warning
-from k8s_core.master.steps import drain
-from k8s_core.master.steps import reboot as steps
-from k8s_core.master.steps.kubelets import FORBIDDEN, SurveyNodes, by_reason, is_forbidden
-from k8s_core.master.steps.nodes import CheckHealth, Survey, options
-from k8s_core.master.steps.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
+from k8s_core.master.controllers.steps import CheckHealth, Survey, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Report, Run, Step, question, refusal, warning
+from k8s_core.master.nodes import drain, node_plan
+from k8s_core.master.nodes import reboot as steps
+from k8s_core.master.nodes.kubelets import FORBIDDEN, SurveyNodes, by_reason, is_forbidden
+from k8s_core.master.nodes.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
 from k8s_core.model import messages
 from k8s_core.model.config import workers as declaration
 from k8s_core.model.config.types import Config

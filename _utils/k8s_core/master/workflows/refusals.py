@@ -6,10 +6,11 @@ The rollout at the end of a repair, restore or rotation does not ask again: a re
 
 from collections.abc import Iterator
 
-from k8s_core.master import eviction, operations
-from k8s_core.master import plan as planning
-from k8s_core.master.pki import admin
-from k8s_core.master.step import Run, Step, refusal, warning
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers.upgrade import CheckUpgrade
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Run, Step, refusal, warning
+from k8s_core.master.pki import admin, eviction
 from k8s_core.master.workflows import upgrade
 from k8s_core.model.bootstrap import FOUNDED, Mark
 from k8s_core.model.config.schema import API, PILLAR
@@ -32,7 +33,7 @@ def of_rollout(run: Run, scheduled: bool = False) -> Iterator[Step]:
     if message := admin.unresolvable_endpoint_error(config):
         yield refusal("Resolve the endpoint", message)
     if upgrade.changes_minor(config, cluster, scheduled):
-        yield upgrade.CheckUpgrade(ignore=config["rollout"]["ignore"])
+        yield CheckUpgrade(ignore=config["rollout"]["ignore"])
 
 
 def _of_other_installers(run: Run, is_restore: bool) -> Iterator[Step]:

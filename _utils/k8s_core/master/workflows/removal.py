@@ -2,10 +2,10 @@
 
 from collections.abc import Iterator
 
+from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.nodes import drain, kubelets
+from k8s_core.master.nodes.kubelets import some
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.step import Report, Run, Step
-from k8s_core.master.steps import drain, kubelets
-from k8s_core.master.steps.kubelets import some
 from k8s_core.model import messages
 from k8s_core.model.config import workers
 from k8s_core.model.config.schema import PILLAR

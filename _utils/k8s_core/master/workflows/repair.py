@@ -2,11 +2,13 @@
 
 from collections.abc import Iterator, Sequence
 
-from k8s_core.master import operations
-from k8s_core.master.step import Plan, Step, answer, question, refusal
-from k8s_core.master.steps.backup import BackUpFirst
-from k8s_core.master.steps.nodes import Survey
-from k8s_core.master.steps.status import Diagnose, MoveDataAside, Repair, ShowStatus
+from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.controllers.steps import Survey
+from k8s_core.master.diagnosis.repair import MoveDataAside, Repair
+from k8s_core.master.diagnosis.status import Diagnose, ShowStatus
+from k8s_core.master.diagnosis.support import WriteArchive
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Step, answer, question, refusal
 from k8s_core.master.workflows import deploy, pending
 from k8s_core.model import causes
 from k8s_core.model.causes import Cause, Problem
@@ -65,3 +67,7 @@ def repairs(config: Config, request: Request, problems: Sequence[Problem], earli
         yield from (Repair(f"Restore the RBAC defaults through {node}", node, "restart_apiserver") for node in servers)
         if not request.test:
             yield from deploy.rollout(config)
+
+
+def support(config: Config, request: Request) -> Iterator[Step]:
+    yield WriteArchive("Write the support archive")

@@ -3,13 +3,14 @@
 import time
 from collections.abc import Iterable, Iterator, Mapping
 
-from k8s_core.master import operations
-from k8s_core.master.backup import restoring, transfer
-from k8s_core.master.step import Plan, Report, Run, Step, answer, question, refusal
-from k8s_core.master.steps import restore as steps
-from k8s_core.master.steps.certificates import AwaitCertificates, IssueCertificates
-from k8s_core.master.steps.nodes import Survey, options
-from k8s_core.master.steps.restore_preview import InstallBinaries, OpenBackup, TrySnapshot
+from k8s_core.master.backup import restore as steps
+from k8s_core.master.backup.restore_preview import InstallBinaries, OpenBackup, TrySnapshot
+from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCertificates
+from k8s_core.master.controllers.steps import Survey, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, question, refusal
+from k8s_core.master.minions import orders
+from k8s_core.master.state import restoring
 from k8s_core.master.workflows import deploy, pending, refusals
 from k8s_core.model import clock, operation
 from k8s_core.model import restore as notes
@@ -60,7 +61,7 @@ def exchange(run: Run, name: str, preparation: Iterable[Step] = ()) -> Iterator[
     if run.test:
         yield Report(RESTORED, Result("All members would get the data of the snapshot.", Outcome.PLANNED))
         return
-    states = transfer.ask(run.transport, nodes, "known", {"name": name})
+    states = orders.ask(run.transport, nodes, "known", {"name": name})
     if plan["state"] == restoring.BEGUN and (error := _expired(run, plan, states)):
         yield refusal(CONFIRMED, error)
         return
@@ -97,7 +98,7 @@ def _expired(run: Run, plan: restoring.Plan, states: steps.States) -> str:
 
 def abandon(run: Run, name: str) -> Iterator[Step]:
     controllers = list(run.config["controllers"])
-    states, errors = transfer.ask_any(run.transport, controllers, "known", {"name": name})
+    states, errors = orders.ask_any(run.transport, controllers, "known", {"name": name})
     forward = notes.is_committed(states.values(), len(controllers))
     if len(states) < quorum(len(controllers)):
         advice = "Most controllers have to respond, to tell which data to keep. Nothing was changed."

@@ -4,13 +4,13 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import cast
 
-from k8s_core.master import operations
+from k8s_core.master.backup.steps import BackUpFirst
+from k8s_core.master.controllers.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
+from k8s_core.master.controllers.steps import CheckHealth, Survey, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Plan, Run, Step, answer, refusal
+from k8s_core.master.nodes import manual
 from k8s_core.master.pki import rotation
-from k8s_core.master.step import Plan, Run, Step, answer, refusal
-from k8s_core.master.steps import workers
-from k8s_core.master.steps.backup import BackUpFirst
-from k8s_core.master.steps.nodes import CheckHealth, Survey, options
-from k8s_core.master.steps.rotation import USED_BY_PODS, AdvanceRotation, CheckPods, RewindRotation
 from k8s_core.master.workflows import deploy, evict, kubelets, pending
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.operation import Kind
@@ -63,24 +63,24 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     yield from todo.rewinds
     if todo.begins:
         yield CheckHealth(deploy.HEALTH, list(config["controllers"]), options=options(config))
-    if {"trust", "drop"} <= {*todo.stages} and {*todo.names} & {*workers.AUTHORITIES}:
+    if {"trust", "drop"} <= {*todo.stages} and {*todo.names} & {*manual.AUTHORITIES}:
         yield kubelets.require_minions(config, todo.minion_workers)
     if todo.begins:
         yield BackUpFirst()
     waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
     stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]
     if stages:  # the marks give it its title and its command
-        yield operations.begin(Kind.ROTATION, "rotation", "", names=list(todo.names), until=request.until)
+        yield operations.begin(Kind.ROTATION, "rotation", "", data={"names": list(todo.names), "until": request.until})
     for stage in stages:
         if stage == "drop" and todo.minion_workers and not request.test:
             yield evict.update_workers(todo.minion_workers)
-        if stage == "drop" and {*todo.names} & {*workers.AUTHORITIES} and not request.test:
+        if stage == "drop" and {*todo.names} & {*manual.AUTHORITIES} and not request.test:
             yield kubelets.require_credentials(config)
         yield AdvanceRotation(STAGES[stage], todo.names, stage)
         if stage != "end" and not request.test:
             yield from deploy.rollout(config)
         if stage == "sign" and todo.other_workers and (waits or todo.stages[-1] == "sign"):
-            yield workers.WaitForWorkers("Pause for the workers that need a manual update", todo.names, todo.other_workers)
+            yield manual.WaitForWorkers("Pause for the workers that need a manual update", todo.names, todo.other_workers)
         if stage == "sign" and not request.ignore_pods and {*todo.names} & {*USED_BY_PODS}:
             yield CheckPods("Check for pods that depend on the old CA or key", todo.names, pause=not request.until)
     if "end" in stages:
@@ -97,7 +97,7 @@ def inspect(run: Run, request: Request) -> Rotation:
     reports = [cast(TrustReport, report) for report in responses.values() if isinstance(report, dict)]
     rewinds = [step for name, stage in signing.items() if (step := rewind(pki, name, stage, reports))]
     plan = rotation.plan(pki, request.authority, request.until, rewound={step.name: step.stage for step in rewinds})
-    minions, others = workers.affected(run, plan["names"])
+    minions, others = manual.affected(run, plan["names"])
     status = rotation.status(pki["directory"])
     return Rotation(plan["names"], plan["steps"], plan["begins"], plan.get("waited", False), rewinds, minions, others, status)
 

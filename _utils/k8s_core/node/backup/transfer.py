@@ -14,6 +14,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model import backup, sealed
 from k8s_core.model.config.types import Components
 from k8s_core.model.job import Job
+from k8s_core.model.order import Order
 from k8s_core.node.etcd import snapshot
 from k8s_core.system import backups, checksums, files, run
 
@@ -22,7 +23,6 @@ OLD_S = 7200
 PUSH_BYTES = 2 << 20
 PREFIX = "restore-"  # of a snapshot while it is on its way
 PRIVATE_KEY = "/run/kubernetes-backup.key"
-Order = dict[str, Any]
 
 
 def public_key() -> str:

@@ -8,6 +8,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Components
 from k8s_core.model.encryption import configuration
+from k8s_core.model.order import Order
 from k8s_core.node.backup import transfer
 from k8s_core.node.clients.etcdctl import Access
 from k8s_core.node.cluster import encrypted
@@ -19,7 +20,7 @@ from k8s_core.system import files
 ENCRYPTION = ".encryption"  # after the path of the snapshot
 
 
-def run(components: Components, order: transfer.Order) -> dict[str, Any]:
+def run(components: Components, order: Order) -> dict[str, Any]:
     """Read all that is encrypted, and return the facts of the snapshot."""
     path = transfer.received(components, order)
     facts = snapshot.facts(components[API], path)

@@ -13,6 +13,7 @@ from k8s_core.model import messages
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components
 from k8s_core.model.extraction import Extraction
+from k8s_core.model.order import Order
 from k8s_core.model.request import Selection
 from k8s_core.model.resources import Object, Resource
 from k8s_core.node.backup import transfer
@@ -30,7 +31,7 @@ TRIES = 5
 FLAGS: dict[str, str | None] = {"watch-cache": "false", "etcd-compaction-interval": "0", "audit-policy-file": None}
 
 
-def offer(components: Components, order: transfer.Order) -> dict[str, Any]:
+def offer(components: Components, order: Order) -> dict[str, Any]:
     """
     Write the objects that the order's ``selection`` names beside the snapshot, a line of JSON each, and offer that file.
 

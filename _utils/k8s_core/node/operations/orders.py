@@ -17,8 +17,8 @@ from k8s_core.errors import FormulaError, log_ignored, suppress
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.job import Job
+from k8s_core.model.order import Order
 from k8s_core.node.backup import part, scheduled, source, transfer
-from k8s_core.node.backup.transfer import Order
 from k8s_core.node.clients import etcdctl
 from k8s_core.node.cluster import encrypted
 from k8s_core.node.etcd import exchange, members, snapshot

@@ -11,8 +11,8 @@ from k8s_core.model import restore, tasks
 from k8s_core.model.config import schema
 from k8s_core.model.config.schema import API, ORDER
 from k8s_core.model.config.types import Component, Components, Settings
+from k8s_core.model.order import Order
 from k8s_core.node.backup import transfer
-from k8s_core.node.backup.transfer import Order
 from k8s_core.node.clients import etcdctl, progress, readiness
 from k8s_core.node.cluster import encrypted, identity
 from k8s_core.node.etcd import exchange, hold, members, quota, snapshot

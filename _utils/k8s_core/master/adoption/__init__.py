@@ -1,0 +1,1 @@
+"""The takeover of a control plane that another installer runs."""

@@ -1,0 +1,114 @@
+"""Ask controllers what another installer runs there, and put the keys that they use where the pillar expects them."""
+
+import base64
+import json
+import os
+import time
+import zlib
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.controllers import survey
+from k8s_core.master.engine.step import error_of
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.transport import Transport
+from k8s_core.model import sealed
+from k8s_core.model.adoption import keys
+from k8s_core.model.adoption.inspection import Inspection
+from k8s_core.model.adoption.keys import Material
+from k8s_core.model.config.types import Pki
+from k8s_core.model.pki import pem
+from k8s_core.system import files
+
+MAX_BYTES = 32 << 20  # of an inspection
+
+
+def inspect(transport: Transport, nodes: Sequence[str]) -> dict[str, Inspection]:
+    """The key that opens the responses exists only in this call. Raises FormulaError unless all nodes respond."""
+    private, responses = sealed.new_key(), dict[str, Any]()
+    for attempt in range(survey.RETRIES):  # until a minion uses the code that it was just sent
+        if pending := [node for node in nodes if not isinstance(responses.get(node), dict) and node not in transport.silent]:
+            time.sleep(survey.RETRY_S if attempt else 0)
+            responses |= transport.call(pending, "k8s_adoption.inspect", sealed.public(private))
+    errors = minion_keys.no_responses([node for node in nodes if node not in responses], minion_keys.known(transport.opts))
+    errors += [f"{node}: {error_of(response)}" for node, response in responses.items() if not isinstance(response, dict)]
+    if errors:
+        raise FormulaError("\n".join(errors))
+    return {node: _unseal(node, responses[node], private) for node in nodes}
+
+
+def _unseal(node: str, response: Mapping[str, str], private: bytes) -> Inspection:
+    try:
+        data = sealed.decrypt(sealed.unwrap(response["key"], private), 0, base64.b64decode(response["data"]))
+        inspection: Inspection = json.loads(zlib.decompressobj().decompress(data, MAX_BYTES))
+    except (KeyError, TypeError, ValueError, zlib.error):
+        raise FormulaError(f"{node}: its response cannot be decrypted. Run this again.") from None
+    return inspection
+
+
+def imports(pki: Pki, material: Mapping[str, Material]) -> tuple[dict[str, str], list[str]]:
+    """
+    Return the files that the master lacks, by path, and warnings. Nothing that it has is replaced.
+
+    Raises FormulaError if it has other CAs or keys than the cluster, or cannot get the key of a CA that it is to manage.
+    """
+    shared = {name: text for texts in reversed([*material.values()]) for name, text in texts.items()}
+    own, brought = dict(_managed(pki, shared)), dict(_brought(pki, material))
+    critical = {pki["files"].get(name, name) for name in (*pki["encryption_keys"], "service-account.key")}
+    differing = [path for path, text in {**own, **brought}.items() if os.path.exists(path) and not _has(path, text)]
+    if others := [path for path in differing if path in own or os.path.basename(path) in critical]:
+        raise FormulaError(
+            f"The cluster does not use {', '.join(others)}. If {pki['directory']} is that of another cluster, declare another "
+            "kubernetes_controller:pki:directory. If nothing uses its keys, move them away."
+        )
+    for path in (path.removesuffix(".crt") + ".key" for path in own if path.endswith("-ca.crt")):
+        if path not in own and not os.path.exists(path):
+            name = os.path.basename(path).removesuffix("-ca.key")
+            raise FormulaError(
+                f"No controller has the key of the {name} CA. Put it at {path}, or set "
+                f"kubernetes_controller:pki:authorities:{name}:managed to false."
+            )
+    warnings = [
+        f"{path} differs from the file on the controllers, and counts. To import that one, delete it." for path in differing
+    ]
+    return {path: text for path, text in {**own, **brought}.items() if not os.path.exists(path)}, warnings
+
+
+def _has(path: str, text: str) -> bool:
+    return keys.identity(files.text(path)) == keys.identity(text)
+
+
+def _managed(pki: Pki, shared: Material) -> Iterator[tuple[str, str]]:
+    places = {
+        f"{name}-ca.{part}": "authorities"
+        for name in keys.AUTHORITIES
+        if pki["authorities"][name]["managed"]
+        for part in ("key", "crt")
+    }
+    names = [*["service-account.key", "service-account.pub"] * pki["service_account"]["managed"]]
+    places |= dict.fromkeys([*names, *pki["encryption_keys"] * pki["encryption"]["managed"]], "shared")
+    return ((f"{pki['directory']}/{place}/{name}", shared[name]) for name, place in places.items() if name in shared)
+
+
+def _brought(pki: Pki, material: Mapping[str, Material]) -> Iterator[tuple[str, str]]:
+    """What is the same on all controllers that have it is stored once."""
+    references = {name: reference for reference, name in pki["files"].items()}
+    for row in pki["deliveries"]:
+        if row["minion"] and row["sources"][0].startswith(f"{pki['directory']}/brought/"):
+            reference = references.get(row["name"], row["name"])
+            texts = {node: own[reference] for node, own in material.items() if reference in own}
+            if len({*texts.values()}) == 1:
+                yield row["sources"][-1], next(iter(texts.values()))
+            elif texts:
+                yield row["sources"][0], texts.get(row["minion"]) or next(iter(texts.values()))
+
+
+def authority_keys(pki: Pki) -> list[str]:
+    """Return the fingerprints of the CAs whose keys the master has."""
+    pairs = [
+        [files.text(f"{pki['directory']}/authorities/{name}-ca.{part}") for part in ("crt", "key")]
+        for name in keys.AUTHORITIES
+        if pki["authorities"][name]["managed"]
+    ]
+    return [pem.public_keys(key)[0] for certificate, key in pairs if pem.is_pair(certificate, key)]

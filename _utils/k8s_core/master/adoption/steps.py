@@ -1,0 +1,139 @@
+"""Steps of an adoption."""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.adoption import predecessors
+from k8s_core.master.controllers import survey
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.pki import archive
+from k8s_core.master.state import cluster
+from k8s_core.model import bootstrap, messages
+from k8s_core.model.operation import Kind
+from k8s_core.model.request import command
+from k8s_core.model.result import Result
+from k8s_core.system import files, pillar
+
+MAX_NAMES = 12  # of files in a message
+ARCHIVE = "adopted"  # in pki:directory
+
+
+def ask(run: Run, nodes: Sequence[str], function: str, *arguments: Any) -> dict[str, Any]:
+    """Return the results of a function of ``k8s_adoption``. Raises FormulaError unless all nodes have one."""
+    responses = run.transport.call(nodes, f"k8s_adoption.{function}", *arguments)
+    failures = {node: [error_of(responses.get(node))] for node in nodes if not isinstance(responses.get(node), (list, bool))}
+    if failures:
+        raise FormulaError("\n".join(survey.grouped(failures)))
+    return responses
+
+
+def store(directory: str, texts: Mapping[str, str]) -> None:
+    """Write files below the master's directory of certificates, for its user alone."""
+    os.makedirs(directory, mode=0o700, exist_ok=True)
+    with archive.locked(directory):
+        for path, text in texts.items():
+            parts = os.path.relpath(path, directory).split("/")
+            for length in range(1, len(parts)):
+                os.makedirs(os.path.join(directory, *parts[:length]), mode=0o700, exist_ok=True)
+            files.write(path, text)
+
+
+@dataclass(frozen=True)
+class ImportKeys(Step):
+    """With cluster.json, no controller bootstraps a cluster in the place of this one."""
+
+    texts: Mapping[str, str] = field(repr=False)
+    part = "certificates"
+
+    def execute(self, run: Run) -> Result:
+        pki = run.config["pki"]
+        store(pki["directory"], self.texts)
+        if not any(status["live"] for status in run.cluster.nodes.values()):  # an earlier adoption may have left other members
+            cluster.write(pki, {**bootstrap.moment(), "state": bootstrap.FOUNDED, "nodes": dict(run.config["controllers"])})
+        names = [os.path.relpath(path, pki["directory"]) for path in self.texts]
+        message = f"Imported {messages.some(names, MAX_NAMES)}." if names else "The master has them."
+        return Result(message, changes=dict.fromkeys(self.texts, "imported"))
+
+
+@dataclass(frozen=True)
+class RecordPredecessors(Step):
+    nodes: Sequence[str]
+    part = "adoption"
+
+    def execute(self, run: Run) -> Result:
+        ask(run, self.nodes, "record")
+        return Result(f"Recorded on {', '.join(self.nodes)}.")
+
+
+@dataclass(frozen=True)
+class AwaitFinish(Step):
+    """The operation stays open, and from now on refuses only what would end the way back."""
+
+    part = "adoption"
+
+    def execute(self, run: Run) -> Result:
+        finish, back = (
+            command(run.request, "adopt", finish=True),
+            operations.abandon_command(run.request, Kind.ADOPTION),
+        )
+        if run.operation:
+            run.operation = replace(run.operation, paused=True, command=finish)
+            operations.save(run, run.operation)
+        message = f"All controllers are adopted. Check your workloads, then finish.\n  Next: {finish}\n  Or go back: {back}"
+        return Result(message, summary=message)
+
+
+@dataclass(frozen=True)
+class WithdrawShares(Step):
+    """Or a highstate could start the formula's components while those of the other installer are down, as during a boot."""
+
+    part = "certificates"
+
+    def execute(self, run: Run) -> Result:
+        pki = run.config["pki"]
+        paths = [row["target"] for row in pki["deliveries"] if row["minion"]]
+        paths += [row[part] for row in pki["certificates"] if row["minion"] for part in ("path", "key")]
+        removed = [path for path in (*paths, f"{pki['directory']}/{bootstrap.FILE}") if os.path.exists(path)]
+        for path in removed:
+            os.unlink(path)
+        pillar.forget(run.transport.opts, run.config["controllers"])
+        return Result(f"{len(removed)} files were removed.", changes=dict.fromkeys(removed, "removed"))
+
+
+@dataclass(frozen=True)
+class RemovePredecessors(Step):
+    """``sources`` has the texts of their manifests and units, by node and path. The master keeps these."""
+
+    sources: Mapping[str, Mapping[str, str]] = field(repr=False)
+    part, changes_nodes = "adoption", True
+
+    def execute(self, run: Run) -> Result:
+        pki = run.config["pki"]
+        directory = f"{pki['directory']}/{ARCHIVE}"
+        texts = {
+            f"{directory}/{node}/{path.strip('/').replace('/', '_')}": text
+            for node, sources in self.sources.items()
+            for path, text in sources.items()
+        }
+        store(pki["directory"], texts)
+        run.flush()
+        deleted = ask(run, [*self.sources], "finish", predecessors.authority_keys(pki))
+        lines = survey.grouped({node: [f"deleted {', '.join(paths)}."] * bool(paths) for node, paths in deleted.items()})
+        return Result(" ".join([f"The manifests and units are in {directory}.", *lines]), changes={directory: "made"})
+
+
+@dataclass(frozen=True)
+class EndAdoption(Step):
+    nodes: Sequence[str]
+    part = "adoption"
+
+    def execute(self, run: Run) -> Result:
+        ask(run, self.nodes, "purge")
+        if run.operation:
+            operations.end(run, run.operation)
+        message = "The adoption is finished. docs/adopt.md says who upgrades kubelets, kube-proxy and CoreDNS from now on."
+        return Result(message, changes={"adoption": "finished"}, summary=message)

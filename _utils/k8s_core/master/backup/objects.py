@@ -1,0 +1,97 @@
+"""Objects of a backup as a file for ``kubectl apply``. The cluster is not changed, and need not serve."""
+
+import itertools
+import os
+import shlex
+import time
+from dataclasses import dataclass
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.backup import catalog, drill, extraction
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.model import backup
+from k8s_core.model.request import Selection
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import files
+
+BIND_COMPLETED = "pv.kubernetes.io/bind-completed"
+ANNOTATION_BYTES = 256 << 10  # a client-side apply keeps a copy of each object in an annotation
+REBIND = "Run the whole command below. Without its `kubectl annotate`, a second apply unbinds the retained volumes."
+
+
+@dataclass(frozen=True)
+class ExtractObjects(Step):
+    source: str  # a file or a name
+    selection: Selection
+    part = "extraction"
+
+    def execute(self, run: Run) -> Result:
+        path, node = _output(run), drill.controller(run)
+        if run.test:
+            file = catalog.find(run, self.source)["path"] if catalog.is_name(self.source) else self.source
+            if file == self.source and not os.path.isfile(file):
+                raise FormulaError(f"There is no file {file}. Next: `salt-run k8s_rollout.backups`")
+            message = f"{node} would read {file}, and the objects with {self.selection} would be written to {path}."
+            return Result(message, Outcome.PLANNED, summary=message)
+        contents = catalog.open_backup(run, self.source)
+        fetched, report = extraction.fetch(run, node, contents, self.selection)
+        origin, remarks = f"{contents.label} ({contents.taken})", _remarks(report)
+        unreadable = [f"These cannot be read in the backup: {report['unreadable']}."] * bool(report["unreadable"])
+        if not report["count"]:
+            advice = (
+                [] if remarks or unreadable else ["Check the names, or try an older backup. Next: `salt-run k8s_rollout.backups`"]
+            )
+            heading = f"{origin} has no objects to extract with {self.selection}. Nothing was written."
+            raise FormulaError("\n".join([heading, *unreadable, *remarks, *advice]))
+        written = extraction.write(run, fetched, path)
+        count = written.kinds.total()
+        lines = [
+            f"{path} has {count} object{'s' * (count != 1)} from {origin}.",
+            f"Extracted: {extraction.counted(written.kinds)}.",
+            *remarks,
+            *["The file has unencrypted Secrets, so delete it afterwards."] * ("Secret" in written.kinds),
+            "Applying it also resets those of its objects that still exist.",
+            *([REBIND] if report.get("reclaimed") else []),
+            f"  Next: {_command(run, path, written.largest, report)}",
+        ]
+        fields = {"extraction": {"path": path, "objects": dict(written.kinds), "omitted": report["omitted"]}}
+        if unreadable:
+            return Result("\n".join([f"The file is INCOMPLETE. {unreadable[0]}", *lines]), Outcome.FAILED, fields=fields)
+        return Result(f"{path} was written.", changes={path: "written"}, summary="\n".join(lines), fields=fields)
+
+
+def _command(run: Run, path: str, largest: int, report: dict[str, Any]) -> str:
+    """Return the command that applies the file. ``largest`` is the size of its largest object."""
+    # With several clusters, the operator's current context may be that of another one.
+    kubeconfig = run.config["admin"]["kubeconfig"] if run.request.cluster else ""
+    kubectl = ["kubectl", f"--kubeconfig={kubeconfig}"] if kubeconfig else ["kubectl"]
+    # Others own fields of the objects that still exist, as the controller manager owns the claimRef of a retained volume.
+    options = ["--server-side", "--force-conflicts"] if largest > ANNOTATION_BYTES - 4096 else []
+    apply = shlex.join([*kubectl, "apply", *options, "-f", path])
+    command = apply
+    if definitions := report.get("definitions"):
+        wait = shlex.join([*kubectl, "wait", "--for=condition=Established", *(f"crd/{name}" for name in definitions)])
+        command += f" || ({wait} && {apply})"
+    # A second apply frees a volume that is bound by then, and its claim becomes Lost. Without this annotation, it binds again.
+    claims = sorted(claim.split("/") for claim in report.get("reclaimed", ()))
+    for namespace, group in itertools.groupby(claims, key=lambda claim: claim[0]):
+        names = [name for _, name in group]
+        command += f" && {shlex.join([*kubectl, '-n', namespace, 'annotate', 'pvc', *names, f'{BIND_COMPLETED}-'])}"
+    return command
+
+
+def _output(run: Run) -> str:
+    """Return the path to write. Raises FormulaError if that would fail, before the work begins."""
+    if not (path := run.request.path):
+        return os.path.join(run.config["backups"]["sets"], f"extract-{time.strftime(backup.STAMP, time.gmtime())}.yaml")
+    directory = os.path.dirname(path)
+    if not os.path.isdir(directory) or not os.access(directory, os.W_OK | os.X_OK, effective_ids=True):
+        raise FormulaError(f"output: {directory} is not a directory to which {files.account()}, the master's user, can write.")
+    extraction.require_new(path)
+    return path
+
+
+def _remarks(report: dict[str, Any]) -> list[str]:
+    omitted = [f"  {reason}: {extraction.counted(counts)}" for reason, counts in report["omitted"].items()]
+    return [*["Left out, unless you name them with kind=:"] * bool(omitted), *omitted, *report["notes"]]

@@ -1,0 +1,255 @@
+"""The steps of a confirmed restore, and of one that is abandoned. Each can be repeated: the controllers note how far they are."""
+
+import os
+import shutil
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.backup import keys, restore_preview
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import orders
+from k8s_core.master.pki import material
+from k8s_core.master.state import cluster, restoring
+from k8s_core.model import clock, operation
+from k8s_core.model.etcd.quorum import quorum
+from k8s_core.model.operation import Kind, Operation
+from k8s_core.model.order import Order
+from k8s_core.model.result import Result
+from k8s_core.system import archives
+
+BUMP = 1_000_000_000  # revisions beyond the present one, more than can be written until all is stopped
+States = Mapping[str, Mapping[str, Any]]  # the controllers' responses to ``known``
+
+
+@dataclass(frozen=True)
+class RestoreStep(Step):
+    name: str  # of the restore
+    part = "restore"
+
+    def plan(self, run: Run) -> restoring.Plan:
+        """Return {} for a restore of which only the controllers know."""
+        plan = restoring.plan(run.config["backups"]["sets"])
+        return plan if plan.get("name") == self.name else {}
+
+    def note(self, run: Run, facts: restoring.Plan) -> None:
+        if plan := self.plan(run):
+            restoring.write(run.config["backups"]["sets"], {**plan, **facts})
+
+    def ask(
+        self, run: Run, nodes: Sequence[str], step: str, order: Order | None = None
+    ) -> tuple[dict[str, dict[str, Any]], list[str]]:
+        return orders.ask_any(run.transport, nodes, step, self._named(order)) if nodes else ({}, [])
+
+    def require(self, run: Run, nodes: Sequence[str], step: str, order: Order | None = None) -> dict[str, dict[str, Any]]:
+        return orders.ask(run.transport, nodes, step, self._named(order)) if nodes else {}
+
+    def _named(self, order: Order | None) -> Order:
+        return {**(order or Order()), "name": self.name}
+
+
+@dataclass(frozen=True)
+class CheckConfirmation(RestoreStep):
+    """The snapshot is staged since the preview, so the file and its identity are not needed again."""
+
+    source: Mapping[str, str]
+    repeatable: bool = False  # a state passes at any time once its restore has ended
+
+    def execute(self, run: Run) -> Result:
+        plan, pki = restoring.plan(run.config["backups"]["sets"]), run.config["pki"]
+        if error := restoring.refusal(plan, run.request, self.source, self.name, run.config["controllers"]):
+            raise FormulaError(error)
+        if plan["state"] == restoring.DONE and not self.repeatable and not operation.is_fresh(plan["ended"], time.time()):
+            raise FormulaError(
+                f"The restore {self.name} ended at {clock.timestamp(plan['ended'])}, and its confirmation has expired. To "
+                f"restore again, preview it first.\n  Next: {plan.get('preview') or restoring.command(run.request, self.source)}"
+            )
+        if plan["state"] == restoring.ASKED and plan.get("adopts") and material.begun(pki):
+            raise FormulaError(
+                f"{pki['directory']} has got keys since the preview. Run the preview again.\n  Next: {plan['preview']}"
+            )
+        if not plan.get("adopts"):
+            keys.require_either(None, pki)
+        return Result("The confirmation is valid.")
+
+
+@dataclass(frozen=True)
+class BeginRestore(RestoreStep):
+    revision: int  # the highest that a member has
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        if (plan := self.plan(run))["state"] == restoring.ASKED:
+            self.note(run, {"state": restoring.BEGUN, "bump": max(0, self.revision - plan["revision"]) + BUMP})
+        return Result()
+
+
+@dataclass(frozen=True)
+class AdoptKeys(RestoreStep):
+    def execute(self, run: Run) -> Result:
+        staged = restoring.keys_path(run.config["backups"]["sets"], self.name)
+        if not os.path.isdir(staged):
+            return Result("The master has its keys.")
+        members = keys.without_foreign(run, archives.read_directory(staged))
+        result = keys.adopt(members, run.config["pki"], self.plan(run)["source"]["file"])
+        os.rename(staged, f"{staged}.adopted")  # a directory that is half removed would be adopted again
+        shutil.rmtree(f"{staged}.adopted")
+        return result
+
+
+@dataclass(frozen=True)
+class EndWayBack(RestoreStep):
+    """Marks an unfinished adoption as irreversible: the former installer does not know the new controllers."""
+
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        if adoption := operations.find(run, Kind.ADOPTION):
+            operations.save(run, replace(adoption, data={"must_finish": True, "restored": self.name}))
+        return Result()
+
+
+@dataclass(frozen=True)
+class NodeStep(RestoreStep):
+    nodes: Sequence[str]
+    changes_nodes = True
+
+    def changed(self, message: str, nodes: Sequence[str]) -> Result:
+        return Result(f"{message} {', '.join(nodes)}.", changes=dict.fromkeys(nodes, self.title))
+
+
+@dataclass(frozen=True)
+class PrepareData(NodeStep):
+    """The new data are written beside the present ones. A node may have been installed again since the preview."""
+
+    def execute(self, run: Run) -> Result:
+        plan = self.plan(run)
+        restore_preview.deliver(run, plan, list(self.nodes))
+        self.require(run, self.nodes, "prepare", {"bump": plan["bump"], "token": f"{run.config['cluster']['name']}-{self.name}"})
+        return self.changed("Prepared on", self.nodes)
+
+
+@dataclass(frozen=True)
+class StopControlPlane(NodeStep):
+    recovery: Step
+
+    def execute(self, run: Run) -> Result:
+        run.outage = self.recovery
+        self.require(run, self.nodes, "stop")
+        return self.changed("Stopped on", self.nodes)
+
+
+@dataclass(frozen=True)
+class ExchangeData(NodeStep):
+    recovery: Step
+
+    def execute(self, run: Run) -> Result:
+        run.outage = self.recovery
+        cluster.note_restore(run.config)
+        self.require(run, self.nodes, "replace")
+        self.note(run, {"committed": True})
+        return self.changed("The previous data were moved aside on", self.nodes)
+
+
+@dataclass(frozen=True)
+class StartControlPlane(NodeStep):
+    def execute(self, run: Run) -> Result:
+        run.outage = None  # if this fails, there is nothing else to try
+        notes = self.require(run, self.nodes, "start").values()
+        away_s = restoring.away_s([note.get("stopped") for note in notes], [note.get("ready") for note in notes])
+        self.note(run, {"away_s": away_s})
+        return self.changed("Serving on", self.nodes)
+
+
+@dataclass(frozen=True)
+class Recovery(NodeStep):
+    """A controller that is silent is not waited for again."""
+
+    def responding(self, run: Run) -> list[str]:
+        return [node for node in self.nodes if node not in run.transport.silent]
+
+    def start(self, run: Run, nodes: Sequence[str], data: str, order: Order | None = None) -> Result:
+        started, errors = self.ask(run, nodes, "start", order)
+        sentences = [f"Serving again, with {data}: {', '.join(started)}."] if started else []
+        if others := [node for node in self.nodes if node not in started]:
+            sentences.append(f"The control plane may be down on {', '.join(others)} until the restore is finished or abandoned.")
+        message = " ".join(sentences)
+        return Result(message, changes=dict.fromkeys(started, self.title), warnings=["\n".join([message, *errors])])
+
+
+@dataclass(frozen=True)
+class StartAsBefore(Recovery):
+    """After a failed stop, with no data replaced."""
+
+    def execute(self, run: Run) -> Result:
+        return self.start(run, self.responding(run), "the previous data", {"back": True})
+
+
+@dataclass(frozen=True)
+class StartRestored(Recovery):
+    """After a failed exchange. The others serve the new data, if they are a quorum."""
+
+    def execute(self, run: Run) -> Result:
+        cluster.note_restore(run.config)
+        exchanged, _ = self.ask(run, self.responding(run), "replace")
+        if len(exchanged) < quorum(len(run.config["controllers"])):
+            raise FormulaError("Too few controllers have the restored data for a quorum, so none was started.")
+        self.note(run, {"committed": True})
+        return self.start(run, list(exchanged), "the restored data")
+
+
+@dataclass(frozen=True)
+class FinishRestore(RestoreStep):
+    """From here on, any rollout can do what is left."""
+
+    def execute(self, run: Run) -> Result:
+        self.require(run, list(run.config["controllers"]), "finish")
+        self.note(run, {"state": restoring.DONE, "ended": time.time()})
+        restoring.clear(run.config["backups"]["sets"])
+        if run.operation:
+            operations.end(run, run.operation)
+        plan = self.plan(run)
+        message = restoring.ended(plan, run.request)
+        return Result(message, changes={"etcd": plan["taken"]}, summary=message)
+
+
+@dataclass(frozen=True)
+class AbandonRestore(RestoreStep):
+    """
+    Bring each controller that responds to the data that count: the restored ones if ``forward``, else the previous ones.
+
+    One that is silent keeps its note, so the next command that sees it asks for this again.
+    """
+
+    states: States
+    forward: bool
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        nodes = [node for node, state in self.states.items() if state.get("step")]
+        whole = [node for node in nodes if self.states[node]["whole"]]
+        self.note(run, {"abandoned": True})
+        if self.forward:
+            cluster.note_restore(run.config)
+            self.require(run, nodes, "replace")
+            errors = self.ask(run, whole, "start")[1]
+        else:
+            self.require(run, nodes, "rollback")
+            errors = self.ask(run, [node for node in whole if _was_stopped(self.states[node])], "start", {"back": True})[1]
+        self.require(run, list(self.states), "finish")
+        if self.plan(run).get("state") == restoring.BEGUN:
+            restoring.remove(run.config["backups"]["sets"])
+        operations.end(run, Operation(Kind.RESTORE, "", "", self.name))
+        data = "the restored data" if self.forward else "the data from before it"
+        message = f"The restore {self.name} has ended. The cluster has {data}."
+        if self.forward:
+            message += f"\n  To go back: {restoring.command(run.request, {'former': self.name})}"
+        return Result(message, changes=dict.fromkeys(nodes, data), warnings=errors, summary=message)
+
+
+def _was_stopped(state: Mapping[str, Any]) -> bool:
+    """Release 1.0.0 did not note that."""
+    return bool(state.get("held", True) or state.get("touched"))

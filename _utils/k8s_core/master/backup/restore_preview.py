@@ -1,0 +1,201 @@
+"""The preview of a restore. It stages the snapshot and a new master's keys, and changes nothing that serves or is handed out."""
+
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any, cast
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.backup import catalog, keys, transfer
+from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import orders
+from k8s_core.master.pki import material
+from k8s_core.master.state import restoring
+from k8s_core.model import request
+from k8s_core.model.backup import Contents
+from k8s_core.model.config.types import Config
+from k8s_core.model.order import Order
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import archives, files, pillar
+
+UNTOUCHED = "Nothing was stopped, and no data were changed."
+
+
+@dataclass(frozen=True)
+class PreviewStep(Step):
+    part = "restore"
+
+    def explain(self, error: Exception, run: Run) -> str:
+        return f"{super().explain(error, run)}\n{UNTOUCHED}"
+
+
+@dataclass(frozen=True)
+class OpenBackup(PreviewStep):
+    """Reads the file before any controller is asked."""
+
+    file: str  # "" if something else is restored, for which the master has to have certificates
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result("It would be read.")
+        pki = run.config["pki"]
+        try:
+            if contents := opened(run, self.file):
+                keys.verify(contents, pki)
+            keys.require_either(contents, pki)
+            if contents:
+                keys.refuse_newer(contents, pki)
+        except ValueError as exc:
+            raise FormulaError(str(exc)) from exc
+        return Result("The master has certificates." if material.begun(pki) else f"{self.file} has them.")
+
+
+@dataclass(frozen=True)
+class UnpackCertificates(OpenBackup):
+    """For the state ``k8s_backup.unpacked``, which is no preview: a new master takes the certificates at once."""
+
+    def execute(self, run: Run) -> Result:
+        result, pki = super().execute(run), run.config["pki"]
+        if run.test or material.begun(pki) or not run.backup:
+            return result
+        return keys.adopt(keys.without_foreign(run, run.backup.pki), pki, self.file)
+
+
+@dataclass(frozen=True)
+class InstallBinaries(Apply):
+    """Adds the declared releases. That changes nothing that runs, so the controllers need not report their health again."""
+
+    changes_nodes = False
+
+
+@dataclass(frozen=True)
+class TrySnapshot(PreviewStep):
+    """All controllers get the snapshot, and one tries it beside what serves. If that fails, an earlier plan stays valid."""
+
+    source: Mapping[str, str]
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result("The snapshot would be tried on one controller.", Outcome.PLANNED)
+        config, directory = run.config, run.config["backups"]["sets"]
+        if (earlier := restoring.plan(directory)).get("state") == restoring.BEGUN:
+            raise FormulaError(restoring.unfinished(earlier, run.request))
+        contents = opened(run, self.source.get("file", ""))
+        catalog.provide(directory)
+        name, adopts = restoring.new_name(directory), bool(contents and contents.pki) and not material.begun(config["pki"])
+        try:
+            plan: restoring.Plan = {
+                "name": name,
+                "source": dict(self.source),
+                "state": restoring.ASKED,
+                "controllers": config["controllers"],
+            }
+            plan |= {**self._try(run, contents, name, adopts), "adopts": adopts, "at": time.time(), "preview": self._command(run)}
+            if contents and adopts:
+                archives.write_directory(restoring.keys_path(directory, name), contents.pki)
+            restoring.write(directory, plan)
+        finally:
+            restoring.clear(directory)
+            self._clear_nodes(run, {name, earlier["name"]} if earlier.get("state") == restoring.ASKED else {name})
+        text = restoring.question(plan, run.request, config["controllers"], keys.notes(contents, config["pki"]))
+        return Result(text, summary=text, pending="has not begun: no data were changed yet")
+
+    def _clear_nodes(self, run: Run, names: set[str]) -> None:
+        """Remove the snapshots that no token leads to any more. A controller that is silent removes its own when it is old."""
+        nodes = [node for node in run.config["controllers"] if node not in run.transport.silent]
+        if not nodes:
+            return
+        current = restoring.plan(run.config["backups"]["sets"]).get("name")
+        for name in names - {current}:
+            with suppress(CommandExecutionError):
+                orders.ask_any(run.transport, nodes, "clear", {"name": name})
+
+    def _command(self, run: Run) -> str:
+        secrets = {"identity": run.request.identity, "signer": run.request.signer}
+        words = [self.source["file"]] if "file" in self.source else []
+        return request.command(run.request, "restore", *words, **secrets) if words else ""
+
+    def _try(self, run: Run, contents: Contents | None, name: str, adopts: bool) -> restoring.Plan:
+        config, transport, nodes = run.config, run.transport, list(run.config["controllers"])
+        path, order = restoring.snapshot_path(config["backups"]["sets"], name), Order(name=name)
+        if contents:
+            files.move(catalog.staged(run), path)
+        facts = restoring.Plan(taken=contents.taken, size=contents.size) if contents else _fetch_own(run, name, self.source, path)
+        deliver(run, {**facts, "name": name, "path": path}, nodes)
+        facts |= cast(restoring.Plan, orders.ask(transport, nodes, "check", order)[nodes[0]])
+        states = orders.ask(transport, nodes, "known", {**order, "preview": True})
+        in_use = {node: state["keys"] for node, state in states.items() if "keys" in state}
+        if contents and adopts and "overlap" not in config["rollout"]["ignore"]:
+            keys.refuse_older(contents, config["pki"], in_use)
+        # A new master hands out no key yet that the live API server lacks.
+        able = [node for node, state in states.items() if state["whole"] and not (adopts and state["joins"])]
+        down = [node for node, status in run.cluster.nodes.items() if status["member"].get("down")]
+        able = sorted(able, key=lambda node: node in down)[:1]  # only a member that responds can tell what would be lost
+        if contents and not able:
+            _refuse_unreadable(config, contents, adopts)
+        if any(states[node]["joins"] for node in able):
+            run.cleanup.enter_context(material.lend_encryption_keys(config["pki"], able[0]))
+            pillar.forget(transport.opts, able)
+        for node in able:
+            facts |= cast(restoring.Plan, orders.ask(transport, able, "rehearse", {**order, "member_down": node in down})[node])
+            facts["node"] = node
+        if contents:  # the rehearsal used the node's keys, not the backup's
+            keys.verify(contents, config["pki"], in_use)
+        return {**facts, "path": path}
+
+
+def opened(run: Run, file: str) -> Contents | None:
+    """A run reads its file once."""
+    if file and not run.backup:
+        run.backup = catalog.open_backup(run, file)
+        run.cleanup.callback(setattr, run, "backup", None)
+    return run.backup
+
+
+def deliver(run: Run, plan: restoring.Plan, nodes: list[str]) -> None:
+    """A controller needs room for the snapshot, and for the data that are made from it."""
+    transfer.deliver(run, nodes, {"name": plan["name"], "what": "snapshot", "unpacked": 2 * plan.get("size", 0)}, plan["path"])
+
+
+def _refuse_unreadable(config: Config, contents: Contents, adopts: bool) -> None:
+    """Raise FormulaError if nobody could read the Secrets of a backup. For where no controller can try it."""
+    file = contents.label
+    if not adopts and (lost := keys.lost(contents, config["pki"])):
+        raise FormulaError(
+            f"{config['pki']['directory']} does not have the encryption keys of {file} ({', '.join(lost)}), so the "
+            "Secrets in the file could not be read. Move the content of that directory away, and run this again: then the master "
+            "takes all certificates and keys from the file."
+        )
+    if lacking := keys.undeclared(contents, config["encryption"]):
+        raise FormulaError(
+            f"kubernetes_controller:encryption lacks {', '.join(lacking)}, with which the data in {file} are encrypted, so "
+            "the API servers could not read them. Declare that too, and run this again."
+        )
+
+
+def _fetch_own(run: Run, name: str, source: Mapping[str, str], path: str) -> restoring.Plan:
+    """Put the data that a controller has, or had, at a path on the master, and return what is known of them."""
+    controllers = list(run.config["controllers"])
+    order = Order(name=name, own=True)
+    if source.get("former"):
+        order["former"] = source["former"]
+    if source.get("from") not in (None, *controllers):
+        raise FormulaError(f"from={source['from']}: expected one of {', '.join(controllers)}")
+    offers, errors = dict[str, dict[str, Any]](), []
+    for node in [source["from"]] if source.get("from") else controllers:
+        try:
+            offers |= orders.ask(run.transport, [node], "save", order)
+        except CommandExecutionError as exc:  # a machine that is new has no former data
+            errors.append(str(exc))
+    if not offers:
+        raise FormulaError("\n".join(errors))
+    newest = max(offers, key=lambda node: offers[node]["revision"])
+    transfer.fetch(run, newest, offers[newest], path)
+    orders.ask(run.transport, [node for node in offers if node != newest], "clear", {"name": name})
+    return {
+        "taken": f"the {'previous' if 'former' in source else 'current'} data of {newest}",
+        "size": offers[newest].get("totalSize", 0),
+    }

@@ -1,0 +1,188 @@
+"""Steps of backups and drills."""
+
+import os
+import tempfile
+import time
+from collections.abc import Callable
+from dataclasses import dataclass, replace
+
+from k8s_core.errors import FormulaError, origin
+from k8s_core.master.backup import catalog, drill, making, part, signing, transfer
+from k8s_core.master.controllers import plan
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.pki import material
+from k8s_core.master.report import backups as listing
+from k8s_core.model import backup, messages
+from k8s_core.model.config.types import Config
+from k8s_core.model.encryption import configuration
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import age
+
+SKIP = "backup"  # in ``rollout:ignore``
+
+
+@dataclass(frozen=True)
+class WriteBackup(Step):
+    title: str = "Take a backup"
+    part = "backup"
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            message = f"A backup would be written to {run.config['backups']['sets']}."
+            return Result(message, Outcome.PLANNED, warnings=making.sources(run.config, run.cluster)[1], summary=message)
+        made = making.make(run, resume=True)
+        message = (
+            f"Wrote {made.path} ({backup.size(os.path.getsize(made.path))}, snapshot from {made.node}).{_caution(made.path)}"
+        )
+        try:
+            upload = making.upload(run, made.path) if run.config["backups"]["destination"] else None
+        except FormulaError as exc:
+            lines = [message, *made.pruned, f"It was NOT uploaded: {exc}"]
+            return Result("\n".join(lines), Outcome.FAILED, warnings=made.warnings)
+        message += f"\nA verified copy is at {upload.path}." if upload else ""
+        message = "\n".join([message, *made.pruned, *(upload.pruned if upload else ())])
+        return Result(message, changes={made.path: "made"}, warnings=made.warnings, summary=message, fields={"backup": made.path})
+
+    def explain(self, error: Exception, run: Run) -> str:
+        return f"No backup was taken: {super().explain(error, run)}"
+
+
+@dataclass(frozen=True)
+class BackUpFirst(Step):
+    """
+    Before a risky change. For a repair or an eviction it is not ``required``: these wait only briefly for the destination, and
+    prune nothing, because the older backups may be the last good ones.
+    """
+
+    title: str = "Take a backup before the change"
+    required: bool = True
+    part = "backup"
+
+    def attempt(self, run: Run) -> Result:
+        run.backed_up = True
+        if SKIP in run.config["rollout"]["ignore"]:
+            return Result("No backup is taken, as requested.")
+        result = _survive(super().attempt, run)
+        if result.outcome is not Outcome.FAILED:
+            return result
+        # The credentials of an external etcd need not allow a snapshot.
+        if self.required and run.config["etcd"]["managed"]:
+            return replace(result, message=f"No backup could be taken first: {result.message}\n{messages.override(SKIP)}")
+        return Result("Continuing without one.", warnings=[*result.warnings, f"No backup could be taken first: {result.message}"])
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            making.sources(run.config, run.cluster)
+            directory = run.config["backups"]["sets"]
+            return Result(f"A backup would be written to {directory} first.", Outcome.PLANNED, {directory: "a backup"})
+        made = making.make(run, resume=False, prune=self.required)
+        copy, pruned = "", made.pruned
+        try:
+            if run.config["backups"]["destination"]:
+                upload = making.upload(run, made.path, urgent=not self.required)
+                copy, pruned = f", and at {upload.path}", [*pruned, *upload.pruned]
+        except FormulaError as exc:
+            made.warnings.append(f"{made.path} was not uploaded: {exc}")
+        message = " ".join([f"The backup from before this change is {made.path}{copy}.{_caution(made.path)}", *pruned])
+        return Result(message, changes={made.path: "made"}, warnings=[*made.warnings, message], fields={"backup": made.path})
+
+
+def controllers_keep_keys(config: Config) -> bool:
+    """Tell whether scheduled backups include the master's part, which ``RefreshBackupKeys`` delivers."""
+    return bool(config["backups"]["schedule"] and config["backups"]["recipients"])
+
+
+@dataclass(frozen=True)
+class RefreshBackupKeys(Step):
+    """Give the controllers the master's part for their scheduled backups. A failure is a warning: the cluster works without."""
+
+    title: str = "Update the keys and pillar of scheduled backups"
+    keys_only: bool = False  # a pillar that is not rolled out yet is no reason to replace the part
+    part = "backup"
+
+    def attempt(self, run: Run) -> Result:
+        result = _survive(super().attempt, run)
+        warning = f"Scheduled backups lack the current keys or pillar, so they cannot rebuild the cluster: {result.message}"
+        return Result("See the warning.", warnings=[*result.warnings, warning]) if result.outcome is Outcome.FAILED else result
+
+    def execute(self, run: Run) -> Result:
+        config, statuses = run.config, run.cluster.nodes
+        if not age.is_installed():
+            raise FormulaError(f"{age.MISSING} Next: `salt-run k8s_rollout.deploy`")
+        if run.test and not material.begun(config["pki"]):
+            return Result("The controllers would get the keys and the pillar for backups, encrypted.", Outcome.PLANNED)
+        run.warnings += [] if run.test else signing.ensure_key(config["pki"]["directory"])
+        own = part.collect(run, plan.live_releases(run.cluster) if self.keys_only else plan.target_releases(config, run.cluster))
+        digest, compared = own.digest(config), 1 if self.keys_only else 2
+        held = {node: status.get("backup_keys", "") for node, status in statuses.items() if status["live"] or not self.keys_only}
+        nodes = [node for node in held if held[node].split(":")[:compared] != digest.split(":")[:compared]]
+        if not nodes:
+            return Result("Up to date.", warnings=own.warnings)
+        changes = dict.fromkeys(nodes, "the master's part of backups")
+        message = f"{', '.join(nodes)} {'would get' if run.test else 'got'} the keys and the pillar for backups, encrypted."
+        if run.test:
+            return Result(message, run.changed, changes)
+        making.require_keys(config, run.cluster)  # or an older master would replace the right keys with wrong ones
+        with tempfile.NamedTemporaryFile() as file:
+            file.write(part.as_archive(part.seal(config, own, part.facts(config, _live_encryption(run)))))
+            file.flush()
+            transfer.deliver(run, nodes, {"what": "keys"}, file.name)
+        for node in nodes:
+            statuses[node]["backup_keys"] = digest
+        return Result(message, changes=changes, warnings=own.warnings)
+
+
+def _caution(path: str) -> str:
+    return "" if backup.is_encrypted(path) else " It contains all keys of the cluster, and is not encrypted."
+
+
+def _survive(attempt: Callable[[Run], Result], run: Run) -> Result:
+    """Not even a bug in these steps, or nonsense from a controller, may stop an eviction or a repair."""
+    try:
+        return attempt(run)
+    except Exception as exc:  # noqa: BLE001
+        return Result(f"Internal error of the formula: {origin(exc)}.", Outcome.FAILED)
+
+
+def _live_encryption(run: Run) -> list[configuration.Entry]:
+    """Return what any controller reads with, as far as the master knows these keys. A controller must not name others."""
+    names, entries = material.key_names(run.config), list[configuration.Entry]()
+    for node, live in run.transport.call(run.cluster.nodes, "k8s_encryption.live").items():
+        if not configuration.judged({node: live}, names) and live["providers"] != configuration.flat(run.config["encryption"]):
+            entries = configuration.reading_also(entries, live["providers"])
+    return entries or run.config["encryption"]
+
+
+@dataclass(frozen=True)
+class ListBackups(Step):
+    title: str = "List the backups"
+    part = "backups"
+
+    def execute(self, run: Run) -> Result:
+        copies, errors = catalog.copies(run)
+        lines = [
+            listing.table(copies, time.time(), catalog.cluster_id(run)),
+            *(f"NOT LISTED: {error}" for error in errors),
+        ]
+        if signer := signing.own_signer(run.config["pki"]["directory"]):
+            lines.append(f"The signer's line for your identity file is `{signing.LINE.format(signer)}`.")
+        fields = {"backups": copies, "signer": signer, "problems": errors}
+        return Result("Listed.", summary="\n".join(lines), fields=fields)
+
+
+@dataclass(frozen=True)
+class ProveBackup(Step):
+    title: str = "Test the backup"
+    source: str = ""  # a file or a name; "" for the newest
+    part = "drill"
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            chosen = drill.choose(run, self.source)[0]
+            message = f"{chosen if isinstance(chosen, str) else chosen['path']} would be tried on one controller."
+            return Result(message, Outcome.PLANNED, summary=message)
+        message = drill.prove(run, self.source)
+        return Result(message, summary=message)
+
+    def explain(self, error: Exception, run: Run) -> str:
+        return f"The backup is NOT proven: {super().explain(error, run)}"

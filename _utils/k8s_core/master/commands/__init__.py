@@ -1,0 +1,1 @@
+"""The ways into the engine: runners, states, timers and fleets."""

@@ -1,0 +1,88 @@
+"""The two ways into the engine: a command of ``salt-run``, and the state of an orchestration."""
+
+import collections
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Any
+
+import salt.utils.jid
+
+from k8s_core.master.engine import loop
+from k8s_core.master.engine.reporter import Reporter
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.report import summary, terminal
+from k8s_core.master.state import task_log
+from k8s_core.master.workflows.catalog import WORKFLOWS
+from k8s_core.model.record import Record
+from k8s_core.model.request import Request
+
+log = logging.getLogger(__name__)
+
+
+def run(
+    request: Request, declaration: Declaration, what: str | None = None, answer: Callable[[Record], str] | None = None
+) -> Record:
+    """
+    Run a workflow for ``salt-run``: print its progress, and then its summary.
+
+    ``answer`` makes another text for the end, which then has standard output for itself. ``what`` is another noun for the run.
+    """
+    progress = terminal.printer(declaration.opts, aside=answer is not None)
+    reporter = _execute(request, declaration, what, progress)
+    text = (answer or summary.summary)(reporter.record)
+    reporter.append_to_log(text)
+    if reporter.location:
+        progress(reporter.location)
+    terminal.printer(declaration.opts)(text if answer or not reporter.location else f"\n{text}")
+    return reporter.record
+
+
+def query(request: Request, declaration: Declaration) -> Record:
+    """Run a workflow that only reads, and print its answer. The exit status is 1 if it has ``problems``."""
+    record = _execute(replace(request, test=True), declaration, None, log.info).record
+    terminal.printer(declaration.opts)(record["summary"] if record["result"] == "ok" else summary.failures(record))
+    record["retcode"] = record["retcode"] or int(bool(record.get("problems")))
+    return record
+
+
+def run_as_state(name: str, request: Request, declaration: Declaration, jid: str | None = None) -> dict[str, Any]:
+    """Run a workflow for ``state.orchestrate``. Salt lists each step as a state of its own, after the one that is returned."""
+    reporter = _execute(request, declaration, None, log.info, log.warning, jid)
+    record, text = reporter.record, summary.summary(reporter.record)
+    reporter.append_to_log(text)
+    steps, changes, repeats = [], {}, collections.Counter[str]()
+    for step, result, seconds in reporter.results:
+        repeats[step.title] += 1
+        title = step.title if repeats[step.title] == 1 else f"{step.title} ({repeats[step.title]})"
+        state = result.as_state(title)
+        low = {"state": "k8s_workflow", "fun": "step", "__id__": title, "name": title}
+        separator = "\n" if "\n" in result.message else " "  # its last line may be a command
+        # Salt adds up all durations, and the state that is returned has that of the whole run.
+        steps.append({**state, "low": low, "comment": f"{result.message}{separator}({seconds:.1f} s)", "duration": 0})
+        if result.changes or result.affected_nodes and result.passed:
+            changes[title] = result.affected_nodes or result.message
+    passed = None if request.test and any(step["result"] is None for step in steps) else True
+    comment = terminal.layout("\n".join(filter(None, [text, reporter.location])))
+    return {
+        "name": name,
+        "result": record["result"] == "ok" and passed,
+        "changes": changes,
+        "comment": comment,
+        "sub_state_run": steps,
+    }
+
+
+def _execute(
+    request: Request,
+    declaration: Declaration,
+    what: str | None,
+    show: Callable[[str], None],
+    alert: Callable[[str], None] | None = None,
+    jid: str | None = None,
+) -> Reporter:
+    workflow, opts = WORKFLOWS[request.workflow], declaration.opts
+    reporter = Reporter(jid or salt.utils.jid.gen_jid(opts), what or workflow.noun, request, show, alert or show)
+    loop.run(workflow.steps, request, declaration, reporter)
+    task_log.record(request, declaration, reporter.record)
+    return reporter

@@ -1,0 +1,83 @@
+"""
+Several clusters: their status, and rollouts of some at once, with no further one after a failure.
+
+Each cluster has a process of its own, which does what ``k8s_rollout.deploy`` does, and leaves the same record.
+"""
+
+from collections.abc import Callable, Iterable
+from dataclasses import replace
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.commands import execution
+from k8s_core.master.commands.parallel import Processes
+from k8s_core.master.engine import hold, loop
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.report import status as overview
+from k8s_core.master.report import summary, terminal
+from k8s_core.model.config import clusters
+from k8s_core.model.record import Record
+from k8s_core.model.request import Request
+
+Outcome = tuple[bool, str]  # whether it succeeded, and a sentence
+
+
+def deploy(names: str | list[str], at_once: int, request: Request, declaration: Declaration) -> Record:
+    """Return ``retcode``, and ``clusters``: a sentence for each. Raises FormulaError, before any begins, for an unknown name."""
+
+    def deploy_cluster(name: str) -> Outcome:
+        record = execution.run(replace(request, cluster=name), declaration.reload())
+        lines = [summary.verdict(record), *summary.outage(record)]
+        if record["result"] != "ok":
+            lines.append(f"Next: `salt-run k8s_rollout.{'plan' if request.test else 'last'} {name}`")
+        return record["result"] == "ok", " ".join(lines)
+
+    chosen = clusters.names(declaration.stored) if names in ("all", ["all"]) else list(names)
+    if not chosen:
+        raise FormulaError("This master has a single cluster, without a name: `salt-run k8s_rollout.deploy`.")
+    for name in chosen:
+        declaration.declared(name)
+    for name in () if request.test else chosen:  # a timer must not reach the clusters that a failure or a stop has spared
+        hold.announce(declaration.record_dir(name), "fleet")
+    show = terminal.printer(declaration.opts)
+    ended = roll(dict.fromkeys(chosen), at_once, deploy_cluster, show)
+    if left := [name for name in chosen if name not in ended]:
+        show(f"Not started: {', '.join(left)}")
+    verdicts = {name: ended[name][1] if name in ended else "was not begun" for name in chosen}
+    return {"retcode": int(bool(left) or not all(passed for passed, _ in ended.values())), "clusters": verdicts}
+
+
+def status(request: Request, declaration: Declaration) -> Record:
+    """Ask all clusters at once, and print a line for each. Returns ``retcode``, and these lines as ``clusters``."""
+
+    def ask(name: str) -> Outcome:
+        record = execution.query(replace(request, cluster=name), declaration.reload())
+        if "status" not in record:
+            return False, f"unknown: {' '.join(summary.failures(record).split())}"
+        return not record["retcode"], overview.line(record["status"], record["problems"])
+
+    names = clusters.names(declaration.stored)
+    outcomes = roll(names, len(names), ask, lambda _: None)
+    lines = {name: outcomes.get(name, (False, "not asked"))[1] for name in names}
+    unhealthy = [name for name in names if not outcomes.get(name, (False, ""))[0]]
+    hints = [f"Next: salt-run k8s_rollout.status {name}" for name in unhealthy[:1]]
+    terminal.printer(declaration.opts)("\n".join([terminal.table([("CLUSTER", "STATUS"), *lines.items()]), *hints]))
+    return {"retcode": int(bool(unhealthy)), "clusters": lines}
+
+
+def roll(names: Iterable[str], at_once: int, deploy: Callable[[str], Outcome], show: Callable[[str], None]) -> dict[str, Outcome]:
+    """
+    Call ``deploy`` for each name, in a process of its own whose output is not shown. Returns the outcomes of those that began.
+
+    After a failure, or Ctrl-C, no other one begins. Ctrl-C also stops those that run after their present step.
+    """
+    waiting, running, ended = list(names), Processes[Outcome](lambda _, reason: (False, reason)), dict[str, Outcome]()
+    with loop.stop_signals() as stop:
+        while True:
+            while waiting and len(running) < at_once and not stop.is_set() and all(passed for passed, _ in ended.values()):
+                show(terminal.line(waiting[0], "starts"))
+                running.start(waiting.pop(0), deploy)
+            if not running:
+                return ended
+            for name, outcome in running.collect(stop.is_set()).items():
+                ended[name] = outcome
+                show(terminal.line(name, outcome[1]))

@@ -1,0 +1,1 @@
+"""The survey, the plan and the steps of the control plane."""

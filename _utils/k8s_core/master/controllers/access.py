@@ -1,0 +1,150 @@
+"""A short-lived kubeconfig for a colleague. It takes no controller: the API servers trust the CA already."""
+
+import os
+import re
+import shutil
+from collections.abc import Iterator
+from dataclasses import dataclass
+
+import yaml
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.pki import admin, rotation
+from k8s_core.model import clock, record
+from k8s_core.model.config import certificates, schema
+from k8s_core.model.config.types import Config
+from k8s_core.model.request import User
+from k8s_core.model.result import Result
+from k8s_core.system import files
+from k8s_core.system.pki import kubeconfig as kubeconfigs
+
+# A user's name is also that of the file. Commas and outer spaces would split or vanish in the headers of a front proxy.
+USER = re.compile(r"\w[\w@.:+-]*", re.ASCII)
+GROUP = re.compile(r"\w[\w@.:+/ -]*(?<! )", re.ASCII)
+
+
+@dataclass(frozen=True)
+class WriteKubeconfig(Step):
+    user: User
+
+    def execute(self, run: Run) -> Result:
+        config, user = run.config, self.user
+        path = run.request.path or _default_path(run, user.name)
+        if os.path.lexists(path) and not _is_replaceable(path, config["cluster"]["name"], user.name):
+            raise FormulaError(
+                f"{path} exists, and is not a kubeconfig that this command wrote for {user.name}. Use another path=."
+            )
+        authority = _client_ca(config)
+        warnings = _rotation_warnings(config, authority)
+        warnings += kubeconfigs.unknown_server(path, config["admin"]["server"]).get("warnings", [])
+        text, certificate = admin.for_user(config, user, authority)
+        expires = clock.timestamp(certificate.not_valid_after_utc.timestamp())
+        holder = f"{user.name} (groups: {', '.join(user.groups)})" if user.groups else user.name
+        if run.test:
+            message = f"{path} would be written for {holder}, valid until {expires}."
+            return Result(message, run.changed, {path: "would be written"}, warnings, summary=message)
+        kubeconfigs.write(path, text)
+        if not run.request.path:
+            warnings += _link_former_directory(run, os.path.dirname(path))
+        issued: record.Kubeconfig = {
+            "user": user.name, "groups": [*user.groups], "expires": expires, "serial": f"{certificate.serial_number:X}",
+            "authority": authority, "path": path, "issued_by": _operator(),
+        }  # fmt: skip
+        message = f"Wrote {path} for {holder}, valid until {expires}."
+        advice = (
+            "It cannot be revoked, and has only the rights that RBAC grants, for example:\n"
+            f"  kubectl create clusterrolebinding {user.name}-view --clusterrole=view --user={user.name}"
+        )
+        return Result(
+            message, run.changed, {path: "written"}, warnings, summary=f"{message}\n{advice}", fields={"kubeconfig": issued}
+        )
+
+
+def _default_path(run: Run, user: str) -> str:
+    """The file has a private key. Log collectors read the directory of records, and backups keep that of the PKI."""
+    return os.path.join(run.declaration.opts["cachedir"], schema.PILLAR, run.request.cluster or "", "kubeconfigs", user)
+
+
+def _link_former_directory(run: Run, directory: str) -> list[str]:
+    """Release 1.0.0 wrote to the directory of records. Scripts that read and delete the file there go on working."""
+    former = os.path.join(run.declaration.record_dir(run.request.cluster), "kubeconfigs")
+    try:
+        if os.path.isdir(former) and not os.path.islink(former):
+            for name in os.listdir(former):
+                is_replaced = os.path.lexists(os.path.join(directory, name))
+                shutil.move(os.path.join(former, name), os.path.join(directory, f"{name}~" if is_replaced else name))
+            os.rmdir(former)
+        if not os.path.lexists(former):
+            os.symlink(directory, former)
+    except OSError as exc:
+        return [f"Cannot make {former} a link to {directory}: {exc.strerror}. A kubeconfig there is not the new one."]
+    return []
+
+
+def name_errors(config: Config, user: User) -> Iterator[str]:
+    clients = [row for row in config["pki"]["certificates"] if row["minion"] and row["authority"] in ("kubernetes", "signer")]
+    # With brought certificates there are no rows, but RBAC still knows the API server by this name.
+    reserved = {"kube-apiserver-kubelet-client", schema.FORMULA, admin.EMERGENCY_USER, config["admin"]["user"]}
+    reserved |= {row["common_name"] for row in clients if "clientAuth" in row["usage"]}
+    names = [
+        ("user", user.name, USER, "@ . : + - _"),
+        *(("groups", name, GROUP, "@ . : + - _ / or spaces") for name in user.groups),
+    ]
+    for argument, name, pattern, punctuation in names:
+        if name.strip().lower() == "system:masters":
+            yield (
+                f"{argument}: system:masters bypasses RBAC, so nobody could take its rights away. Bind a group of your own to "
+                "cluster-admin. If RBAC is lost, run `salt-run k8s_rollout.emergency_kubeconfig`."
+            )
+        elif name.strip().lower().startswith("system:") or (argument == "user" and name in reserved):
+            yield f"{argument}: {name!r} is reserved for Kubernetes or this formula, whose rights it would get. Use another name."
+        elif not pattern.fullmatch(name) or len(name) > certificates.LONGEST_NAME:
+            yield (
+                f"{argument}: expected up to {certificates.LONGEST_NAME} ASCII letters and digits, with {punctuation} between "
+                f"them, got {name!r}."
+            )
+
+
+def _client_ca(config: Config) -> str:
+    """Return the CA that signs: the cluster's, or the CSR signer if the master lacks that key."""
+    trusted = certificates.of_row(config, config["apiserver"]["files"].get("client-ca.crt", {}))
+    for name in ("kubernetes", "signer"):
+        if config["pki"]["authorities"][name]["managed"] and f"{name}-ca.crt" in trusted:
+            return name
+    raise FormulaError(
+        "This master has the key of no CA that the API servers trust for clients. Have your CA sign a client certificate with "
+        "the user as CN and each group as O."
+    )
+
+
+def _rotation_warnings(config: Config, authority: str) -> list[str]:
+    """With overlap, a CA signs only once all trust it. Raises FormulaError during an exchange without overlap."""
+    directory = config["pki"]["directory"]
+    rotations = rotation.status(directory)
+    for name in rotation.exchanged(directory):
+        if name in (authority, "kubernetes"):
+            raise FormulaError(f"{rotations[name]} Then run this again.")
+    if authority in rotations and authority not in rotation.signing(directory):
+        return [f"The {authority} CA is being rotated. This kubeconfig stops working when the rotation ends: make another then."]
+    return []
+
+
+def _is_replaceable(path: str, cluster: str, user: str) -> bool:
+    """Tell whether a file has only this user's certificate for this cluster. It keeps its owner, so it must be this account's."""
+    if os.path.islink(path) or not os.path.isfile(path) or os.stat(path).st_uid != os.geteuid():
+        return False
+    with suppress(yaml.YAMLError, LookupError, TypeError):
+        document = yaml.safe_load(files.text(path))
+        names = [[entry["name"] for entry in document[section]] for section in ("clusters", "contexts", "users")]
+        return names == [[cluster], [cluster], [user]] and "client-key-data" in document["users"][0]["user"]
+    return False
+
+
+def _operator() -> str:
+    """Return who runs this: behind sudo, and behind salt-run's change to the master's user."""
+    if name := os.environ.get("SUDO_USER"):
+        return name
+    with suppress(OSError):
+        return os.getlogin()
+    return files.account()

@@ -1,0 +1,214 @@
+"""Steps on the master's certificates, and their way to the controllers."""
+
+import os
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import cast, get_args
+
+from k8s_core.errors import FormulaError, NotYetAvailable
+from k8s_core.master.controllers import survey
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.pki import archive, forecast, material, rotation, shared
+from k8s_core.master.state import cluster
+from k8s_core.model import bootstrap, messages
+from k8s_core.model.bootstrap import Mark
+from k8s_core.model.config.schema import API, ORDER
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import NodeStatus, file_fingerprint
+from k8s_core.system import pillar
+from k8s_core.system.pki import fingerprints, kubeconfig
+
+DELIVERY_S, RETRY_S = 30, 2
+MAX_NAMES = 5  # of files in a message
+
+
+@dataclass(frozen=True)
+class PkiStep(Step):
+    part = "certificates"
+    expected_errors = (ValueError,)  # what cryptography raises for names, dates and addresses
+
+    def explain(self, error: Exception, run: Run) -> str:
+        if not isinstance(error, ValueError):
+            return super().explain(error, run)
+        return f"{run.config['pki']['directory']}: cannot issue what kubernetes_controller:pki declares: {error}. Fix that key."
+
+
+@dataclass(frozen=True)
+class IssueCertificates(PkiStep):
+    """``k8s_pki.managed`` documents the fields."""
+
+    title: str = "Issue the certificates"
+    force: bool = False
+    dropped: bool = False
+    provisional: bool = False  # what only the pillar asked for is taken back unless ``KeepCertificates`` follows
+    existence: tuple[str, Mark | None] | None = None  # as ``cluster_existence`` returns it, if that is known
+
+    def execute(self, run: Run) -> Result:
+        pki, directory = run.config["pki"], run.config["pki"]["directory"]
+        exists, state = self.existence or cluster_existence(run)
+        reports = run.cluster.keys
+        shared.refuse_strangers(pki)
+        if material.begun(pki) or not exists:  # else the whole directory is lost, which is reported as that
+            material.refuse_if_in_use(pki, reports)
+        mismatches = fingerprints.errors(pki, fingerprints.read(directory), reports) if reports else []
+        warnings = [*material.misplaced_keys(pki), *(f"{directory}/{error} See {fingerprints.RUNBOOK}." for error in mismatches)]
+        action = material.differences if run.test else material.make
+        files = action(pki, force=self.force, exists=exists, dropped=self.dropped, mark=state)
+        if self.provisional and (undo := {path: change.undo for path, change in files.items() if change.undo}):
+            run.undo.append(TakeBackCertificates("Revert the new certificates", undo))
+        if run.test and files:
+            run.planned_paths.update(files)
+            run.planned_files = forecast.coming(pki, self.force)
+            for node in run.planned_files.keys() & run.cluster.nodes.keys():
+                run.cluster.nodes[node].update({"due": list(ORDER), "converged": False})
+        rotations = "".join(f" {text}" for text in rotation.status(directory).values())
+        if not files:
+            return Result(f"{directory} is as declared.{rotations}", warnings=warnings)
+        changes = {
+            path: {"old": change.why, "new": "removed" if change.done == "removed" else "as declared"}
+            for path, change in files.items()
+        }
+        return Result(f"{_describe(files, directory, run.test)}.{rotations}", run.changed, changes, warnings)
+
+
+def _describe(files: Mapping[str, material.Change], directory: str, test: bool) -> str:
+    """Count the changed files. A dry run also names them, because a plan shows only this sentence."""
+    clauses = []
+    for action in get_args(material.Done):
+        if names := [path.removeprefix(f"{directory}/") for path, change in files.items() if change.done == action]:
+            noun, verb = ("file", "was") if len(names) == 1 else ("files", "were")
+            predicate = f"would be {action} ({messages.some(names, MAX_NAMES)})" if test else f"{verb} {action}"
+            clauses.append(f"{len(names)} {noun} {predicate}")
+    return ", ".join(clauses)
+
+
+def cluster_existence(run: Run) -> tuple[str, Mark]:
+    """
+    Return what shows that a cluster exists whose CAs the master does not have (see ``rbac.evidence``), and the cluster.json to
+    hand out ({} while that is not known).
+    """
+    config, controllers = run.config, run.config["controllers"]
+    state, begun = cluster.read(config["pki"]["directory"]), material.begun(config["pki"])
+    if state.get("state") == bootstrap.FOUNDED and begun:
+        return "", bootstrap.expecting(state, controllers)
+    homes = {API: config["conf_dir"], **({"etcd": config["etcd"]["conf_dir"]} if config["etcd"]["managed"] else {})}
+
+    def has_link(component: str, link: str) -> dict[str, bool | None]:
+        unsurveyed = [node for node in controllers if node not in run.cluster.nodes]  # they may have no modules
+        links = run.transport.call(unsurveyed, "file.is_link", f"{homes[component]}/{link}")
+        for node, status in run.cluster.nodes.items():
+            links[node] = component in (status["live"] if link == "live" else status["good"])
+        return {node: links[node] if isinstance(links.get(node), bool) else None for node in controllers}
+
+    good = [exists for component in homes for exists in has_link(component, "good").values()]
+    evidence = "" if begun else cluster.evidence(has_link(API, "live"), f"{homes[API]}/live")
+    return evidence, cluster.before_bootstrap(state, controllers, good, time.time())
+
+
+@dataclass(frozen=True)
+class TakeBackCertificates(PkiStep):
+    """No controller runs with them yet. So the pillar of before needs no rollout."""
+
+    files: Mapping[str, archive.Undo]
+
+    def execute(self, run: Run) -> Result:
+        archive.undo(run.config["pki"]["directory"], list(self.files.values()))
+        pillar.forget(run.transport.opts, {path.split("/")[-3] for path in self.files})  # hosts/MINION/KEY/FILE
+        changes = {path: {"old": "as declared", "new": "as before"} for path in self.files}
+        return Result(f"{len(changes)} files were reverted.", changes=changes)
+
+    def explain(self, error: Exception, run: Run) -> str:
+        return f"{super().explain(error, run)} The next rollout brings them in line with the pillar."
+
+
+@dataclass(frozen=True)
+class KeepCertificates(Step):
+    title: str = "Keep the new certificates"
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        run.undo.clear()
+        return Result()
+
+
+@dataclass(frozen=True)
+class AwaitCertificates(PkiStep):
+    """Only fingerprints travel. If the master's files are those that the survey found, nobody is asked."""
+
+    title: str = "Deliver the certificates"
+
+    def execute(self, run: Run) -> Result:
+        pki, statuses = run.config["pki"], run.cluster.nodes
+        shares = {node: f"{pki['directory']}/hosts/{node}/{pki['pillar']}" for node in run.config["controllers"]}
+        missing, deadline = _missing(shares, statuses), time.monotonic() + (0 if run.test else DELIVERY_S)
+        while missing:
+            for node, status in survey.ask(run, [node for node in missing if node not in run.cluster.unsynced]).items():
+                if isinstance(status, dict) and not status["errors"]:  # the members are as the first survey found them
+                    statuses[node] = cast(NodeStatus, {**status, "member": statuses.get(node, {}).get("member", {})})
+            missing = _missing(shares, statuses)
+            if not missing or time.monotonic() > deadline or run.transport.silent >= {*missing}:
+                break
+            time.sleep(RETRY_S)
+        if not missing:
+            return Result(f"Delivered to {', '.join(shares)}.")
+        if not run.test:
+            raise FormulaError(self._undelivered(run, shares, missing))
+        # A test run cannot judge files that a real one would have made by now, nor controllers without the formula's code.
+        current = [node for node, status in statuses.items() if run.declaration.formula.matches(status["code"])]
+        certain = {
+            node: names
+            for node in missing.keys() & current
+            if (names := [name for name in missing[node] if f"{shares[node]}/{name}" not in run.planned_paths])
+        }
+        if certain:
+            raise FormulaError(self._undelivered(run, shares, certain))
+        listed = "; ".join(f"{node} ({messages.some(names, MAX_NAMES)})" for node, names in missing.items())
+        return Result(f"These files from the master are still missing: {listed}.", Outcome.PLANNED)
+
+    @staticmethod
+    def _undelivered(run: Run, shares: Mapping[str, str], missing: Mapping[str, Sequence[str]]) -> str:
+        pki, key = run.config["pki"], run.config["pki"]["pillar"]
+        lines = [f"{node}: pillar {key} lacks {messages.some(missing[node], MAX_NAMES)} of {shares[node]}." for node in missing]
+        advice = (
+            "The new files did not reach these nodes, so nothing was rolled out. The ext_pillar of their master needs "
+            f"`file_tree` with root_dir {pki.get('file_tree') or pki['directory']} (docs/salt.md), and no other source of {key} "
+            "above it. If that master caches pillars (pillar_cache: True), `salt '*' saltutil.refresh_pillar` empties the "
+            "cache. Then run this again."
+        )
+        return "\n".join([*sorted(lines), advice])
+
+
+def _missing(shares: Mapping[str, str], statuses: Mapping[str, NodeStatus]) -> dict[str, list[str]]:
+    """Return the files of its share that each node lacks. What else it has does not count."""
+    missing: dict[str, list[str]] = {}
+    for node, directory in shares.items():
+        held = statuses[node]["files"] if node in statuses else {}
+        for name in sorted(os.listdir(directory)) if os.path.isdir(directory) else ():
+            if os.path.isfile(path := os.path.join(directory, name)) and not name.startswith("."):
+                with open(path, "rb") as file:
+                    if held.get(name) != file_fingerprint(file.read()):
+                        missing.setdefault(node, []).append(name)
+    return missing
+
+
+@dataclass(frozen=True)
+class WriteKubeconfig(Step):
+    title: str = "Write the admin kubeconfig"
+    part = "kubeconfig"
+
+    def execute(self, run: Run) -> Result:
+        admin, path = run.config["admin"], run.config["admin"]["kubeconfig"]
+        credentials = admin["authority"], admin["certificate"], admin["key"]
+        try:
+            text = kubeconfig.from_references(admin["server"], run.config["cluster"]["name"], admin["user"], *credentials)
+        except NotYetAvailable as exc:
+            if run.test and admin["made"]:
+                return Result(f"{path} would be written once this exists: {exc}", Outcome.PLANNED)
+            raise
+        if not (changes := kubeconfig.differences(path, text)):
+            return Result(f"{path} is as declared.")
+        if not run.test:
+            kubeconfig.write(path, text, keep=run.config["pki"]["directory"])
+        warnings = kubeconfig.unknown_server(path, admin["server"]).get("warnings", [])
+        return Result(f"{path} {'would be' if run.test else 'was'} written.", run.changed, changes, warnings)

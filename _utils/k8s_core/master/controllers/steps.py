@@ -1,0 +1,199 @@
+"""Steps that ask the controllers, or run states on minions."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from typing import Any, ClassVar
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.controllers import plan, survey
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.pki import links, rotation, workers
+from k8s_core.master.report.record import part_of
+from k8s_core.master.state import cluster
+from k8s_core.model import result
+from k8s_core.model.config.types import Config
+from k8s_core.model.request import Options
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import pillar, synced
+
+FORMULA = "kubernetes_controller"
+
+
+def options(config: Config, **rollout: Any) -> Options:
+    """Return the options that give a node the master's ``rollout``, and so the operator's overrides, with these changes."""
+    return Options({"rollout": {**config["rollout"], **rollout}})
+
+
+@dataclass(frozen=True)
+class Survey(Step):
+    """Changes nothing but the formula's code on the controllers."""
+
+    title: str = "Survey the controllers"
+    compare: Options | None = None  # a controller whose components are up to date compares all else with these
+    required: bool = True  # False: controllers may be missing
+    pending: bool = False  # controllers name what a rollout would change
+    members: bool = True  # False: etcd is not asked for them, which takes a chain of timeouts where it has no quorum
+    part, activity = "controllers", "respond, or to finish another state run"
+
+    def execute(self, run: Run) -> Result:
+        if errors := survey.master_errors(run):
+            raise FormulaError("\n".join(errors))
+        config, directory = run.config, run.config["pki"]["directory"]
+        links.refuse_foreign(config["pki"], config["controllers"])
+        state = cluster.read(directory)
+        compare = self.compare.pillar() if self.compare else None
+        question: dict[str, Any] = {"pending": True} if self.pending else {}
+        if not self.members:
+            question["known"] = None
+        run.cluster = survey.gather(
+            run, config["controllers"], state, bare=not state, compare=compare, wait=self.required, **question
+        )
+        operations.refuse_surveyed(run)
+        if not self.required:
+            return Result(f"{', '.join(run.cluster.nodes) or 'Nobody'} answered.")
+        # It decides what other members must do.
+        if self.members and not run.cluster.errors and (lost := plan.replaced(config, run.cluster)):
+            run.cluster = survey.gather(run, config["controllers"], state, lost=lost, **question)
+        verdict = agreement(run)
+        if verdict.passed:
+            run.cluster.former = survey.former_controllers(run, state)
+            run.cluster.has_workers = bool(workers.unmanaged(config["pki"])) and not rotation.status(directory)
+        return verdict
+
+
+@dataclass(frozen=True)
+class CheckControllers(Step):
+    """The survey of ``k8s_controllers.agreed``, which knows nothing of the cluster but its controllers."""
+
+    def execute(self, run: Run) -> Result:
+        run.cluster = survey.gather(run, run.config["controllers"], {})
+        return agreement(run)
+
+
+def agreement(run: Run) -> Result:
+    """Judge whether the surveyed controllers can take part in the run."""
+    statuses, errors = run.cluster.nodes, list(run.cluster.errors)
+    if not (run.test or run.request.overrule_test) and (nodes := [node for node in statuses if statuses[node]["test"]]):
+        errors.append(
+            f"{', '.join(nodes)}: Salt's setting `test: True` (in the minion's configuration, grains or pillar) allows no change "
+            "there. Remove it, or add test=False to a salt-run command."
+        )
+    if errors:
+        return Result("\n".join([*errors, "Nothing was changed on the master or on a node."]), Outcome.FAILED)
+    if nodes := run.cluster.unsynced:
+        message = (
+            f"Not known yet: {', '.join(nodes)}: no modules of this version of the formula. A real run sends them. For a "
+            f"dry run, sync them first.\n  Next: salt -L {','.join(nodes)} saltutil.sync_all"
+        )
+        return Result(message, Outcome.UNKNOWN)
+    notes = survey.grouped({node: status["notes"] for node, status in statuses.items()})
+    return Result(f"{', '.join(statuses)}: answered, and the pillar is valid.", warnings=notes)
+
+
+@dataclass(frozen=True)
+class Apply(Step):
+    """One state run, on all ``nodes`` at once."""
+
+    nodes: Sequence[str]
+    sls: Sequence[str]  # below kubernetes_controller; none for the whole formula
+    options: Options = field(default_factory=Options)
+    prefix: ClassVar[str] = f"{FORMULA}."
+    part, activity, changes_nodes = "control plane", "finish the state run", True
+
+    @property
+    def minions(self) -> Sequence[str]:
+        return self.nodes
+
+    @property
+    def subject(self) -> str:
+        return part_of(self.sls[0]) if len(self.sls) == 1 else self.part
+
+    def execute(self, run: Run) -> Result:
+        values = self.options.pillar() | ({"kubernetes_controller_coming": run.planned_files} if run.planned_files else {})
+        if run.cluster.nodes.keys() >= {*self.nodes}:
+            values[synced.COMPARED] = True
+        pillar.forget(run.transport.opts, self.nodes)
+        responses = run.transport.apply(self.nodes, [self.prefix + name for name in self.sls] or [FORMULA], values, run.test)
+        if failed := [node for node, response in responses.items() if result.failed(response)]:
+            return Result(f"Failed on {', '.join(failed)}.", Outcome.FAILED, responses=responses)
+        if changed := [node for node, response in responses.items() if result.changed(response)]:
+            return Result(f"{'Would change' if run.test else 'Changed'} {', '.join(changed)}.", run.changed, responses=responses)
+        return Result("Passed.", responses=responses)
+
+
+@dataclass(frozen=True)
+class CheckHealth(Apply):
+    """A state run that ends with the health check. The record takes the health from its responses, which saves a job."""
+
+    sls: Sequence[str] = field(default_factory=lambda: ["health"])
+    activity = "become healthy"
+
+    def execute(self, run: Run) -> Result:
+        verdict = super().execute(run)
+        for node, response in verdict.responses.items() if verdict.passed and not run.test else ():
+            for state in result.states(response).values():
+                if isinstance(state.get("certificates"), dict):
+                    run.health[node] = {"serving": True, "certificates": state["certificates"]}
+        return verdict
+
+
+@dataclass(frozen=True)
+class StopAll(Apply):
+    """Until ``AwaitAll`` has ended, a request to stop waits. If a node fails, the others start without it."""
+
+    def execute(self, run: Run) -> Result:
+        run.outage = StartAll()
+        return super().execute(run)
+
+
+@dataclass(frozen=True)
+class StartAll(Step):
+    title: str = "Start all controllers"
+    part = "control plane"
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        nodes = list(run.config["controllers"])
+        responses = run.transport.call(nodes, "k8s_component.start")
+        errors = {node: [str(responses.get(node, "no answer"))] for node in nodes if not isinstance(responses.get(node), list)}
+        if errors:
+            run.outage = None  # the others are started
+            raise FormulaError("\n".join(survey.grouped(errors)))
+        return Result(f"Started on {', '.join(nodes)}.")
+
+
+@dataclass(frozen=True)
+class AwaitAll(Apply):
+    """``StartAll`` waits for no component, so the outage ends only with this step."""
+
+    def execute(self, run: Run) -> Result:
+        try:
+            return super().execute(run)
+        finally:
+            run.outage = None
+
+
+@dataclass(frozen=True)
+class RecordCluster(Step):
+    """With cluster.json, no controller ever bootstraps an empty cluster in the place of this one."""
+
+    title: str = "Record the cluster's identity"
+    members_changed: bool = False  # they may have other ids now
+    part = "cluster"
+
+    def execute(self, run: Run) -> Result:
+        pki, controllers = run.config["pki"], run.config["controllers"]
+        state, message = cluster.read(pki["directory"]), "cluster.json is up to date."
+        if cluster.is_complete(run.config, state) and not self.members_changed:
+            return Result(message)
+        if run.test:
+            return Result("cluster.json would be written as the controllers report it.", Outcome.PLANNED)
+        responses = run.transport.call(controllers, "k8s_controller.report")
+        reports = {node: report for node, report in responses.items() if isinstance(report, dict)}
+        written = cluster.write(pki, cluster.after_rollout(state, controllers, reports))
+        pillar.forget(run.transport.opts, controllers if written else ())  # or they may bootstrap for as long as it is cached
+        return Result(message, changes=dict.fromkeys(written, "the cluster exists"))
+
+    def explain(self, error: Exception, run: Run) -> str:
+        return f"cluster.json was not written: {super().explain(error, run).rstrip('.')}."

@@ -1,0 +1,140 @@
+"""The survey: one job that asks all controllers for what a plan depends on."""
+
+import time
+from collections.abc import Collection, Mapping, Sequence
+from typing import Any, cast
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.engine import health
+from k8s_core.master.engine.step import Run
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.formula import Formula
+from k8s_core.master.pki import links, workers
+from k8s_core.model import bootstrap, messages, salt_settings
+from k8s_core.model.bootstrap import Mark
+from k8s_core.model.status import ClusterStatus, FormerController, NodeStatus
+from k8s_core.system import pillar, synced
+from k8s_core.system.run import last_line
+
+RETRIES, RETRY_S = 3, 2  # until a minion uses the code that it was just sent
+FORMER_S = 5  # for a machine that may be gone for good
+
+
+def ask(run: Run, nodes: Sequence[str], **question: Any) -> dict[str, Any]:
+    """Return the responses to ``k8s_controller.survey``: a NodeStatus, or a string from a minion that cannot run it."""
+    pillar.forget(run.transport.opts, nodes)
+    responses = run.transport.call(nodes, "k8s_controller.survey", give_up=run.stop_requested, test=run.test, **question)
+    run.stop_if_requested()
+    health.note(run, {node: status.get("health") for node, status in responses.items() if isinstance(status, dict)})
+    return responses
+
+
+def gather(run: Run, controllers: Mapping[str, str], state: Mark, bare: bool = False, **question: Any) -> ClusterStatus:
+    """
+    Survey the controllers. A real run first sends the formula's code to those that have other code.
+
+    ``bare`` says that they probably have none. They get it unasked: Salt takes seconds to find that it lacks a function.
+    """
+    formula, nodes, errors = run.declaration.formula, list(controllers), list[str]()
+    question.setdefault("known", bootstrap.traces(state))
+    responses = dict.fromkeys(nodes) if bare and not run.test else ask(run, nodes, **question)
+    outdated = [node for node, response in responses.items() if not _is_current(response, formula)]
+    if outdated and not run.test:
+        errors += formula.install(run.transport, outdated)
+        for attempt in range(1 if errors else RETRIES):
+            time.sleep(RETRY_S if attempt and outdated else 0)
+            responses = {node: response for node, response in responses.items() if node not in outdated}
+            responses |= ask(run, outdated, **question)
+            outdated = [node for node in outdated if node in responses and not _is_current(responses[node], formula)]
+        errors = errors or grouped({node: [_why_outdated(responses[node])] for node in outdated})
+    statuses = {node: cast(NodeStatus, responses[node]) for node in nodes if node in responses and node not in outdated}
+    problems = {node: _node_errors(run, node, status, controllers) for node, status in statuses.items()}
+    keys = minion_keys.known(run.transport.opts) if len(responses) < len(nodes) else {}
+    errors += minion_keys.no_responses([node for node in nodes if node not in responses], keys)
+    errors += _several_clusters(run, statuses.values()) or grouped(problems)
+    valid = {node: status for node, status in statuses.items() if not problems[node]}
+    return ClusterStatus(valid, outdated if run.test else [], errors, state)
+
+
+def master_errors(run: Run) -> list[str]:
+    return [f"This salt-master: {error}" for error in salt_settings.errors(run.transport.opts, is_master=True)]
+
+
+def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
+    """Return the machines that the cluster had and that are not declared. One with only another minion id is still declared."""
+    config, call = run.config, run.transport.call
+    traces = bootstrap.traces(state) if state.get("state") == bootstrap.FOUNDED else {}
+    addresses = {*config["controllers"].values()}
+    nodes = [node for node, known in traces.items() if node not in config["controllers"] and addresses.isdisjoint(known)]
+    nodes = [node for node in nodes if not links.other_cluster(config["pki"], node)]
+    if not nodes:
+        return {}
+    responding = [node for node, response in call(nodes, "test.ping", timeout_s=FORMER_S).items() if response is True]
+    # Only Salt's own functions: a machine that was reinstalled has no modules, and maybe no pillar.
+    empty = responding
+    for directory in (config["conf_dir"], config["etcd"]["conf_dir"], config["release_dir"], config["etcd"]["release_dir"]):
+        empty = [node for node, exists in call(empty, "file.directory_exists", directory).items() if exists is False]
+    serving = call([node for node in responding if node not in empty], "service.status", "kube-apiserver")
+    rejected = minion_keys.known(run.transport.opts).get("minions_rejected", ())
+    return {
+        node: FormerController(
+            responds=node in responding,
+            rejected=node in rejected,
+            installed=node in responding and node not in empty,
+            serving=serving[node] if isinstance(serving.get(node), bool) else None,
+            workers=tuple(name for name in workers.led_to(config["pki"], traces[node]) if name not in nodes),
+        )
+        for node in nodes
+    }
+
+
+def grouped(texts: Mapping[str, Sequence[str]]) -> list[str]:
+    """Return each message of some nodes once, after all nodes that have it."""
+    return [f"{', '.join(nodes)}: {text}" for nodes, text in dict.fromkeys(messages.by_nodes(texts))]
+
+
+def _is_current(response: object, formula: Formula) -> bool:
+    return isinstance(response, dict) and formula.matches(response.get("code", {}))
+
+
+def _why_outdated(response: object) -> str:
+    if isinstance(response, dict):
+        return "has other modules than this master has just sent. Check module_dirs and utils_dirs in its configuration."
+    return last_line(str(response)).rpartition(" __virtual__ returned False: ")[2]  # without Salt's words before ours
+
+
+def _node_errors(run: Run, node: str, status: NodeStatus, controllers: Mapping[str, str]) -> list[str]:
+    formula = run.declaration.formula
+    if status["saltenv"] != formula.saltenv and not _has_same_code(run, status["saltenv"], formula):
+        return [
+            f"takes its states from saltenv {status['saltenv']}, which does not have the formula of {formula.saltenv}. Add "
+            f"saltenv={status['saltenv']} or saltenv={formula.saltenv} to this command."
+        ]
+    if status.get("unrendered"):
+        return run.declaration.rendering_errors(node) or status["errors"]
+    if status["errors"] or status["controllers"] == controllers:
+        return status["errors"]
+    theirs = status["controllers"]
+    differing = ", ".join(name for name in {**controllers, **theirs} if controllers.get(name) != theirs.get(name))
+    return [
+        f"kubernetes_controller:controllers differs from that of the master's own id {run.transport.opts['id']} "
+        f"(different: {differing}). Give both the same pillar."
+    ]
+
+
+def _has_same_code(run: Run, saltenv: str, formula: Formula) -> bool:
+    with suppress(FormulaError):
+        other = Formula.read(run.transport.opts, saltenv)
+        return formula.matches({path: synced.digest(data) for path, data in other.code.items()})
+    return False
+
+
+def _several_clusters(run: Run, statuses: Collection[NodeStatus]) -> list[str]:
+    """Return the error for a master whose pillar is the union of the pillars of separate clusters."""
+    clusters = [*dict.fromkeys(tuple(status["controllers"]) for status in statuses if not status["errors"])]
+    if len(clusters) < 2 or len(set().union(*clusters)) != sum(map(len, clusters)):
+        return []
+    return [
+        f"kubernetes_controller:controllers of the master's own id {run.transport.opts['id']} lists {len(clusters)} clusters: "
+        f"{'; '.join(map(', '.join, clusters))}. Give each a name: docs/multi-cluster.md."
+    ]

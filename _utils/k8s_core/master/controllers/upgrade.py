@@ -1,0 +1,69 @@
+"""Steps before and after a change of the minor release."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import cast
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.controllers import plan as planning
+from k8s_core.master.controllers import survey
+from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.model import upgrade
+from k8s_core.model.config.schema import API
+from k8s_core.model.config.sections import Override
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import ClusterStatus
+
+
+@dataclass(frozen=True)
+class CheckUpgrade(Step):
+    """Asks all API servers, as each counts only its own requests. One that is down blocks nothing: this may be its repair."""
+
+    title: str = "Check clients and kubelets against the new release"
+    ignore: Sequence[Override] = ()
+    part = "release"
+
+    def execute(self, run: Run) -> Result:
+        nodes, target = [*api_releases(run.cluster)], str(planning.target_releases(run.config, run.cluster)[API])
+        responses = run.transport.call(nodes, "k8s_upgrade.usage", give_up=run.stop_requested)
+        run.stop_if_requested()
+        usages = {node: cast(upgrade.Usage, response) for node, response in responses.items() if isinstance(response, dict)}
+        unknown = "its requests for removed APIs" if usages else "removed APIs and the kubelets' releases"
+        failures = {
+            node: [f"the API server could not be asked, so {unknown} are not checked: {error_of(responses.get(node))}"]
+            for node in nodes
+            if node not in usages
+        }
+        errors, warnings = upgrade.judge(target, usages, self.ignore)
+        warnings += survey.grouped(failures)
+        if errors:
+            return Result("\n".join([*errors, "Nothing was touched."]), Outcome.FAILED, warnings=warnings)
+        return Result("See the warnings." if warnings else "Passed.", warnings=warnings)
+
+
+@dataclass(frozen=True)
+class MigrateObjects(Step):
+    title: str = "Migrate the stored objects"
+    node: str = ""
+    part = "migration"
+
+    def execute(self, run: Run) -> Result:
+        if not run.test:
+            run.say(f"Migrating through {self.node}. This can take minutes: see `kubectl get storageversionmigrations`.")
+        try:
+            response = run.call(self.node, "k8s_upgrade.migrate", dict, activity="migrate every resource", test=run.test)
+        except FormulaError as exc:
+            raise FormulaError(f"{exc}\nRun this command again: it is safe to repeat.") from exc
+        migration = cast(upgrade.Migration, response)
+        ways = {"with Kubernetes' migrator": migration["migrated"], "by rewriting each object": migration["rewritten"]}
+        counts = ", ".join(f"{len(resources)} {way}" for way, resources in ways.items() if resources) or "none"
+        message = f"Resources that {'would be' if run.test else 'were'} migrated: {counts}."
+        if migration["errors"]:
+            lines = [*migration["errors"], f"{message} Fix or delete what is named above, and run this command again."]
+            return Result("\n".join(lines), Outcome.FAILED, warnings=migration["warnings"])
+        changes = {way: resources for way, resources in ways.items() if resources}
+        return Result(message, run.changed, changes, migration["warnings"], summary=message)
+
+
+def api_releases(cluster: ClusterStatus) -> dict[str, str]:
+    return {node: release for node, status in cluster.nodes.items() if (release := status["live"].get(API))}

@@ -1,0 +1,1 @@
+"""The status of a cluster, its repairs, and the support archive."""

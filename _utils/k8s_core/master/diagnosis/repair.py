@@ -1,0 +1,55 @@
+"""Steps that repair the control plane."""
+
+from dataclasses import dataclass
+
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.model.config.types import Config
+from k8s_core.model.result import Outcome, Result
+
+
+@dataclass(frozen=True)
+class Repair(Step):
+    """Calls a function of ``k8s_repair``, which checks again that it is needed and safe."""
+
+    node: str
+    function: str
+    part = "repair"
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result(f"Would be done on {self.node}.", Outcome.PLANNED)
+        return self.describe(run, run.call(self.node, f"k8s_repair.{self.function}", list, activity="finish the repair"))
+
+    def describe(self, run: Run, response: list[str]) -> Result:
+        return Result(f"{self.node}: {' '.join(response)}", changes={self.node: response})
+
+
+@dataclass(frozen=True)
+class MoveDataAside(Repair):
+    function: str = "move_data_aside"
+    may_have_own_writes: bool = False
+
+    def preview(self, config: Config) -> str:
+        directory = config["etcd"]["data_dir"]
+        loss = " Writes that only this member accepted would be missing from the cluster, and exist only there."
+        return (
+            f"stop etcd on {self.node}, and rebuild the member from the others. Its data are kept in "
+            f"{directory}.before-repair-TIME, or inside {directory} if that is a mount.{loss * self.may_have_own_writes}"
+        )
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result(f"Would be done on {self.node}.", Outcome.PLANNED, warnings=[f"It would {self.preview(run.config)}"])
+        return super().execute(run)
+
+    def describe(self, run: Run, response: list[str]) -> Result:
+        rollout = run.config["rollout"]
+        rollout["replace"] = [*dict.fromkeys([*rollout["replace"], self.node])]  # for the rollout that follows
+        advice = (
+            "Writes that only this member accepted exist nowhere else now. Keep these data until you know that none is missing."
+            if self.may_have_own_writes
+            else "Delete them when all is well."
+        )
+        notes = [f"{self.node}: the previous etcd data are in {place}. {advice}" for place in response]
+        return Result("The data were moved aside.", changes={self.node: response}, warnings=notes)

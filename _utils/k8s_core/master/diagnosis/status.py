@@ -1,0 +1,171 @@
+"""Steps that diagnose the cluster."""
+
+import concurrent.futures
+import math
+import time
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from typing import Any, cast
+
+from k8s_core.errors import FormulaError, origin, suppress
+from k8s_core.master.backup import catalog, offsite
+from k8s_core.master.engine import hold, operations, reporter
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.nodes import node_plan
+from k8s_core.master.pki import rotation
+from k8s_core.master.report import status, store, summary
+from k8s_core.master.state import task_log
+from k8s_core.model import backup, causes, operation, restore, tasks
+from k8s_core.model.backup import Copy
+from k8s_core.model.causes import Cause, Finding, Problem
+from k8s_core.model.config import workers as declaration
+from k8s_core.model.operation import Kind, Operation
+from k8s_core.model.record import Record
+from k8s_core.model.result import Result
+from k8s_core.model.status import Diagnosis
+from k8s_core.model.tasks import Task
+from k8s_core.system import files, pillar
+from k8s_core.system.run import last_line
+
+NO_RENEWAL = (
+    "No renewal is scheduled, so certificates expire unless you renew them. "
+    "Next: `tools/configure-master --renewal 03:00` (docs/schedule.md)"
+)
+RETURN_S = 2.5  # for a job to reach a minion, and its response the master
+
+
+def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], list[Problem]]:
+    """Ask all controllers in one job."""
+    nodes, give_up = list(run.config["controllers"]), run.give_up_after(timeout_s or math.inf)
+    pillar.forget(run.transport.opts, nodes)
+    responses = run.transport.call(nodes, "k8s_controller.diagnose", timeout_s and max(timeout_s - RETURN_S, 1), give_up=give_up)
+    reports = {node: cast(Diagnosis, report) for node, report in responses.items() if isinstance(report, dict)}
+    findings = [(node, finding) for node in nodes for finding in _findings(run, node, responses)]
+    members = {node: report["etcd"] for node, report in reports.items() if "etcd" in report}
+    has_leader = {node: member["has_leader"] for node, member in members.items() if member["role"] != "learner"}
+    longer_s = str(max(causes.LONGER_S, math.ceil(4 * (timeout_s or 0))))
+    findings = [
+        (node, finding._replace(subject=longer_s) if finding.cause is Cause.TIMEOUT else finding)
+        for node, finding in causes.with_quorum(findings, has_leader, len(nodes))
+    ]
+    return reports, causes.problems(findings, run.request.cluster)
+
+
+def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding]:
+    response = responses.get(node)
+    if isinstance(response, dict):
+        findings = [Finding.load(fields) for fields in response["findings"]]
+        return [Finding(Cause.NOT_SYNCED) if finding.detail.endswith(pillar.UNSYNCED) else finding for finding in findings]
+    if node in responses:
+        missing = "is not available" in str(response)
+        return [
+            Finding(Cause.NOT_SYNCED) if missing else causes.unknown("this controller", last_line(str(response)) or "no result")
+        ]
+    if node in run.transport.alive:
+        return [causes.unknown("this controller")]
+    return [Finding(Cause.NO_RESPONSE, minion_keys.no_response(node, minion_keys.known(run.transport.opts)))]
+
+
+@dataclass(frozen=True)
+class ShowStatus(Step):
+    title: str = "Get the status"
+    part = "status"
+
+    def execute(self, run: Run) -> Result:
+        timeout_s, deadline = run.request.timeout_s, time.monotonic() + run.request.timeout_s + 1
+        listing = offsite.start_listing(run, timeout_s) if run.config["backups"]["destination"] else None
+        reports, problems = diagnose(run, timeout_s)
+        copies, errors = catalog.copies(run, [catalog.MASTER])
+        for node, report in reports.items():
+            copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {}))
+        log, now = task_log.TaskLog(run.declaration, run.request), time.time()
+        states, findings = _tasks(log, reports), [causes.unknown("the local backups", error) for error in errors]
+        for name in filter(log.schedule, task_log.WORKFLOWS):  # of which the controllers have only a copy
+            problems = [problem for problem in problems if problem["cause"] not in tasks.CAUSES[name]]
+            findings += tasks.findings(name, states[name], now)
+        uploaded: Copy | None = None
+        try:
+            if listing:
+                uploaded = catalog.newest(run, listing.result(max(deadline - time.monotonic(), 0)), complete=False)
+                findings += offsite.findings(run, uploaded, log.state(tasks.UPLOAD), states.get(tasks.UPLOAD), now)
+        except (FormulaError, concurrent.futures.TimeoutError) as exc:
+            findings.append(Finding(Cause.DESTINATION, f"The destination cannot be listed: {str(exc) or 'timed out.'}"))
+        try:
+            reports["master"] = {"certificates": reporter.master_certificates(run.config["pki"]["directory"])}
+        except (OSError, ValueError) as exc:
+            findings.append(causes.unknown("the certificates", files.explain(exc) if isinstance(exc, OSError) else origin(exc)))
+        notes = {node: report["restore"] for node, report in reports.items() if "restore" in report}
+        record, unfinished = store.last_rollout(run.declaration.record_dir(run.request.cluster)), list[Operation]()
+        try:
+            unfinished = operations.unfinished(run, notes)
+        except OSError as exc:
+            findings.append(causes.unknown("unfinished operations", files.explain(exc)))
+        kubelets, of_nodes = node_plan.diagnose(run.config, reports)
+        if kubelets is None and not problems and declaration.declared(run.config):
+            findings.append(causes.unknown("the nodes", "no API server has listed them"))
+        problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
+        is_running = "error" not in record and summary.is_running(record)
+        if not is_running:  # or its operation is in good hands
+            problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
+        last = catalog.newest(run, copies, complete=False)
+        overview = status.overview(
+            list(run.config["controllers"]), reports, [last] if last else [], [*_unfinished(run, unfinished, record)]
+        )
+        overview["kubelets"] = kubelets
+        overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
+        if log.schedule(tasks.RENEWAL) and not is_running and (note := hold.describe(run)):
+            overview["notes"].append(note)
+        text = status.screen(overview, problems, now, has_destination=bool(listing))
+        return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})
+
+
+def _tasks(log: task_log.TaskLog, reports: Mapping[str, Diagnosis]) -> dict[str, Task]:
+    """Return the newest that the controllers and the master know of each task."""
+    reported = [(name, tasks.task(**state)) for report in reports.values() for name, state in report.get("tasks", {}).items()]
+    states = dict(sorted(reported, key=lambda entry: entry[1]["succeeded"]))
+    own = {name: log.state(name) for name in task_log.WORKFLOWS}
+    return states | {name: state for name, state in own.items() if state["schedule"] or state["succeeded"]}
+
+
+def with_operations(problems: list[Problem], unfinished: list[Operation], held: list[str], now: float) -> list[Problem]:
+    """
+    Add the interrupted operations to the problems, in the order in which the next commands can run. Pure.
+
+    ``held`` are the controllers that a restore has stopped. What a rollout would fix there is its consequence.
+    """
+    first, last = list[Problem](), list[Problem]()
+    for entry in (entry for entry in unfinished if not entry.paused):
+        problem = Finding(Cause.UNFINISHED, operations.describe(entry)).problem("master") | {"next": entry.next(now)}
+        (first if operation.blocks_rollouts(entry.kind) else last).append(problem)
+    blocking = [entry for entry in unfinished if operation.blocks_rollouts(entry.kind)]
+    unreachable = [problem for problem in problems if problem["cause"] in (Cause.NO_RESPONSE, Cause.INVALID_PILLAR)]
+    others = []
+    for problem in (problem for problem in problems if problem not in unreachable):
+        if not any(operation.refuses(entry.kind, problem["next"]) for entry in blocking):
+            others.append(problem)
+        elif not {*problem["nodes"]} <= {*held}:
+            others.append(problem | {"next": first[0]["next"]})
+    return [*unreachable, *first, *others, *last]
+
+
+def _unfinished(run: Run, unfinished: list[Operation], record: Record) -> Iterator[str]:
+    with suppress(OSError):  # which is among the problems
+        yield from (f"{name}: {step}" for name, step in rotation.status(run.config["pki"]["directory"]).items())
+    for entry in unfinished:
+        if entry.paused:
+            yield f"To continue the {entry.title}: {entry.command}"
+        elif entry.kind not in (Kind.ROTATION, Kind.KEY_REPLACEMENT):
+            yield operations.describe(entry)
+    if record.get("result") in ("running", "stopped", "paused") and not record["test"]:
+        yield f"{record['started']}: {summary.verdict(record)}"
+
+
+@dataclass(frozen=True)
+class Diagnose(Step):
+    title: str = "Diagnose the controllers"
+    part = "status"
+
+    def execute(self, run: Run) -> Result:
+        run.cluster.problems = diagnose(run, None)[1]
+        return Result(f"{summary.count(run.cluster.problems, 'problem')}.", fields={"problems": run.cluster.problems})

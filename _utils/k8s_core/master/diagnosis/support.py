@@ -1,0 +1,130 @@
+"""One archive for a bug report. What cannot be had is named, and the rest is written all the same."""
+
+import io
+import json
+import os
+import tarfile
+import time
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import yaml
+
+from k8s_core.errors import FormulaError, origin
+from k8s_core.master.diagnosis.status import ShowStatus
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.report import store
+from k8s_core.model import masking
+from k8s_core.model.config import certificates, clusters, schema, sections
+from k8s_core.model.result import Result
+from k8s_core.system import files, versions
+from k8s_core.system.run import last_line
+
+RECORDS = 10
+COLLECT_S = 120  # for a controller that answers, but hangs
+Members = dict[str, Any]  # by name: a text, or a document in the format of the name's suffix
+
+
+@dataclass(frozen=True)
+class WriteArchive(Step):
+    """Its command is always a test run, which keeps it off the controllers. The archive is its answer."""
+
+    def execute(self, run: Run) -> Result:
+        declaration, cluster = run.declaration, run.request.cluster
+        directory, name = declaration.record_dir(cluster), time.strftime("support-%Y%m%dT%H%M%SZ", time.gmtime())
+        place = run.request.path or directory
+        is_directory = not run.request.path or place.endswith("/") or os.path.isdir(place)
+        path = os.path.join(place, f"{name}.tar.gz") if is_directory else place
+        if os.path.lexists(path):
+            raise FormulaError(f"{path} exists. Remove it, or use another path=.")
+        declared, defaults, missing = declaration.declared(cluster), declaration.formula.defaults, list[str]()
+        members = {
+            **_status(run, missing),
+            **_controllers(run, missing),
+            **_records(directory, missing),
+            "pillar.yaml": masking.mask(declared, defaults),
+            "configuration.yaml": masking.mask(run.config, defaults),
+            "missing.txt": "".join(f"{line}\n" for line in missing),
+        }
+        keys = {
+            files.text(row["target"]) for row in run.config["pki"]["deliveries"] if certificates.SECRET in row.get("kinds", ())
+        }
+        secrets = masking.secrets(declared, defaults, clusters.pillar_of(declaration.stored, cluster), keys)
+        _write(path, name, {member: masking.redact(content, secrets) for member, content in members.items()})
+        missing = masking.redact(missing, secrets)
+        answer = f"Wrote {path}. Secrets are masked, names and addresses are not: read it before you share it."
+        summary = "\n".join([*(f"Missing: {line}" for line in missing), answer])
+        return Result(answer, summary=summary, fields={"archive": path, "missing": missing})
+
+
+def _status(run: Run, missing: list[str]) -> Members:
+    try:
+        result = ShowStatus().attempt(run)
+    except Exception as exc:  # noqa: BLE001 (this may be the bug that is being reported)
+        result = Result(f"internal error ({origin(exc)})")
+    if not result.summary:
+        missing.append(f"the status: {result.message}")
+        return {}
+    return {"status.txt": f"{result.summary}\n", "status.json": masking.without_diffs(result.fields)}
+
+
+def _controllers(run: Run, missing: list[str]) -> Members:
+    nodes = list(run.config["controllers"])
+    homes = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
+    try:
+        responses = run.transport.call(nodes, "k8s_support.collect", homes=homes, give_up=run.give_up_after(COLLECT_S))
+    except FormulaError as exc:
+        responses = dict.fromkeys(nodes, str(exc))
+    run.stop_if_requested()
+    machines = {"master": versions.of_machine()}
+    members: Members = {"versions.yaml": machines}
+    for node in nodes:
+        response = responses.get(node, "no answer")
+        if not isinstance(response, dict) or not response.keys() >= {"versions", "journals", "missing"}:
+            reason = last_line(str(response))
+            advice = f" Run `salt {node} saltutil.sync_all`." if "k8s_support" in reason else ""
+            missing.append(f"{node}: versions and journals: {reason.rstrip('.')}.{advice}")
+            continue
+        machines[node] = response["versions"]
+        missing += [f"{node}: {line}" for line in response["missing"]]
+        # Nodes are not trusted with the paths of an archive.
+        members |= {f"journals/{node}/{os.path.basename(unit)}.log": text for unit, text in response["journals"].items()}
+    return members
+
+
+def _records(directory: str, missing: list[str]) -> Members:
+    members: Members = {}
+    for path in store.recent(directory, RECORDS):
+        record, name = store.load(path), os.path.basename(path).removesuffix(".json")
+        if "error" in record:
+            missing.append(record["error"])
+            continue
+        members[f"records/{name}.json"] = masking.without_diffs(record)
+        if record.get("what") != "plan":  # its log has the diffs as text
+            members[f"records/{name}.log"] = files.text(f"{directory}/{name}.log")
+    if not members:
+        missing.append(f"records: {directory} has none")
+    return members
+
+
+def _write(path: str, root: str, members: Mapping[str, Any]) -> None:
+    os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
+    with files.naming(path), open(path, "xb", opener=files.private) as file:
+        try:
+            with tarfile.open(fileobj=file, mode="w:gz") as archive:
+                for name, content in members.items():
+                    data, entry = _text(name, content).encode(errors="replace"), tarfile.TarInfo(f"{root}/{name}")
+                    entry.size, entry.mode, entry.mtime = len(data), 0o600, int(time.time())
+                    archive.addfile(entry, io.BytesIO(data))
+            file.flush()
+        except BaseException:
+            os.unlink(path)
+            raise
+
+
+def _text(name: str, content: Any) -> str:
+    if isinstance(content, str):
+        return content
+    text = json.dumps(content, indent=1, default=str) + "\n"
+    return yaml.safe_dump(json.loads(text), sort_keys=False) if name.endswith(".yaml") else text

@@ -1,0 +1,1 @@
+"""Steps, the loop that executes them, and its bookkeeping."""

@@ -1,0 +1,23 @@
+"""Collect the health of the controllers for the record of a run."""
+
+import time
+from collections.abc import Mapping
+from typing import Any, cast
+
+from k8s_core.master.engine.step import Run
+from k8s_core.model.status import Health
+
+HEALTH_S = 20  # for what only completes the record
+
+
+def complete(run: Run) -> None:
+    """Ask the controllers that have changed since they last reported their health."""
+    nodes = [node for node in run.cluster.nodes if node not in run.health]
+    deadline = time.monotonic() + HEALTH_S
+    note(run, run.transport.call(nodes, "k8s_controller.health", give_up=lambda: time.monotonic() > deadline))
+
+
+def note(run: Run, responses: Mapping[str, Any]) -> None:
+    for node, health in responses.items():
+        if isinstance(health, dict) and "serving" in health and isinstance(health.get("certificates"), dict):
+            run.health[node] = cast(Health, health)

@@ -1,0 +1,224 @@
+"""The one loop that executes workflows. It owns the run lock, cancellation, progress and the record."""
+
+import collections
+import contextlib
+import itertools
+import os
+import signal
+import threading
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any, Protocol
+
+import salt.utils.msgpack
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError, origin, suppress
+from k8s_core.master.engine import health, hold, operations
+from k8s_core.master.engine.reporter import Reporter
+from k8s_core.master.engine.step import Plan, Run, Step, refusal, warning
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.transport import Transport
+from k8s_core.master.state import restoring
+from k8s_core.master.state.lock import run_lock
+from k8s_core.model.config.types import Config
+from k8s_core.model.operation import ROLLOUTS
+from k8s_core.model.request import READ_ONLY, Request
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import files
+
+Steps = Callable[[Config, Request], Iterable[Step]]
+VALID_PILLAR = "Validate the pillar"
+
+
+class Observer(Protocol):
+    def started(self, step: Step) -> None: ...
+    def ended(self, step: Step, result: Result) -> None: ...
+    def skipped(self, steps: Iterable[Step]) -> None: ...
+    def advise(self, warnings: Sequence[str]) -> None: ...
+
+
+def run(workflow: Steps, request: Request, declaration: Declaration, reporter: Reporter) -> None:
+    """Run a workflow. ``reporter`` has the result then."""
+    try:
+        declaration.declared(request.cluster)
+        directory = declaration.record_dir(request.cluster)
+    except FormulaError as exc:  # nobody knows whose record it would be
+        reporter.refused(refusal(VALID_PILLAR, str(exc)))
+        return
+    with (
+        reporter.recording(None if request.workflow in READ_ONLY else directory),
+        stop_signals() as stop,
+        contextlib.ExitStack() as stack,
+    ):
+
+        def stop_requested() -> bool:
+            return stop.is_set() or _is_soft_killed(declaration.opts, reporter.record["jid"])
+
+        def keep_waiting(holder: str) -> bool:
+            reporter.waits_for_lock(holder)
+            return not stop_requested()
+
+        if not request.test and not stack.enter_context(run_lock(directory, reporter.description, keep_waiting)):
+            reporter.refused(refusal("Acquire the run lock", "Another run is still changing this cluster. Nothing was started."))
+            return
+        if reporter.has_lock():  # after a wait, in which the pillar may have changed
+            declaration = declaration.reload()
+        try:
+            config = declaration.resolve(declaration.declared(request.cluster, request.pillar))
+        except FormulaError as exc:
+            reporter.refused(refusal(VALID_PILLAR, str(exc)))
+            return
+        transport = Transport(declaration.opts, request.saltenv, request.pillarenv, on_progress=reporter.progress)
+        stack.callback(transport.close)
+        context = Run(request, config, declaration, transport, stop_requested, reporter.note, lambda: flush(config))
+        transport.on_wait = lambda nodes, activity: reporter.waiting(nodes, activity, stop_requested(), bool(context.outage))
+        stack.enter_context(context.cleanup)
+        outcome = perform(workflow, context, reporter)
+        with suppress(CommandExecutionError, OSError):  # the run has ended, and its result is to be shown
+            health.complete(context)
+        reporter.finish(outcome, context)
+        if not request.test and request.workflow not in READ_ONLY:
+            with suppress(OSError):  # each step has flushed its own changes
+                flush(config)
+
+
+def flush(config: Mapping[str, Any]) -> None:
+    """Flush the directories in which the master keeps a cluster. ``config`` may lack some of them."""
+    keys = (("pki", "directory"), ("backups", "sets"), ("rollout", "record_dir"))
+    files.flush(path for section, key in keys if (path := config.get(section, {}).get(key)))
+
+
+def perform(workflow: Steps, run: Run, observer: Observer) -> Outcome:
+    """Execute a workflow unless an unfinished operation refuses it, and keep the record of operations."""
+    is_refused, holds = False, hold.read(run)
+
+    def admit(_: Run) -> Iterator[Step]:
+        nonlocal is_refused
+        unfinished = [] if run.request.workflow in READ_ONLY else operations.unfinished(run)
+        if error := operations.refusal(run, unfinished):
+            is_refused = True
+            yield refusal("Check for unfinished operations", error)
+            return
+        if not run.test:
+            with suppress(OSError):  # what an expired preview has staged
+                restoring.clear(run.config["backups"]["sets"])
+        hold.begin(run)
+        if holds and run.request.scheduled and run.request.workflow in ROLLOUTS:
+            hold.restrict(run.config)
+            yield warning("Check for a stopped rollout", hold.describe(run))
+        elif text := operations.introduction(run, unfinished):
+            yield warning("Resume the unfinished operation", text)
+        yield from workflow(run.config, run.request)
+
+    outcome = execute([Plan("Plan the workflow", admit)], run, observer)
+    if not is_refused:
+        hold.conclude(run, outcome, holds)
+    try:
+        warnings = [] if is_refused else operations.conclude(run, outcome in (Outcome.OK, Outcome.PAUSED))
+    except (CommandExecutionError, OSError) as exc:
+        warnings = [f"Cannot update the record of unfinished operations: {files.explain(exc)}"] * bool(run.operation)
+    observer.advise(warnings)
+    return outcome
+
+
+def execute(steps: Iterable[Step], run: Run, observer: Observer) -> Outcome:
+    """Execute steps in their order. After a failure, a pause or a request to stop, no later step begins."""
+    queue = collections.deque(steps)
+    try:
+        outcome = _execute_queue(queue, run, observer)
+    except BaseException:  # of the observer, which cannot report the undo either
+        if run.outage:
+            run.outage.attempt(run)
+        while run.undo:
+            run.undo.pop().attempt(run)
+        raise
+    if run.outage and outcome is not Outcome.OK:
+        _execute_step(run.outage, run, observer)
+    run.outage = None
+    while run.undo and outcome is not Outcome.OK:
+        _execute_step(run.undo.pop(), run, observer)
+    observer.skipped(queue)
+    return outcome
+
+
+def _execute_queue(queue: collections.deque[Step], run: Run, observer: Observer) -> Outcome:
+    outcome = Outcome.OK
+    while queue and outcome is Outcome.OK:
+        if run.stop_requested():
+            outcome = Outcome.STOPPED
+        elif isinstance(step := queue.popleft(), Plan):
+            queue.extendleft(reversed(_expand(step, run)))
+        elif not (result := _execute_step(step, run, observer)).passed:
+            outcome = result.outcome
+            for remedy in itertools.takewhile(lambda _: not run.stop_requested(), step.on_failure):
+                _execute_step(remedy, run, observer)
+                for later in [later for later in queue if later.title == remedy.title]:
+                    queue.remove(later)
+    return outcome
+
+
+def _execute_step(step: Step, run: Run, observer: Observer) -> Result:
+    observer.started(step)
+    if step.changes_nodes and not run.test:
+        run.has_reached_nodes = True
+        run.health.clear()
+    try:
+        result = step.attempt(run)
+    except Exception as exc:  # noqa: BLE001 (the run has to end in order, with its record)
+        result = Result(_internal_error(exc), Outcome.FAILED)
+    if result.passed and (result.changes or result.affected_nodes):
+        operations.note_step(run, step.title)
+    observer.ended(step, result)
+    return result
+
+
+def _expand(plan: Plan, run: Run) -> list[Step]:
+    try:
+        return list(plan.expand(run))
+    except (CommandExecutionError, OSError) as exc:
+        return [refusal(plan.title, plan.explain(exc, run))]
+    except Exception as exc:  # noqa: BLE001 (as above)
+        return [refusal(plan.title, _internal_error(exc))]
+
+
+def _internal_error(error: Exception) -> str:
+    return f"Internal error of the formula: {origin(error)}. Please report it, with the output of `-l debug`."
+
+
+def _is_soft_killed(opts: Mapping[str, Any], jid: str) -> bool:
+    """
+    Tell whether somebody ran ``salt-run state.soft_kill JID``: the way to stop a run of a schedule, a reactor or salt-api.
+
+    Salt looks for that request only between two states, and ``state.get_pauses`` deletes those of jobs that no minion runs.
+    """
+    path = os.path.join(opts["cachedir"], "state_pause", jid)
+    if os.path.exists(path):
+        with suppress(OSError, ValueError), open(path, "rb") as file:  # it may be half written
+            return any("kill" in request for request in salt.utils.msgpack.loads(file.read(), raw=False).values())
+    return False
+
+
+class _Stop(threading.Event):
+    """A signal handler."""
+
+    def __call__(self, *_: object) -> None:
+        self.set()
+
+
+@contextlib.contextmanager
+def stop_signals() -> Iterator[threading.Event]:
+    """
+    Turn SIGINT and SIGTERM into a request to stop, and ignore SIGHUP: a closed terminal does not end a run.
+
+    Where Salt runs a workflow in a thread, as the reactor does, it handles the signals itself.
+    """
+    outer = signal.getsignal(signal.SIGTERM)  # a request to stop one run of several is meant for all
+    stop, previous = outer if isinstance(outer, _Stop) else _Stop(), {}
+    if threading.current_thread() is threading.main_thread():
+        previous = {number: signal.signal(number, stop) for number in (signal.SIGINT, signal.SIGTERM)}
+        previous[signal.SIGHUP] = signal.signal(signal.SIGHUP, signal.SIG_IGN)
+    try:
+        yield stop
+    finally:
+        for number, handler in previous.items():
+            signal.signal(number, handler)

@@ -1,0 +1,311 @@
+"""
+The record of a cluster's unfinished operations: operation.json, beside the run lock.
+
+It says what was begun, and which command continues it. How far an operation is comes from the files of the master and from the
+controllers, and these also show operations that the record lacks: those of earlier releases, or of a master that was lost.
+"""
+
+import json
+import os
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import asdict, dataclass, replace
+from typing import Any, cast
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.pki import rotation
+from k8s_core.master.state import cluster, restoring
+from k8s_core.model import clock, restore
+from k8s_core.model import operation as table
+from k8s_core.model.config.schema import listed
+from k8s_core.model.operation import Data, Kind, Operation, Relation
+from k8s_core.model.request import Request, Workflow, command
+from k8s_core.model.result import Result
+from k8s_core.system import files
+
+FILE = "operation.json"
+FORMER_REBOOT = "reboot.json"  # of release 1.0.0
+MAX_DONE = 6  # steps that the record keeps of an operation
+
+
+def unfinished(run: Run, notes: Mapping[str, restore.Note] | None = None) -> list[Operation]:
+    """Return the operations, the most urgent first. ``notes`` are those of the controllers, by default as of the last survey."""
+    recorded = _load(run)
+    by_kind = {operation.kind: operation for operation in recorded}
+    operations = [
+        *(operation for operation in recorded if operation.kind not in (Kind.RESTORE, Kind.ROTATION, Kind.KEY_REPLACEMENT)),
+        *_restores(run, by_kind.get(Kind.RESTORE), _notes(run) if notes is None else notes),
+        *_rotations(run, by_kind),
+        *(_adoptions(run) if notes is None and Kind.ADOPTION not in by_kind else ()),
+    ]
+    if any(operation.kind is Kind.KEY_REPLACEMENT for operation in operations):
+        evictions = {
+            operation.subject: operation for operation in [*_evictions(run), *operations] if operation.kind is Kind.EVICTION
+        }
+        operations = [operation for operation in operations if operation.kind is not Kind.EVICTION]
+        operations += [replace(eviction, data={"must_finish": True}) for eviction in evictions.values()]
+    return sorted(operations, key=lambda operation: list(Kind).index(operation.kind))
+
+
+def find(run: Run, kind: Kind) -> Operation | None:
+    return next((operation for operation in unfinished(run) if operation.kind is kind), None)
+
+
+def refusal(run: Run, operations: Sequence[Operation]) -> str:
+    """Return why the workflow of this run is refused; "" if it is not."""
+    workflow = run.request.workflow
+    if all(_relation(operation, run.request) is not Relation.REFUSED for operation in operations):
+        return ""
+    # An operation may have to wait for a more urgent one itself.
+    return f"`{workflow.value}` cannot run now, and changed nothing. {advice(operations[0], run.request)}"
+
+
+def blocked(operation: Operation, operations: Sequence[Operation], request: Request) -> str:
+    """Return why an operation cannot be abandoned yet: that would start or roll out what a more urgent one has stopped."""
+    first = operations[0]
+    is_blocked = operation.kind in (Kind.REBOOT, Kind.ROTATION) and table.blocks_rollouts(first.kind)
+    is_blocked = is_blocked or (operation.kind is Kind.ADOPTION and first.kind is not Kind.ADOPTION)
+    return f"Another operation has to end first. {advice(first, request)}" if is_blocked else ""
+
+
+def refuse_surveyed(run: Run) -> None:
+    """Raise FormulaError if the survey has found a restore that this master does not know of, or a half-adopted cluster."""
+    if error := refusal(run, [*_orphans(run, _notes(run)), *_adoptions(run)]):
+        raise FormulaError(error)
+
+
+def is_partial(run: Run) -> bool:
+    """Tell whether the survey has found a half-adopted cluster."""
+    return any(operation.data["partial"] for operation in _adoptions(run))
+
+
+def describe(operation: Operation) -> str:
+    since = f", which began at {clock.timestamp(operation.began)}," if operation.began else ""
+    return f"The {operation.title}{since} is {'paused' if operation.paused else 'unfinished'}."
+
+
+def advice(operation: Operation, request: Request) -> str:
+    lines = [describe(operation), f"  Next: {operation.next(time.time())}"]
+    if not operation.data.get("must_finish") and operation.command != abandon_command(request, operation.kind):
+        lines.append(f"  Or abandon it: {abandon_command(request, operation.kind)}")
+    return "\n".join(lines)
+
+
+def abandon_command(request: Request, kind: Kind) -> str:
+    return command(request, "abandon", kind.value)
+
+
+def history(operation: Operation) -> str:
+    steps = "".join(f"\n  {clock.timestamp(moment)}  {title}" for moment, title in operation.done)
+    return f"The last steps that earlier runs completed:{steps}" if steps else ""
+
+
+def introduction(run: Run, operations: Sequence[Operation]) -> str:
+    """Return what the operator reads about the operation that this run resumes; "" if there is none."""
+    resumed = next((operation for operation in operations if _relation(operation, run.request) is Relation.RESUMES), None)
+    if not resumed:
+        return ""
+    has_expired = resumed.command == abandon_command(run.request, resumed.kind)
+    return " ".join(filter(None, [describe(resumed), "" if has_expired else "This command continues it.", history(resumed)]))
+
+
+def conclude(run: Run, succeeded: bool) -> list[str]:
+    """End what a run has completed. Returns advice on what is still unfinished."""
+    request = run.request
+    if request.workflow in table.HARMLESS:
+        return []
+    if succeeded and not request.is_preview:
+        ended = [run.operation] if run.operation else []
+        # With rollout:mode: manual, a scheduled rollout only renews certificates.
+        if not request.scheduled or run.config["rollout"]["mode"] == "automatic":
+            ended += [operation for operation in _load(run) if _is_ended_by(operation, request)]
+        for operation in ended:
+            if operation.kind is not Kind.ADOPTION:  # its last step ends it
+                end(run, operation)
+    operations = [operation for operation in unfinished(run, notes={}) if not operation.paused]  # the survey's are outdated
+    is_question = request.is_preview and all(_relation(operation, request) is Relation.RESUMES for operation in operations)
+    return [] if is_question else [advice(operation, request) for operation in operations[:1]]
+
+
+@dataclass(frozen=True)
+class Begin(Step):
+    """Comes before the first change of an operation. The engine ends it when the run succeeds."""
+
+    operation: Operation
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        if not run.test:
+            now, new = time.time(), self.operation
+            earlier = next((operation for operation in unfinished(run) if _is_same(operation, new)), None)
+            run.operation = replace(new, began=earlier and earlier.began or now, done=earlier.done if earlier else [])
+            with suppress(OSError):  # a full disk must not prevent a repair; the run says that it can keep no record
+                save(run, run.operation)
+        return Result()
+
+
+@dataclass(frozen=True)
+class End(Step):
+    """Ends an operation before the end of its run."""
+
+    operation: Operation
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        with suppress(OSError):  # as in ``Begin``
+            end(run, self.operation)
+        return Result()
+
+
+def begin(kind: Kind, title: str, resume: str, subject: str = "", data: Data | None = None) -> Begin:
+    return Begin(f"Record the {title}", Operation(kind, title, resume, subject, data=data or {}))
+
+
+def note_step(run: Run, title: str) -> None:
+    if run.operation:
+        run.operation.done = [*run.operation.done, (time.time(), title)][-MAX_DONE:]
+        with suppress(OSError):  # as in ``Begin``
+            save(run, run.operation)
+
+
+def save(run: Run, operation: Operation) -> None:
+    operation.updated = time.time()
+    _write(run, [*(other for other in _load(run) if not _is_same(other, operation)), operation])
+
+
+def end(run: Run, operation: Operation) -> None:
+    recorded = _load(run)
+    if any(_is_same(other, operation) for other in recorded):
+        _write(run, [other for other in recorded if not _is_same(other, operation)])
+    if run.operation and _is_same(run.operation, operation):
+        run.operation = None
+
+
+def _is_same(first: Operation, second: Operation) -> bool:
+    return (first.kind, first.subject) == (second.kind, second.subject)
+
+
+def _relation(operation: Operation, request: Request) -> Relation:
+    """The table knows workflows. Some can begin several operations, and resume only the one that their arguments name."""
+    relation = table.relation(operation.kind, request.workflow)
+    if operation.data.get("partial") and request.workflow in {*table.WHILE_REVERSIBLE} - {Workflow.BACKUP}:
+        return Relation.REFUSED
+    if relation is not Relation.RESUMES:
+        return relation
+    if operation.kind is Kind.RESTORE and (operation.subject != request.token or not operation.data.get("resumable")):
+        return Relation.REFUSED
+    if operation.kind is Kind.KEY_REPLACEMENT and request.overlap and not request.evict:
+        return Relation.REFUSED
+    if operation.kind is Kind.ROTATION and not (request.overlap and _rotates(request, operation.data.get("names", ()))):
+        return Relation.BESIDE
+    is_other_eviction = operation.kind is Kind.EVICTION and operation.subject != request.evict
+    return Relation.BESIDE if is_other_eviction else relation
+
+
+def _rotates(request: Request, names: Iterable[str]) -> bool:
+    wanted = listed(request.authority or rotation.SERVICE_ACCOUNT)
+    return any(name in wanted or (wanted == ["all"] and name != rotation.SERVICE_ACCOUNT) for name in names)
+
+
+def _is_ended_by(operation: Operation, request: Request) -> bool:
+    return _relation(operation, request) in (Relation.RESUMES, Relation.ENDS)
+
+
+def _notes(run: Run) -> dict[str, restore.Note]:
+    return {node: status.get("restore", {}) for node, status in run.cluster.nodes.items()}
+
+
+def _restores(run: Run, recorded: Operation | None, notes: Mapping[str, restore.Note]) -> Iterator[Operation]:
+    plan = restoring.plan(run.config["backups"]["sets"])
+    if plan.get("state") == restoring.BEGUN:
+        name, controllers = plan["name"], run.config["controllers"]
+        committed = restore.is_committed([note for note in notes.values() if note.get("name") == name], len(controllers))
+        resumable = not plan.get("abandoned") and plan.get("controllers", controllers) == controllers
+        # Only the controllers know whether an expired token can still discard writes, so the workflow asks them.
+        is_valid = resumable and (committed or plan.get("committed") or table.is_fresh(plan["at"], time.time()))
+        resume = restoring.command(run.request, plan["source"], name) if is_valid else abandon_command(run.request, Kind.RESTORE)
+        title = f"restore {name}" + " (its confirmation has expired)" * (resumable and not is_valid)
+        data: Data = {"resumable": resumable}
+        known = recorded if recorded and recorded.subject == name else Operation(Kind.RESTORE, "", "", name, plan["at"])
+        yield replace(known, title=title, command=resume, data=data)
+    yield from _orphans(run, notes)
+
+
+def _orphans(run: Run, notes: Mapping[str, restore.Note]) -> Iterator[Operation]:
+    """Yield the restores that hold controllers, and of which the master has no plan. They can only be abandoned."""
+    names = {note["name"] for note in notes.values() if restore.is_held(note)}
+    plan = restoring.plan(run.config["backups"]["sets"]) if names else {}
+    for name in sorted(names - {plan["name"]} if plan.get("state") == restoring.BEGUN else names):
+        nodes = ", ".join(node for node, note in notes.items() if note.get("name") == name and restore.is_held(note))
+        resume = abandon_command(run.request, Kind.RESTORE)
+        yield Operation(Kind.RESTORE, f"restore {name} on {nodes}", resume, name, data={"resumable": False})
+
+
+def _adoptions(run: Run) -> Iterator[Operation]:
+    """Yield the adoption as the controllers show it. It is ``partial`` while a component is not the formula's."""
+    statuses = run.cluster.nodes.values()
+    stages = {stage for status in statuses for stage in status.get("adoption", {}).values()}
+    is_foreign = any(status.get("foreign") for status in statuses)
+    recorded = next((entry for entry in _load(run) if entry.kind is Kind.ADOPTION), None) if stages or is_foreign else None
+    if stages or recorded:
+        data: Data = {"must_finish": "finishing" in stages, "partial": is_foreign or "pending" in stages}
+        resume = command(run.request, "adopt", finish=not data["partial"] or None)
+        yield replace(recorded or Operation(Kind.ADOPTION, "adoption", resume, paused=stages == {"adopted"}), data=data)
+
+
+def _evictions(run: Run) -> Iterator[Operation]:
+    """While keys are replaced, a former controller whose Salt key is not accepted is being evicted."""
+    former = cluster.read(run.config["pki"]["directory"]).get("nodes", {}).keys() - run.config["controllers"].keys()
+    accepted = minion_keys.known(run.transport.opts).get("minions", former) if former else ()
+    for minion in sorted(former - {*accepted}):
+        yield Operation(Kind.EVICTION, f"eviction of {minion}", command(run.request, "evict", minion), minion)
+
+
+def _rotations(run: Run, recorded: Mapping[Kind, Operation]) -> Iterator[Operation]:
+    """The marks in the directory of certificates say which rotations there are. One that no run has left is paused."""
+    marks = rotation.marks(run.config["pki"]["directory"])
+    replaced = [name for name, mark in marks.items() if not mark["overlap"]]
+    if replaced:
+        known = recorded.get(Kind.KEY_REPLACEMENT) or Operation(Kind.KEY_REPLACEMENT, "", "", began=_began(marks, replaced))
+        resume = command(run.request, "rotate_ca", ",".join(replaced), overlap=False)
+        yield replace(known, title=f"replacement of {', '.join(replaced)}", command=resume, data={"must_finish": True})
+    rotating = [name for name in marks if name not in replaced]
+    known = recorded.get(Kind.ROTATION) or Operation(Kind.ROTATION, "", "")
+    interrupted = [name for name in known.data.get("names", ()) if name in rotating]
+    if names := interrupted or rotating:
+        until = known.data.get("until") if interrupted else None
+        data: Data = {"names": names, "until": until, "must_finish": any(marks[name]["step"] != "trust" for name in names)}
+        resume = command(run.request, "rotate_ca", ",".join(names), until=until)
+        title = f"rotation of {', '.join(names)}"
+        yield replace(known, title=title, command=resume, began=_began(marks, names), data=data, paused=not interrupted)
+
+
+def _began(marks: Mapping[str, Mapping[str, Any]], names: Iterable[str]) -> float:
+    with suppress(ValueError):  # a mark that was written by hand has no time
+        return min(clock.epoch(str(marks[name]["begun"])) for name in names)
+    return 0
+
+
+def _path(run: Run, name: str = FILE) -> str:
+    return os.path.join(run.declaration.record_dir(run.request.cluster), name)
+
+
+def _load(run: Run) -> list[Operation]:
+    operations = []
+    for fields in files.load(_path(run)).get("operations", ()):
+        with suppress(KeyError, TypeError, ValueError):
+            operations.append(Operation(**{**fields, "kind": Kind(fields["kind"])}))
+    former = files.load(_path(run, FORMER_REBOOT))
+    if former.get("command") and all(operation.kind is not Kind.REBOOT for operation in operations):
+        moment, resume = os.path.getmtime(_path(run, FORMER_REBOOT)), former["command"].removesuffix(" confirm=True")
+        times = dict.fromkeys([*former.get("boot_ids", ()), *former.get("done", ())], moment)
+        data = cast(Data, {**former, "times": times})
+        operations.append(Operation(Kind.REBOOT, "reboot", resume, began=moment, updated=moment, data=data))
+    return operations
+
+
+def _write(run: Run, operations: Sequence[Operation]) -> None:
+    files.write(_path(run), json.dumps({"operations": [*map(asdict, operations)]}, indent=1) + "\n")
+    files.remove(_path(run, FORMER_REBOOT))

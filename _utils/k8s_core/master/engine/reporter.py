@@ -1,0 +1,201 @@
+"""Reports a run while it lasts: lines on the terminal, a log, and the record."""
+
+import concurrent.futures
+import contextlib
+import os
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from typing import Any
+
+from k8s_core.errors import suppress
+from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.pki import workers
+from k8s_core.master.report import store, summary, terminal
+from k8s_core.master.report.record import Recorder, describe, word
+from k8s_core.model.record import Record, label
+from k8s_core.model.request import Request
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import files
+from k8s_core.system.pki import expiry, tree
+
+Printer = Callable[[str], None]
+QUIET_S = 15  # without a line, until one tells what is being waited for
+MAX_LINE_CHARS = 2000
+STOPPING = "the current step finishes, and no other step starts"
+
+
+class Reporter:
+    """``show`` prints a line, and ``alert`` one that explains a wait. Steps with nothing to do go only to the log."""
+
+    def __init__(self, jid: str, what: str, request: Request, show: Printer, alert: Printer) -> None:
+        self._recorder, self._show, self._alert = Recorder(jid, what, request.test, time.time()), show, alert
+        self._printer = concurrent.futures.ThreadPoolExecutor(max_workers=1)  # a terminal that hangs holds up no step
+        cluster = f" of {request.cluster}" if request.cluster else ""
+        self._heading = f"{what} {jid}{cluster}, all times UTC. Ctrl-C stops it after the current step."
+        self._path: str | None = None  # of record and log, without the suffix
+        self._step, self._began, self._spoke = Step(""), 0.0, time.monotonic()
+        self._doing: dict[str, str] = {}  # by node: the component and step that it last reported
+        self._waited = self._stopping = False
+        self.results: list[tuple[Step, Result, float]] = []  # with the seconds that each took
+        self.location = ""  # for the operator: where the record is, or why there is none
+
+    @property
+    def record(self) -> Record:
+        return self._recorder.record
+
+    @property
+    def description(self) -> str:
+        return f"the {summary.noun(self.record)} started at {self.record['started']}"
+
+    @contextlib.contextmanager
+    def recording(self, directory: str | None) -> Iterator[None]:
+        """Keep the record in ``directory``, if there is one. At the end, all lines are printed."""
+        self.record["turn"] = "" if self.record["test"] else "another run"
+        if directory is None:
+            with self._printer:
+                yield
+            return
+        try:
+            self._path = store.create(directory, self.record["started"])
+            self.location = f"Record: {self._path}.json (and .log)"
+        except OSError as exc:
+            self._cannot_record(directory, exc)
+        with self._printer:
+            self._write(self._heading)
+            yield
+        with suppress(OSError):
+            store.prune(directory)
+
+    def waits_for_lock(self, holder: str) -> None:
+        if not self._waited or holder != self.record["turn"]:
+            self._waited, self.record["turn"] = True, holder
+            self._warn(f"waiting for {holder} to end. Ctrl-C cancels.")
+
+    def has_lock(self) -> bool:
+        """Note that the run may begin. Returns whether it had to wait."""
+        self.record["turn"] = ""
+        self._save()
+        return self._waited
+
+    def refused(self, step: Report) -> None:
+        """End a run that could not begin."""
+        self.started(step)
+        self.ended(step, step.result)
+        self._recorder.end(Outcome.FAILED, time.time())
+        self._save()
+
+    def started(self, step: Step) -> None:
+        self._step, self._began, self._doing = step, time.time(), {}
+        self.record["awaits"] = f"{step.title} (since {terminal.time_of_day(self._began)})"
+        nodes = step.minions
+        self._recorder.add_nodes(nodes)
+        if step.listed:
+            self._line(f"{step.title}: starts" + (f" on {', '.join(nodes)}" if len(nodes) > 1 else ""), shown=step.changes_nodes)
+
+    def ended(self, step: Step, result: Result) -> None:
+        if not step.listed and result.passed:
+            return
+        now, part = time.time(), step.subject
+        self._recorder.step(step.title, part, result, self._began, now)
+        self.results.append((step, result, now - self._began))
+        is_note = isinstance(step, Report) and step.prominent
+        text, took = _ending(result), "" if is_note else f" ({now - self._began:.1f} s)"
+        shown, detail = step.changes_nodes or bool(result.changes) or is_note, result.message * (text != result.message)
+        self._line(f"{step.title}: {text}{took}", shown=shown, detail=detail * result.passed)
+
+    def skipped(self, steps: Iterable[Step]) -> None:
+        self.record["not_started"] = [*dict.fromkeys(step.title for step in steps if step.listed)]
+
+    def advise(self, warnings: Sequence[str]) -> None:
+        if warnings:
+            self.record["unfinished"] = True
+        self.record["warnings"] += [
+            text for text in warnings if all(text not in failure["said"] for failure in self.record["failures"])
+        ]
+
+    def progress(self, node: str, event: Mapping[str, Any]) -> None:
+        self._recorder.add_nodes([node])
+        if self._recorder.progress(node, event, time.time()):
+            step, text = word(event.get("step")), " ".join(str(event.get("said") or "").split())[:MAX_LINE_CHARS]
+            (name, text), component, detail = describe(step, text), event["component"], ""
+            if step in ("go_back", "failed") or event.get("result") == "failed":  # the summary has the reason
+                text, detail = label(word(event.get("result") or "returning to the last good generation")), text
+            self._doing[node] = "" if "result" in event or "seconds" in event else f" ({component}: {name})"
+            self._line(f"{component:<23}  {name:<9}  {text}".rstrip(), node, detail=detail)
+
+    def note(self, text: str) -> None:
+        self._line(text)
+
+    def waiting(self, nodes: Sequence[str], activity: str, stopping: bool, outage: bool = False) -> None:
+        if stopping and not self._stopping:
+            self._stopping = True
+            self._warn(f"stopping: {'the API servers are started first' if outage else STOPPING}")
+        elif nodes and time.monotonic() - self._spoke > QUIET_S:
+            doing, title = [self._doing.get(node, "") for node in nodes], self._step.title
+            awaited = ", ".join(map("".join, zip(nodes, doing, strict=True)))
+            awaited += "" if any(doing) else f" to {activity or self._step.activity}"
+            self.record["awaits"] = f"{title} (since {terminal.time_of_day(self._began)}); waiting for {awaited}"
+            self._line(f"{title}: after {time.time() - self._began:.0f} s, waiting for {awaited}")
+
+    def finish(self, outcome: Outcome, run: Run) -> None:
+        record = self.record
+        surveyed = run.cluster.nodes or run.cluster.unsynced or run.cluster.errors
+        record["nodes"] = [*dict.fromkeys([*(run.config["controllers"] if surveyed else ()), *record["nodes"]])]
+        record["certificates"] = {node: expiry.judged(health["certificates"]) for node, health in run.health.items()}
+        with suppress(OSError, ValueError):
+            record["certificates"]["master"] = master_certificates(run.config["pki"]["directory"])
+        self._recorder.end(outcome, time.time())
+        if record["result"] in ("failed", "stopped") and outcome is not Outcome.UNCONFIRMED and not run.test:
+            serving = {node: run.health[node]["serving"] for node in record["nodes"] if node in run.health}
+            record["api_down"] = [] if True in serving.values() else [node for node in serving if serving[node] is False]
+        self._save()
+
+    def append_to_log(self, text: str) -> None:
+        if self._path:
+            with suppress(OSError), open(f"{self._path}.log", "a", encoding="utf-8", opener=files.private) as file:
+                file.write(f"{terminal.printable(text)}\n")
+
+    def _warn(self, text: str) -> None:
+        self._printer.submit(self._alert, terminal.line("master", text))
+        self._line(text, shown=False)
+
+    def _line(self, text: str, source: str = "master", shown: bool = True, detail: str = "") -> None:
+        self._write(terminal.line(source, text), shown, " ".join(detail.splitlines()))
+
+    def _write(self, text: str, shown: bool = True, detail: str = "") -> None:
+        """``detail`` goes only to the log."""
+        if shown:
+            self._spoke = time.monotonic()
+            self._printer.submit(self._show, text)
+        self.append_to_log(f"{text}: {detail}" if detail else text)
+        self._save()
+
+    def _save(self) -> None:
+        try:
+            if self._path:
+                store.save(self._path, self.record)
+        except OSError as exc:
+            self._cannot_record(os.path.dirname(str(self._path)), exc)
+
+    def _cannot_record(self, directory: str, error: OSError) -> None:
+        """The run goes on: a repair must not fail because the master's disk is full."""
+        self._path = None
+        self.location = f"This run has no record in kubernetes_controller:rollout:record_dir. {files.explain(error, directory)}"
+
+
+def _ending(result: Result) -> str:
+    """A failure, a question, a warning and an answer are printed once, at the end of the run."""
+    if not result.passed:
+        return result.outcome.name.lower()
+    if result.responses:
+        return "would change" if result.outcome is Outcome.PLANNED else "changed" if result.affected_nodes else "ok"
+    if result.summary or result.message in result.warnings:
+        return "would change" if result.outcome is Outcome.PLANNED else "done"
+    return result.message
+
+
+def master_certificates(root: str) -> dict[str, Any]:
+    shares = [os.path.relpath(path, root) for path in tree.host_files(root, workers.KEY)]
+    parts = {part: expiry.ends(f"{root}/{part}") for part in ("authorities", "admin", *shares)}
+    parts["admin"].pop("emergency", None)  # meant to expire, so it would hide the next one that matters
+    return {part: certificates for part, certificates in parts.items() if certificates}

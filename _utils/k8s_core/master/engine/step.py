@@ -1,0 +1,178 @@
+"""What a workflow consists of: steps, which are values, and the run in which the engine executes them."""
+
+import contextlib
+import time
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any, ClassVar, TypeVar
+
+from salt.exceptions import CommandExecutionError, SaltInvocationError
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.transport import Transport
+from k8s_core.master.pki import links
+from k8s_core.model.backup import Contents
+from k8s_core.model.config import clusters
+from k8s_core.model.config.types import Config
+from k8s_core.model.nodes import NodesStatus
+from k8s_core.model.operation import Operation
+from k8s_core.model.request import Request
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import ClusterStatus, Health
+from k8s_core.system import files
+from k8s_core.system.run import last_line
+
+CONFIRM = "To do it, run this again with confirm=True."
+STOPPED = "Stopped, as requested."
+IN_BACKUP_DIRECTORY = ("backup", "drill", "extraction", "restore")  # the parts that stream files into backups:sets
+Response = TypeVar("Response")
+
+
+class Stopped(FormulaError):
+    """A long step has ended early, as the operator asked."""
+
+
+@dataclass
+class Run:
+    """What steps work with, and what they leave for later steps."""
+
+    request: Request
+    config: Config
+    declaration: Declaration
+    transport: Transport
+    interrupted: Callable[[], bool] = lambda: False  # the operator has asked this run to stop
+    say: Callable[[str], None] = lambda text: None  # prints the progress of a long step
+    flush: Callable[[], None] = lambda: None  # writes the master's changes to disk
+    warnings: list[str] = field(default_factory=list)  # for the result of the present step, however it ends
+    cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # closed when the run ends
+    backup: Contents | None = None  # that is being restored
+    cluster: ClusterStatus = field(default_factory=ClusterStatus)  # as of the last survey
+    nodes: NodesStatus = field(default_factory=NodesStatus)  # those with a kubelet, as of their last survey
+    health: dict[str, Health] = field(default_factory=dict)  # of the nodes that nothing has changed since they reported it
+    undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
+    outage: "Step | None" = None  # while this run has stopped all API servers: what starts them if it fails
+    operation: Operation | None = None  # that this run has begun or resumed
+    has_reached_nodes: bool = False  # a step that may change a node has begun
+    backed_up: bool = False  # it has taken a backup before its changes, or has tried to
+    planned_paths: set[str] = field(default_factory=set)  # a test run: the files that the master would have made by now,
+    planned_files: dict[str, Any] = field(default_factory=dict)  # and what controllers are told of them
+
+    def stop_requested(self) -> bool:
+        """A request to stop waits until the API servers are started again."""
+        return self.interrupted() and not self.outage
+
+    def stop_if_requested(self) -> None:
+        if self.stop_requested():
+            raise Stopped
+
+    def give_up_after(self, timeout_s: float) -> Callable[[], bool]:
+        """Return a ``give_up`` for the transport, which also heeds a request to stop."""
+        deadline = time.monotonic() + timeout_s
+        return lambda: self.stop_requested() or time.monotonic() > deadline
+
+    @property
+    def test(self) -> bool:
+        return self.request.test
+
+    @property
+    def changed(self) -> Outcome:
+        """The outcome of a step that has something to change."""
+        return Outcome.PLANNED if self.test else Outcome.OK
+
+    def foreign(self, minions: Iterable[str]) -> list[str]:
+        """Return the minions that another cluster of this master declares, or hands files to."""
+        declared = clusters.foreign_machines(self.declaration.stored, self.request.cluster) if self.request.cluster else ()
+        return [minion for minion in minions if minion in declared or links.other_cluster(self.config["pki"], minion)]
+
+    def call(self, node: str, function: str, expected: type[Response], *arguments: Any, **keywords: Any) -> Response:
+        """Return the response of a function on one node. Salt returns an error as text, which raises FormulaError."""
+        response = self.transport.call([node], function, *arguments, **keywords).get(node)
+        if not isinstance(response, expected):
+            raise FormulaError(f"{node}: {error_of(response)}")
+        return response
+
+
+def error_of(response: object) -> str:
+    """Return why a function has no result. None stands for a minion that did not respond."""
+    return "the minion did not respond" if response is None else last_line(str(response)).removeprefix("ERROR: ")
+
+
+@dataclass(frozen=True)
+class Step:
+    """In a test run, a step changes nothing and reports what it would change."""
+
+    title: str  # what it does, in the imperative
+    on_failure: tuple["Step", ...] = field(default=(), kw_only=True)  # executed before the run ends
+    part: ClassVar[str] = ""  # what a failure is about, for its heading
+    activity: ClassVar[str] = "respond"  # completes "waiting for NODE to"
+    expected_errors: ClassVar[tuple[type[Exception], ...]] = ()  # beside FormulaError and OSError
+    changes_nodes: ClassVar[bool] = False  # then its start is printed, too
+    listed: ClassVar[bool] = True  # False for bookkeeping that tells the operator nothing
+
+    @property
+    def minions(self) -> Sequence[str]:
+        """The minions on which this step runs states."""
+        return ()
+
+    @property
+    def subject(self) -> str:
+        """The heading of its failure."""
+        return self.part
+
+    def execute(self, run: Run) -> Result:
+        """Raises FormulaError or OSError for a failure that needs no more than its message."""
+        raise NotImplementedError
+
+    def attempt(self, run: Run) -> Result:
+        try:
+            result = self.execute(run)
+            if result.changes and not run.test:
+                run.flush()
+        except Stopped:
+            result = Result(STOPPED, Outcome.STOPPED)
+        except (CommandExecutionError, SaltInvocationError, OSError, *self.expected_errors) as exc:
+            result = Result(self.explain(exc, run), Outcome.FAILED)
+        warnings, run.warnings = run.warnings, []
+        return replace(result, warnings=[*result.warnings, *warnings]) if warnings else result
+
+    def explain(self, error: Exception, run: Run) -> str:
+        config: Mapping[str, Any] = run.config  # that of a single state may lack either section
+        if self.part in IN_BACKUP_DIRECTORY and not getattr(error, "filename", None):
+            return files.explain(error, config.get("backups", {}).get("sets", ""))
+        return files.explain(error, config.get("pki", {}).get("directory", "") * isinstance(error, PermissionError))
+
+
+@dataclass(frozen=True)
+class Plan(Step):
+    """Steps that depend on what the steps before have found. The engine puts them in its place."""
+
+    expand: Callable[[Run], Iterable[Step]]
+
+
+@dataclass(frozen=True)
+class Report(Step):
+    """A step whose result the plan knows already: a note, a refusal or a question."""
+
+    result: Result
+    prominent: bool = False  # printed at once
+
+    def execute(self, run: Run) -> Result:
+        return self.result
+
+
+def refusal(title: str, message: str) -> Report:
+    return Report(title, Result(message, Outcome.FAILED))
+
+
+def warning(title: str, *texts: str) -> Report:
+    return Report(title, Result("See the warning.", warnings=texts))
+
+
+def answer(title: str, message: str) -> Report:
+    """The last words of a command."""
+    return Report(title, Result(message, summary=message))
+
+
+def question(title: str, message: str) -> Report:
+    return Report(title, Result(f"{message}\n{CONFIRM}", Outcome.UNCONFIRMED))

@@ -1,0 +1,1 @@
+"""Jobs on minions, their Salt keys, the formula on the file server, and what the pillar declares."""

@@ -1,0 +1,96 @@
+"""What the master's pillar declares, for one command."""
+
+import functools
+import os
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Any
+
+import salt.loader
+import salt.utils.minions
+
+from k8s_core.errors import ConfigError, suppress
+from k8s_core.master.minions.formula import Formula
+from k8s_core.model import bootstrap
+from k8s_core.model.config import clusters, consistency, normalise, resolve
+from k8s_core.model.config.types import Config
+from k8s_core.model.request import with_overrides
+from k8s_core.system import pillar, rendering, schedules
+
+RECORD_DIR = "/var/log/kubernetes_controller"
+
+
+def is_deployed(directory: str) -> bool:
+    """Tell whether a rollout has begun with this ``pki:directory``."""
+    return os.path.exists(os.path.join(directory, bootstrap.FILE))
+
+
+@dataclass
+class Declaration:
+    """Pillar and formula in the environments of a command, each read once. The pillar cache is bypassed."""
+
+    opts: Mapping[str, Any]
+    saltenv: str | None = None
+    pillarenv: str | None = None
+
+    @property
+    def environment(self) -> str:
+        return self.saltenv or self.opts.get("saltenv") or "base"
+
+    @functools.cached_property
+    def formula(self) -> Formula:
+        return Formula.read(self.opts, self.environment)
+
+    @functools.cached_property
+    def stored(self) -> Mapping[str, Any]:
+        """The pillar of the master's own id. Raises ``Unrendered`` with file and line."""
+        # The grain fqdns takes a reverse lookup of each address, and logs an error for each that has no name.
+        grains = self.opts.get("grains") or salt.loader.grains({**self.opts, "enable_fqdns_grains": False})
+        return self._compile(self.opts["id"], grains)
+
+    def reload(self) -> "Declaration":
+        return Declaration(self.opts, self.saltenv, self.pillarenv)
+
+    def declared(self, cluster: str | None, overrides: Mapping[str, Any] | None = None) -> Any:
+        """Return the key ``kubernetes_controller`` of one cluster. Raises ConfigError if it is not clear which one is meant."""
+        merged = with_overrides(normalise.of_whole(self.stored), normalise.of_whole(overrides or {}))
+        return clusters.declared(merged, cluster, is_deployed)
+
+    def unchecked(self, cluster: str | None) -> Any:
+        """Return what a cluster declares, as far as that is known, even if it does not render or conflicts with another one."""
+        with suppress(ConfigError):
+            return self.declared(cluster)
+        return clusters.unchecked(normalise.of_whole(self.stored), cluster)
+
+    def resolve(self, declared: Any) -> Config:
+        """Return the configuration of the cluster. Raises ConfigError with every mistake."""
+        if self.formula.defaults.get("version") != pillar.VERSION:
+            raise ConfigError([f"This master has version {pillar.VERSION} of the modules. Next: `salt-run saltutil.sync_all`"])
+        with pillar.understood():
+            config = resolve.resolve(self.formula.defaults, declared, master_id=self.opts["id"])
+        roots = [root for roots in (self.opts.get("file_roots") or {}).values() for root in roots]
+        if errors := schedules.errors(config) + consistency.served(config, roots, os.path.realpath):
+            raise ConfigError(errors)
+        return config
+
+    def record_dir(self, cluster: str | None) -> str:
+        """
+        Return ``rollout:record_dir``, also of a pillar that is invalid: the record tells why.
+
+        Overrides do not count. The run lock is in there, and a run with another one would not wait.
+        """
+        declared = self.unchecked(cluster)
+        rollout = declared.get("rollout") if isinstance(declared, Mapping) else None
+        directory = rollout.get("record_dir") if isinstance(rollout, Mapping) else None
+        return directory if isinstance(directory, str) and directory.startswith("/") else RECORD_DIR
+
+    def rendering_errors(self, minion: str) -> list[str]:
+        """Return file and line of what keeps Salt from rendering the pillar of a minion. The minion is not told these."""
+        try:
+            self._compile(minion, salt.utils.minions.get_minion_data(minion, self.opts)[1] or {})
+        except rendering.Unrendered as exc:
+            return exc.errors
+        return []
+
+    def _compile(self, minion: str, grains: Mapping[str, Any]) -> Mapping[str, Any]:
+        return rendering.compile_pillar(self.opts, grains, minion, self.environment, self.pillarenv or self.opts.get("pillarenv"))

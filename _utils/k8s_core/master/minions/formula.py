@@ -1,0 +1,111 @@
+"""The formula as the master's file server has it, and how its code gets to the controllers."""
+
+import base64
+import io
+import logging
+import os
+import zipfile
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any
+
+import salt.fileserver
+import salt.utils.yaml
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.minions.transport import Transport
+from k8s_core.model.config.sections import TABLE
+from k8s_core.system import pillar, run, synced
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True)
+class Formula:
+    saltenv: str
+    defaults: dict[str, Any]
+    code: Mapping[str, bytes]  # by the path below extension_modules
+    runners: Mapping[str, bytes] = field(default_factory=dict)  # likewise
+
+    @classmethod
+    def read(cls, opts: Mapping[str, Any], saltenv: str) -> "Formula":
+        """Raises FormulaError if the environment does not have the formula."""
+        server = salt.fileserver.Fileserver(opts)
+        server.clear_file_list_cache({"saltenv": [saltenv]})  # for 20 s it would lack the files that an update has added
+
+        def content(path: str) -> bytes | None:
+            location = server.find_file(path, saltenv)["path"]
+            if not location:  # removed since it was listed
+                return None
+            with open(location, "rb") as file:
+                return file.read()
+
+        defaults = content(pillar.DEFAULTS.removeprefix("salt://"))
+        if not defaults:
+            raise FormulaError(pillar.NOT_SERVED.format(saltenv=saltenv))
+        prefixes = tuple(f"_{kind}/k8s_" for kind in (*synced.KINDS, "runners"))
+        paths = [path for path in server.file_list({"saltenv": saltenv}) if path.startswith(prefixes) and path.endswith(".py")]
+        code = {path.removeprefix("_"): data for path in paths if (data := content(path)) is not None}
+        runners = {path: code.pop(path) for path in list(code) if path.startswith("runners/")}
+        return cls(saltenv, TABLE.completed(salt.utils.yaml.safe_load(defaults.decode())), code, runners)
+
+    def matches(self, digests: Mapping[str, str]) -> bool:
+        """Tell whether a machine with these files has this code. What else it has does not count."""
+        return self.node_digests.items() <= digests.items()
+
+    @property
+    def node_digests(self) -> dict[str, str]:
+        return {path: synced.digest(data) for path, data in self.node_code.items()}
+
+    @property
+    def sync_environments(self) -> list[str]:
+        """A sync removes the modules of every environment that it does not name."""
+        return [*dict.fromkeys(["base", self.saltenv])]
+
+    @property
+    def node_code(self) -> dict[str, bytes]:
+        return {path: data for path, data in self.code.items() if not path.startswith(synced.MASTER_ONLY)}
+
+    def archive(self) -> bytes:
+        buffer = io.BytesIO()
+        with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
+            for path, data in self.node_code.items():
+                archive.writestr(path, data)
+        return buffer.getvalue()
+
+    def install(self, transport: Transport, nodes: Sequence[str]) -> list[str]:
+        """
+        Put the code where Salt's sync would, by one archive: the sync makes two requests for each file. Returns errors.
+
+        A minion that cannot take the archive, for example because of ``disable_modules``, syncs.
+        """
+        by_root: dict[object, list[str]] = {}
+        for node, root in transport.call(nodes, "config.get", "extension_modules").items():
+            by_root.setdefault(root if isinstance(root, str) and os.path.isabs(root) else None, []).append(node)
+        remaining = by_root.pop(None, [])
+        for root, group in by_root.items():
+            unpacked = self._unpack(transport, group, str(root))
+            remaining += [node for node in group if node not in unpacked]
+        environments = ",".join(self.sync_environments)
+        return [
+            f"{node}: saltutil.sync_{kind} failed: {run.last_line(str(response))}"
+            for kind in synced.KINDS
+            for node, response in transport.call(remaining, f"saltutil.sync_{kind}", saltenv=environments).items()
+            if not isinstance(response, list)
+        ]
+
+    def _unpack(self, transport: Transport, nodes: list[str], root: str) -> list[str]:
+        path = f"{root.rstrip('/')}.kubernetes_controller.zip"
+        jobs: dict[str, dict[str, Any]] = {  # one each: `salt-run jobs.list_jobs` fails on a job of several functions
+            "hashutil.base64_decodefile": {"instr": base64.b64encode(self.archive()).decode(), "outfile": path},
+            "file.remove": {"path": f"{root}/{synced.CORE}"},
+            "archive.unzip": {"zip_file": path, "dest": root, "trim_output": 1},
+            "saltutil.refresh_modules": {},
+        }
+        for function, keywords in jobs.items():
+            responses = transport.call(nodes, function, **keywords)
+            errors = {node: response for node, response in responses.items() if isinstance(response, str)}
+            for node, error in errors.items():
+                log.debug("%s failed on %s: %s", function, node, error)
+            nodes = [node for node in responses if node not in errors]
+        return nodes

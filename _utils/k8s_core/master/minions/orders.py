@@ -1,0 +1,43 @@
+"""Let controllers execute a step of a backup or a restore."""
+
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.minions.transport import Transport
+from k8s_core.model.order import Order
+from k8s_core.system.run import last_line
+
+ACTIVITIES = {  # each completes "waiting for NODE to"
+    "save": "take a snapshot", "give": "send the snapshot", "take": "receive the snapshot",
+    "check": "verify the snapshot", "rehearse": "test the snapshot", "prepare": "write the restored data",
+    "stop": "stop all components", "replace": "replace the data", "start": "start all components",
+    "drill": "start an API server on the backup", "extract": "read the objects in the backup",
+}  # fmt: skip
+
+
+def ask(transport: Transport, nodes: Sequence[str], step: str, order: Order) -> dict[str, dict[str, Any]]:
+    """Let controllers do a step of ``k8s_backup.step``, and return their results. Raises FormulaError unless all have done it."""
+    results, errors = ask_any(transport, nodes, step, order)
+    if errors:
+        raise FormulaError("\n".join(errors))
+    return results
+
+
+def ask_any(
+    transport: Transport, nodes: Sequence[str], step: str, order: Order, give_up: Callable[[], bool] = lambda: False
+) -> tuple[dict[str, dict[str, Any]], list[str]]:
+    """Return the results of the controllers that have done a step, and an error for each other one."""
+    responses = transport.call(nodes, "k8s_backup.step", step, order, activity=ACTIVITIES.get(step, ""), give_up=give_up)
+    results, errors = {}, []
+    for node in nodes:
+        if node not in responses:
+            errors.append(f"{node}: {minion_keys.no_response(node, minion_keys.known(transport.opts))}")
+        elif not isinstance(responses[node], dict):
+            errors.append(f"{node}: {last_line(str(responses[node]))}")
+        elif "fault" in responses[node]:
+            errors.append(f"{node}: {responses[node]['fault']}")
+        else:
+            results[node] = responses[node]
+    return results, errors

@@ -1,0 +1,231 @@
+"""Jobs on minions. This is the only module that publishes them and reads the master's event bus."""
+
+import contextlib
+import logging
+import math
+import time
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from typing import Any
+
+import salt.client
+import salt.exceptions
+import salt.utils.event
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.minions import minion_keys
+from k8s_core.model.status import PROGRESS
+
+log = logging.getLogger(__name__)
+
+CONNECT_S = 10
+FIRST_CONTACT_S = 11  # for a minion that has given no sign of life in this run; the master's ``timeout`` raises it
+BUSY_S = 20  # for one that has; the master's ``timeout`` plus ``gather_job_timeout`` raises it
+PROBE_S = 5  # without a sign of a job, until its minion is asked whether it still runs
+POLL_S = 0.2
+QUEUE = 9  # state runs of a minion, such as a scheduled highstate, for which ours waits. With True, Salt would not wait.
+NO_MASTER = "Cannot reach the salt-master. Check that it runs, and that its disk is not full."
+
+
+@dataclass
+class _Wait:
+    """A response that has not come yet."""
+
+    idle_s: float = 0  # since the last sign that the job runs
+    next_probe_s: float = PROBE_S
+    denials: int = 0  # probes that found no such job
+
+
+@dataclass
+class Transport:
+    """
+    The connection to the salt-master, made when it is first needed.
+
+    ``on_progress`` gets a node and its progress event. ``on_wait`` is called several times a second with the nodes that have
+    not responded yet, and what they do.
+    """
+
+    opts: Mapping[str, Any]
+    saltenv: str | None = None
+    pillarenv: str | None = None
+    on_progress: Callable[[str, Mapping[str, Any]], None] = lambda node, event: None
+    on_wait: Callable[[Sequence[str], str], None] = lambda nodes, activity: None
+    limit_s: float = math.inf  # for each job; a minion that exceeds it counts as silent
+    silent: set[str] = field(default_factory=set)  # not waited for a second time
+    alive: set[str] = field(default_factory=set)
+    _listeners: dict[str, Callable[[Mapping[str, Any]], None]] = field(default_factory=dict)
+    _client: Any = None
+    _bus: Any = None
+
+    @property
+    def environment(self) -> dict[str, str]:
+        """The ``saltenv`` and ``pillarenv`` that the operator named. Without them, each minion keeps its own."""
+        return {key: value for key, value in (("saltenv", self.saltenv), ("pillarenv", self.pillarenv)) if value}
+
+    def call(
+        self,
+        nodes: Iterable[str],
+        function: str,
+        *arguments: Any,
+        activity: str = "",
+        timeout_s: float = 0,
+        give_up: Callable[[], bool] = lambda: False,
+        **keywords: Any,
+    ) -> dict[str, Any]:
+        """
+        Call an idempotent function, and return the responses by minion. A minion that does not respond is left out.
+
+        A job is waited for as long as it runs, or until ``give_up``. ``timeout_s`` replaces the wait for a first sign of life.
+        """
+        if function.startswith("k8s_") and self.environment:
+            arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **self.environment}
+            function = "k8s_controller.call"
+        return self._job(nodes, function, arguments, keywords, activity, timeout_s, give_up, repeatable=True)
+
+    def apply(self, nodes: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
+        """Apply SLS, and return the response of each minion; None for one that does not respond."""
+        keywords = {"pillar": dict(pillar), "test": test, "queue": QUEUE, **self.environment}
+        responses = self._job(nodes, "state.sls", [",".join(sls)], keywords)
+        return {node: responses.get(node) for node in nodes}
+
+    @contextlib.contextmanager
+    def listening(self, tag: str, listener: Callable[[Mapping[str, Any]], None]) -> Iterator[None]:
+        """Pass on the data of the events with this tag that a minion sends while its job is waited for."""
+        self._listeners[tag] = listener
+        try:
+            yield
+        finally:
+            del self._listeners[tag]
+
+    @contextlib.contextmanager
+    def limited(self, seconds: float) -> Iterator[None]:
+        """Do not wait longer for any job, even if its minion says that it still runs."""
+        previous, self.limit_s = self.limit_s, seconds
+        try:
+            yield
+        finally:
+            self.limit_s = previous
+
+    def close(self) -> None:
+        for connection in filter(None, (self._bus, self._client)):
+            connection.destroy()
+        self._bus = self._client = None
+
+    def _job(
+        self,
+        nodes: Iterable[str],
+        function: str,
+        arguments: Sequence[Any],
+        keywords: Mapping[str, Any],
+        activity: str = "",
+        timeout_s: float = 0,
+        give_up: Callable[[], bool] = lambda: False,
+        repeatable: bool = False,
+    ) -> dict[str, Any]:
+        targets = self._reachable(nodes)
+        if not targets:
+            return {}
+        self._connect()
+        waits, responses = {node: _Wait() for node in targets}, dict[str, Any]()
+        jid = self._publish(targets, function, arguments, keywords)
+        jids, probes, clock = dict.fromkeys(targets, jid), set[str](), time.monotonic()
+        total_s = 0.0
+        while waits and not give_up():
+            tag, data = self._next_event()
+            node, job = str(data.get("id")), str(data.get("jid"))
+            if node in waits:
+                self.alive.add(node)
+                if tag == f"salt/job/{jids[node]}/ret/{node}":
+                    responses[node] = data.get("return")
+                    del waits[node]
+                elif job in probes and tag == f"salt/job/{job}/ret/{node}":
+                    running = isinstance(data.get("return"), dict) and data["return"]
+                    waits[node] = _Wait() if running else replace(waits[node], denials=waits[node].denials + 1)
+                elif tag in self._listeners and isinstance(data.get("data"), dict):
+                    self._listeners[tag](data["data"])
+                    waits[node] = _Wait()
+                elif job == jids[node] or (tag == PROGRESS and self._take_progress(node, data, jids[node])):
+                    waits[node] = _Wait()
+            if tag and time.monotonic() - clock < POLL_S:  # or each response of many minions would cost a pass over all
+                continue
+            # Time in which this process was suspended does not count against a minion.
+            elapsed_s, clock = min(time.monotonic() - clock, 1.0), time.monotonic()
+            total_s += elapsed_s
+            for node, wait in list(waits.items()):
+                wait.idle_s += elapsed_s
+                if repeatable and wait.denials == 2 and jids[node] == jid:  # it missed the job, as after a restart of the master
+                    jids[node], waits[node] = self._publish([node], function, arguments, keywords), _Wait()
+                elif wait.idle_s > self._timeout_s(node, timeout_s) or total_s > self.limit_s:
+                    self.silent.add(node)
+                    del waits[node]
+            probes.update(self._probe(waits, jids))
+            self.on_wait(list(waits), activity)
+        return {node: responses[node] for node in targets if node in responses}
+
+    def _reachable(self, nodes: Iterable[str]) -> list[str]:
+        """Leave out the minions for which waiting is useless."""
+        targets = [node for node in nodes if node not in self.silent]
+        if not self.opts.get("order_masters") and not self.alive.issuperset(targets):  # a syndic has its minions' keys itself
+            accepted = minion_keys.known(self.opts).get("minions")
+            self.silent.update({*targets}.difference(targets if accepted is None else accepted))
+        return [node for node in targets if node not in self.silent]
+
+    def _timeout_s(self, node: str, first_contact_s: float) -> float:
+        settings = self._client.opts
+        if node in self.alive:
+            return float(max(BUSY_S, settings["timeout"] + settings["gather_job_timeout"]))
+        return first_contact_s or float(max(FIRST_CONTACT_S, settings["timeout"]))
+
+    def _probe(self, waits: Mapping[str, _Wait], jids: Mapping[str, str]) -> list[str]:
+        """Ask the minions that have been quiet whether their job still runs. Returns the ids of these questions."""
+        quiet: dict[str, list[str]] = {}
+        for node, wait in waits.items():
+            if wait.idle_s > wait.next_probe_s:
+                wait.next_probe_s += PROBE_S
+                quiet.setdefault(jids[node], []).append(node)
+        return [self._publish(nodes, "saltutil.find_job", [jid], {}) for jid, nodes in quiet.items()]
+
+    def _take_progress(self, node: str, data: Mapping[str, Any], jid: str) -> bool:
+        """Pass on a progress event, unless it is of another run's job. A minion whose jobs are threads cannot name the job."""
+        event = data.get("data")
+        if not isinstance(event, dict) or str(event.get("job") or jid) != jid:
+            return False
+        self.on_progress(node, event)
+        return True
+
+    def _connect(self) -> None:
+        if self._bus:
+            return
+        with _master_errors():
+            self._client = salt.client.get_local_client(self.opts["conf_file"])
+            # With listen=True, Salt would connect without a timeout.
+            self._bus = salt.utils.event.get_event("master", opts=self._client.opts, listen=False)
+            connected = self._bus.connect_pub(timeout=CONNECT_S)
+        if not connected:
+            self.close()
+            raise FormulaError(NO_MASTER)
+
+    def _publish(self, nodes: Sequence[str], function: str, arguments: Sequence[Any], keywords: Mapping[str, Any]) -> str:
+        with _master_errors():
+            job = self._client.run_job(list(nodes), function, list(arguments), "list", kwarg=dict(keywords), start_event=True)
+        if not job:
+            raise FormulaError(f"The salt-master did not publish {function} for {', '.join(nodes)}. Check its log.")
+        log.debug("Job %s: %s on %s", job["jid"], function, ", ".join(nodes))
+        return str(job["jid"])
+
+    def _next_event(self) -> tuple[str, Mapping[str, Any]]:
+        began = time.monotonic()
+        with _master_errors():
+            event = self._bus.get_event(wait=POLL_S, full=True)
+        if not event:
+            time.sleep(max(0.0, began + POLL_S - time.monotonic()))  # a bus that is gone returns at once
+            return "", {}
+        return event["tag"], event["data"] if isinstance(event["data"], dict) else {}
+
+
+@contextlib.contextmanager
+def _master_errors() -> Iterator[None]:
+    try:
+        yield
+    except (salt.exceptions.SaltException, OSError) as exc:
+        raise FormulaError(f"{NO_MASTER} ({exc})") from exc

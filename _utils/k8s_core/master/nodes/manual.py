@@ -1,0 +1,171 @@
+"""Steps for the workers that joined by ``k8s_rollout.worker``."""
+
+import time
+from collections.abc import Collection, Sequence
+from dataclasses import dataclass
+
+import yaml
+
+from k8s_core.errors import log_ignored
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.minions import minion_keys
+from k8s_core.master.pki import material, rotation, workers
+from k8s_core.model import messages
+from k8s_core.model.config.workers import default_server
+from k8s_core.model.request import Worker
+from k8s_core.model.result import Result
+from k8s_core.model.status import certificate_identity
+from k8s_core.system import files, pillar
+from k8s_core.system.pki import issue, kubeconfig
+
+AUTHORITIES = ("kubernetes", "signer")  # that a worker knows
+KUBELET_PORT = 10250
+RELOAD_S = 10  # a kubelet watches its certificate's files
+ONLY_THE_PAIR = {"kubernetes_worker_only": ["kubelet.crt", "kubelet.key"]}  # see worker.sls
+MAX_NAMES = 20
+
+
+def affected(run: Run, authorities: Collection[str]) -> tuple[list[str], list[str]]:
+    """Return the workers that know one of these CAs: those that are minions of this master, and the others."""
+    names = workers.unmanaged(run.config["pki"]) if {*AUTHORITIES} & {*authorities} else []
+    minions = minion_keys.known(run.transport.opts).get("minions", ()) if names else ()
+    return [name for name in names if name in minions], [name for name in names if name not in minions]
+
+
+@dataclass(frozen=True)
+class WorkerStep(Step):
+    part = "workers"
+    expected_errors = (ValueError,)  # a name, an address or a certificate that cannot be read
+
+
+@dataclass(frozen=True)
+class PrepareWorker(WorkerStep):
+    worker: Worker
+
+    def execute(self, run: Run) -> Result:
+        name, address, server = self.worker.name, self.worker.address, self.worker.server
+        made = material.for_worker(run.config, name, address, server, dry_run=run.test)
+        pillar.forget(run.transport.opts, [name])
+        guide = "" if run.test else workers.guide(run.config["pki"], name, address)
+        if not made:
+            message = f"The files of {name} are as declared."
+            return Result(message, summary=guide or message)
+        message = f"The files of {name} {'would be' if run.test else 'were'} made."
+        changes = {path: {"old": change.why, "new": "as declared"} for path, change in made.items()}
+        warnings = kubeconfig.unknown_server(f"The kubeconfig of {name}", server or default_server(run.config))
+        return Result(message, run.changed, changes, warnings.get("warnings", []), summary=guide or message)
+
+
+@dataclass(frozen=True)
+class WithdrawWorker(WorkerStep):
+    """Renewals and rotations pass it over then. Its files are archived."""
+
+    name: str
+
+    def execute(self, run: Run) -> Result:
+        paths = workers.withdraw(run.config["pki"], self.name, dry_run=run.test)
+        if not paths:
+            return Result(f"The master has no files for a worker {self.name}.")
+        message = f"The files of worker {self.name} {'would be' if run.test else 'were'} archived and removed."
+        return Result(message, run.changed, {path: {"old": "handed out", "new": "removed"} for path in paths})
+
+
+@dataclass(frozen=True)
+class WaitForWorkers(WorkerStep):
+    """The rotation stays at ``sign``, where both CAs are trusted, until it is run again."""
+
+    authorities: Sequence[str]
+    names: Sequence[str]  # of workers that are no minions
+
+    def execute(self, run: Run) -> Result:
+        if not run.test:
+            rotation.wait(run.config["pki"], list(self.authorities))
+        warning = (
+            f"This master cannot update {messages.some(self.names, MAX_NAMES)}, which would be NotReady after the next step. "
+            "So the rotation waits here, while both CAs are trusted. Run the commands below as root. Then run this again: it "
+            f"drops the former CA.\n{workers.by_hand(run.config['pki'], self.names)}"
+        )
+        pending = "" if run.test else "is not complete: it waits for the workers above"
+        return Result("Both CAs are trusted.", warnings=[warning], pending=pending)
+
+
+@dataclass(frozen=True)
+class ReportCutOffWorkers(WorkerStep):
+    names: Sequence[str]  # of workers that are no minions
+
+    def execute(self, run: Run) -> Result:
+        names = messages.some(self.names, MAX_NAMES)
+        warning = (
+            f"This master cannot update {names}. The API servers refuse the former certificates, so these workers are NotReady. "
+            f"To bring them back, run as root:\n{workers.by_hand(run.config['pki'], self.names)}"
+        )
+        return Result(f"{names}: cut off.", warnings=[warning])
+
+
+@dataclass(frozen=True)
+class RenewWorkers(WorkerStep):
+    """No kubelet restarts, and no worker makes a rollout fail."""
+
+    title: str = "Renew the certificates of workers"
+
+    def execute(self, run: Run) -> Result:
+        pki = run.config["pki"]
+        names = list(workers.addresses(pki))
+        outdated, silent = _kubelets(run, names)
+        renewed = [name for name in affected(run, AUTHORITIES)[0] if name in outdated] if outdated else []
+        if renewed and not run.test:
+            renewed = _deliver(run, renewed)
+        warnings, left = [], [name for name in outdated if name not in renewed]
+        if left:
+            warnings.append(
+                f"These workers still use an old certificate: {messages.some(left, 10)}. Once it expires, `kubectl logs` fails "
+                f"for their pods. To update them, run as root on this master:\n{workers.renewal_by_hand(pki, left)}"
+            )
+        if silent:
+            warnings.append(
+                f"The kubelet of {messages.some(silent, 10)} did not answer, so its certificate is not known. If the worker is "
+                'gone, see docs/workers.md, "Remove a worker".'
+            )
+        if not renewed:
+            return Result(f"{len(names) - len(left) - len(silent)} of {len(names)} need no new certificate.", warnings=warnings)
+        message = f"{messages.some(renewed, 10)} {'would get' if run.test else 'got'} a renewed certificate."
+        changes = {name: {"old": "former certificate", "new": "renewed certificate"} for name in renewed}
+        return Result(message, run.changed, changes, warnings)
+
+
+def _kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]]:
+    """
+    Return the workers that serve a former certificate, and those that did not answer. A controller asks the kubelets, as only
+    controllers are sure to reach them. One whose certificate is from another CA (``serverTLSBootstrap``) is in neither list.
+    """
+    pki, addresses = run.config["pki"], workers.addresses(run.config["pki"])
+    places = {name: (addresses[name], _port(f"{workers.share(pki, name)}/kubelet.yaml")) for name in names}
+    responses = (run.transport.call([node], "k8s_controller.kubelets", places).get(node) for node in run.config["controllers"])
+    served = next((response for response in responses if isinstance(response, dict)), {})
+    silent, outdated = [name for name in names if not isinstance(served.get(name), dict)], []
+    for name in (name for name in names if name not in silent):
+        path = f"{workers.share(pki, name)}/kubelet.crt"
+        current = certificate_identity(issue.read_certificate(path))
+        if served[name].get("issuer") == current["issuer"] and (served[name] != current or path in run.planned_paths):
+            outdated.append(name)
+    return outdated, silent
+
+
+def _deliver(run: Run, names: list[str]) -> list[str]:
+    """Bring minions their certificate and key, and nothing else. Returns those whose kubelets serve it then."""
+    pillar.forget(run.transport.opts, names)
+    run.transport.apply(names, ["kubernetes_controller.worker"], ONLY_THE_PAIR, test=False)
+    deadline = time.monotonic() + RELOAD_S
+    while True:
+        outdated, silent = _kubelets(run, names)
+        if not (outdated or silent) or time.monotonic() > deadline:
+            return [name for name in names if name not in outdated + silent]
+        time.sleep(1)
+
+
+def _port(path: str) -> int:
+    try:
+        return int(yaml.safe_load(files.text(path))["port"])
+    except (yaml.YAMLError, KeyError, TypeError, ValueError) as exc:
+        log_ignored(exc)
+        return KUBELET_PORT

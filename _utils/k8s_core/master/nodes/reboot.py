@@ -1,0 +1,253 @@
+"""The steps of a rolling reboot, and the notes from which it resumes."""
+
+import time
+from collections.abc import Mapping
+from dataclasses import asdict, dataclass, field, replace
+from typing import Any, cast
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.steps import Apply, options
+from k8s_core.master.engine import operations
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.nodes import drain
+from k8s_core.model import clock, operation
+from k8s_core.model.operation import Data, Kind, Operation, RebootSelection
+from k8s_core.model.request import Request, command
+from k8s_core.model.result import Outcome, Result
+from k8s_core.model.status import BootStatus
+
+POLL_S, CONTACT_S = 1, 4
+
+
+@dataclass
+class Progress:
+    selection: RebootSelection = field(default_factory=lambda: {})
+    nodes: list[str] = field(default_factory=list)  # in their order
+    boot_ids: dict[str, str] = field(default_factory=dict)  # before the reboot, of the nodes that were told to reboot
+    done: list[str] = field(default_factory=list)
+    times: dict[str, float] = field(default_factory=dict)  # when a node was told to reboot, or was done
+
+    @classmethod
+    def of(cls, unfinished: Operation | None) -> "Progress":
+        stored: Mapping[str, Any] = unfinished.data if unfinished else {}
+        return cls(**{name: stored[name] for name, empty in asdict(cls()).items() if isinstance(stored.get(name), type(empty))})
+
+    def save(self, run: Run) -> None:
+        earlier = run.operation or operations.find(run, Kind.REBOOT) or Operation(Kind.REBOOT, "reboot", "", began=time.time())
+        is_resumed = self.selection == selection(run.request)  # otherwise this run only brings back the earlier one's node
+        run.operation = replace(
+            earlier, command=_command(run.request) if is_resumed else earlier.command, data=cast(Data, asdict(self))
+        )
+        operations.save(run, run.operation)
+
+    @property
+    def remaining(self) -> list[str]:
+        return [node for node in self.nodes if node not in self.done]
+
+    @property
+    def interrupted(self) -> list[str]:
+        return [node for node in self.remaining if node in self.boot_ids]
+
+    def is_stale(self, now: float) -> bool:
+        return not operation.is_fresh(max(self.times.values(), default=0), now)
+
+    def when(self, node: str) -> str:
+        return f"{node} ({clock.timestamp(self.times[node])})" if node in self.times else node
+
+
+def selection(request: Request) -> RebootSelection:
+    return {"nodes": sorted({*request.reboot.nodes}), "sls": [*request.reboot.sls], "if_required": request.reboot.if_required}
+
+
+def _command(request: Request) -> str:
+    wanted = request.reboot
+    timeout_s = None if wanted.timeout_s in (0, type(wanted).timeout_s) else wanted.timeout_s
+    lists = {"nodes": ",".join(wanted.nodes), "sls": ",".join(wanted.sls)}
+    return command(request, "reboot", **lists, if_required=wanted.if_required or None, timeout_s=timeout_s)
+
+
+@dataclass(frozen=True)
+class CheckRestartable(Step):
+    title: str = "Check that the cluster would survive a reboot"
+    part = "health"
+
+    def execute(self, run: Run) -> Result:
+        names = list(run.config["controllers"])
+        responses = dict.fromkeys(names, "no answer") | run.transport.call(names, "k8s_reboot.problems")
+        problems = {node: response if isinstance(response, list) else [str(response)] for node, response in responses.items()}
+        if errors := survey.grouped(problems):
+            raise FormulaError("\n".join([*errors, f"Fix that before a reboot.\n  Next: {command(run.request, 'status')}"]))
+        return Result("Passed.")
+
+
+@dataclass(frozen=True)
+class ApplyOwn(Apply):
+    """SLS of the operator's."""
+
+    prefix = ""
+
+
+@dataclass(frozen=True)
+class NodeStep(Step):
+    node: str
+    progress: Progress
+    part = "reboot"
+
+    def await_boot(self, run: Run) -> bool:
+        """Wait until the node answers and no reboot is under way. Returns whether it has booted; if not, it is started again."""
+        transport, timeout_s = run.transport, run.request.reboot.timeout_s
+        give_up = run.give_up_after(timeout_s)
+        while True:
+            # The transport would not ask a silent minion again, and would wait long for one that was alive.
+            transport.silent.discard(self.node)
+            transport.alive.discard(self.node)
+            responses = transport.call([self.node], "k8s_reboot.status", activity="boot", timeout_s=CONTACT_S, give_up=give_up)
+            response = responses.get(self.node)
+            if isinstance(response, dict) and not response["pending"]:
+                break
+            if give_up():
+                transport.silent.add(self.node)
+                run.stop_if_requested()
+                state = "It is still shutting down" if isinstance(response, dict) else response or "Its minion does not answer"
+                raise FormulaError(
+                    f"{self.node} did not return within {timeout_s} s. {str(state).rstrip('.')}. Check its console. "
+                    "No other machine is rebooted until it is ready."
+                )
+            time.sleep(POLL_S)
+        if cast(BootStatus, response)["boot_id"] != self.progress.boot_ids[self.node]:
+            return True
+        _start(run, self.node)
+        del self.progress.boot_ids[self.node]
+        self.progress.save(run)
+        return False
+
+
+@dataclass(frozen=True)
+class Reboot(NodeStep):
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        node = self.node
+        if run.test:
+            self.progress.boot_ids[node] = ""  # for the summary; a test run saves nothing
+            return Result(f"{node} would be drained and rebooted.", Outcome.PLANNED, changes={node: "reboot"})
+        boot_id = self.progress.boot_ids[node] = run.call(node, "k8s_reboot.status", dict)["boot_id"]
+        self.progress.times[node] = time.time()
+        self.progress.save(run)
+        # A response may be lost in the shutdown, so only the boot id tells what has happened.
+        if node in run.config["controllers"]:
+            responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="drain")
+        else:
+            responses = run.transport.call([node], "k8s_node.reboot", boot_id)
+        if (response := responses.get(node, True)) is not True:
+            raise FormulaError(f"{node} was not rebooted: {str(response).removeprefix('ERROR: ')}")
+        drain.keep_cordoned(run)
+        began = time.monotonic()
+        if not self.await_boot(run):
+            raise FormulaError(
+                f"{node} did not reboot, and its components were started again. See `journalctl -u kubernetes-reboot` there."
+            )
+        return Result(f"It is back with a new boot id after {time.monotonic() - began:.0f} s.", changes={node: "reboot"})
+
+
+@dataclass(frozen=True)
+class Recover(NodeStep):
+    """For the node at which an earlier run ended."""
+
+    changes_nodes = True
+
+    def execute(self, run: Run) -> Result:
+        if run.test:
+            return Result(f"{self.node} would be waited for, and its components started.", Outcome.PLANNED)
+        return Result("It has rebooted." if self.await_boot(run) else "It has not rebooted, and its components were started.")
+
+
+@dataclass(frozen=True)
+class Restart(Step):
+    """For the node at which a reboot is abandoned."""
+
+    node: str
+    part = "reboot"
+
+    def execute(self, run: Run) -> Result:
+        status = run.transport.call([self.node], "k8s_reboot.status").get(self.node)
+        if not isinstance(status, dict):
+            return Result("Not known.", warnings=[f"{self.node} does not answer, so it stays as it is. Check its console."])
+        if status["pending"]:
+            raise FormulaError(f"{self.node} is still being drained, or is shutting down. Run this again when it is back.")
+        _start(run, self.node)
+        return Result(f"The components of {self.node} are started.")
+
+
+def _start(run: Run, node: str) -> None:
+    """Nothing is stopped on a worker."""
+    if node in run.config["controllers"]:
+        run.call(node, "k8s_reboot.start", bool)
+
+
+@dataclass(frozen=True)
+class AwaitNode(Step):
+    """Until the kubelet reports the new boot, the Node's condition is that of before."""
+
+    machine: str
+    name: str  # of its Node
+    part, activity = "reboot", "report that Node as Ready"
+
+    def execute(self, run: Run) -> Result:
+        boot_id, timeout_s = run.call(self.machine, "k8s_reboot.status", dict)["boot_id"], run.request.reboot.timeout_s
+        give_up = run.give_up_after(timeout_s)
+        while True:
+            node = drain.listed(run, [self.name]).get(self.name)
+            if node and node["boot_id"] == boot_id and node["ready"]:
+                return Result("It is back.")
+            if give_up():
+                run.stop_if_requested()
+                reason = node["message"] if node and node["boot_id"] == boot_id else "its kubelet has not reported since the boot"
+                raise FormulaError(
+                    f"{self.name} is not Ready {timeout_s} s after its reboot: {reason.rstrip('.')}. No other machine is "
+                    f"rebooted until it is.\n  Next: salt {self.machine} cmd.run 'journalctl -n 50 -u kubelet'"
+                )
+            time.sleep(POLL_S)
+
+
+@dataclass(frozen=True)
+class Settle(NodeStep):
+    """Admission and load balancers need a moment after the gate."""
+
+    def execute(self, run: Run) -> Result:
+        if not run.test:
+            run.call(self.node, "k8s_reboot.settle", bool)
+            time.sleep(run.config["rollout"]["turn"]["settle_s"])
+        return Result("Passed.")
+
+
+@dataclass(frozen=True)
+class MarkDone(NodeStep):
+    def execute(self, run: Run) -> Result:
+        self.progress.done.append(self.node)
+        self.progress.times.setdefault(self.node, time.time())
+        if not run.test:
+            self.progress.save(run)
+        return Result("Noted.")
+
+
+@dataclass(frozen=True)
+class Finish(Step):
+    progress: Progress
+    earlier: dict[str, str]  # the boot ids of the nodes that an earlier run has rebooted
+    part = "reboot"
+
+    def execute(self, run: Run) -> Result:
+        progress, groups = self.progress, dict[str, list[str]]()
+        for node in progress.nodes:
+            if node not in progress.boot_ids and node in run.nodes.unavailable:
+                groups.setdefault("Did not reach", []).append(node)
+            elif node not in progress.boot_ids:
+                groups.setdefault("No reboot is required on", []).append(node)
+            elif self.earlier.get(node) == progress.boot_ids[node]:
+                groups.setdefault("An earlier run rebooted", []).append(progress.when(node))
+            else:
+                groups.setdefault("Would reboot" if run.test else "Rebooted", []).append(node)
+        summary = " ".join(f"{label} {', '.join(names)}." for label, names in groups.items())
+        return Result(summary, summary=summary)

@@ -1,0 +1,48 @@
+"""The master signs approved CertificateSigningRequests, if the signer's key does not leave it."""
+
+from typing import Any, NamedTuple
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.minions.transport import Transport
+from k8s_core.master.pki import csr
+from k8s_core.model.config.types import Config
+from k8s_core.model.pki.csr import Request
+
+PLACE = "kubernetes_controller:pki:authorities:signer"
+
+
+class Answered(NamedTuple):
+    """What became of a request."""
+
+    name: str
+    message: str
+    ok: bool
+
+
+def run(transport: Transport, cfg: Config, test: bool) -> list[Answered]:
+    """Sign or refuse all approved requests. Raises FormulaError if the master is not the signer, or no API server answers."""
+    signer = cfg["pki"]["authorities"]["signer"]
+    if signer["key_on_nodes"] or not signer["enabled"]:
+        who = "The controller managers sign" if signer["enabled"] else "Nobody signs"
+        raise FormulaError(f"{who} requests of this cluster ({PLACE}). With key_on_nodes: false the master does.")
+    for node in cfg["controllers"]:  # all would tell the same
+        requests = transport.call([node], "k8s_csr.waiting").get(node)
+        if isinstance(requests, list):
+            return [_answer(transport, cfg, node, request, test) for request in csr.shaped(requests)]
+    raise FormulaError(f"No API server answered. Next: `salt -L {','.join(cfg['controllers'])} k8s_health.status`")
+
+
+def _answer(transport: Transport, cfg: Config, node: str, request: Request, test: bool) -> Answered:
+    certificate = refusal = ""
+    try:
+        certificate = csr.sign(cfg["pki"], request)
+    except CommandExecutionError as exc:
+        refusal = str(exc)
+    what = f"{request['signer']}, asked by {request['user']}"
+    answer: dict[str, Any] = {"name": request["name"], "certificate": certificate, "refusal": refusal}
+    error = "" if test else transport.call([node], "k8s_csr.answer", **answer).get(node, f"{node} did not respond")
+    if error:  # a function that returns nothing says only why it failed
+        return Answered(request["name"], f"{what}: not updated: {error}", False)
+    return Answered(request["name"], f"{what}: " + (f"refused: {refusal}" if refusal else "signed"), not refusal)

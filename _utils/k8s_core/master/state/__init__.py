@@ -1,0 +1,1 @@
+"""What the master remembers of a cluster between runs."""

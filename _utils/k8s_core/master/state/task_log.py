@@ -1,0 +1,137 @@
+"""
+When the master's tasks last succeeded and failed: a file for each in ``rollout:record_dir``, and a copy in etcd, from which the
+controllers report it even if the master falls silent.
+"""
+
+import json
+import logging
+import os
+import time
+from collections.abc import Callable, Mapping
+from typing import Any
+
+from salt.exceptions import CommandExecutionError
+
+from k8s_core.errors import ConfigError, suppress
+from k8s_core.master.minions import orders
+from k8s_core.master.minions.declaration import Declaration
+from k8s_core.master.minions.transport import Transport
+from k8s_core.master.report import summary
+from k8s_core.model import tasks
+from k8s_core.model.record import Record
+from k8s_core.model.request import Request, Workflow
+from k8s_core.model.tasks import Task
+from k8s_core.system import calendar, files
+
+log = logging.getLogger(__name__)
+
+SCHEDULE = "kubernetes_controller_schedule.json"  # beside the master's configuration; tools/configure-master writes it
+WORKFLOWS = {tasks.RENEWAL: Workflow.RENEW, tasks.DRILL: Workflow.DRILL}
+PUBLISHED = "published"
+PUBLISH_S = 30
+
+
+def settings(opts: Mapping[str, Any]) -> dict[str, Any]:
+    """Return ``timeout_s``, ``identity``, and for each scheduled task its ``schedule`` and ``since`` when it has that."""
+    return files.load(os.path.join(os.path.dirname(opts.get("conf_file") or ""), SCHEDULE))
+
+
+class TaskLog:
+    """The tasks of one cluster. It works with an invalid pillar, too, which is one reason for a task to fail."""
+
+    def __init__(self, declaration: Declaration, request: Request) -> None:
+        self._declaration, self._request = declaration, request
+        self._directory = declaration.record_dir(request.cluster)
+
+    def schedule(self, name: str) -> dict[str, Any]:
+        """Return ``schedule`` and ``since``; {} if there is none. Without recipients, scheduled backups have no keys to prove."""
+        is_possible = name != tasks.DRILL or self._declared("backups").get("recipients")
+        return dict(settings(self._declaration.opts).get(name) or {}) if is_possible else {}
+
+    def state(self, name: str) -> Task:
+        state = tasks.task(**files.load(self._path(name)))
+        if schedule := self.schedule(name):
+            since = tasks.start(state["succeeded"], schedule["since"], time.time())
+            state |= {"schedule": schedule["schedule"], "due": calendar.deadline(schedule["schedule"], since)}
+        return state
+
+    def was_missed(self, name: str) -> bool:
+        """Tell whether a time of its schedule has passed since a task last succeeded."""
+        schedule, now = self.schedule(name), time.time()
+        since = tasks.start(self.state(name)["succeeded"], schedule.get("since", 0), now)
+        return bool(schedule) and any(moment <= now for moment in calendar.occurrences(schedule["schedule"], since))
+
+    def begin(self, name: str, timeout: float) -> None:
+        """A run that is killed cannot record that, so it counts as failed after ``timeout`` unless it has ended."""
+        earlier = self.state(name)["timeout"]
+        self._update(name, timeout=earlier if 0 < earlier < time.time() else timeout)
+        self.publish()
+
+    def succeed(self, name: str) -> None:
+        self._update(name, succeeded=time.time(), failed=0, error="", timeout=0)
+
+    def fail(self, name: str, error: str) -> None:
+        self._update(name, failed=time.time(), error=" ".join(error.split())[:600], timeout=0)
+
+    def publish(self, only_changes: bool = False) -> None:
+        """Tell the first controller that can store it. If none can, they report the tasks as overdue in time."""
+        before = files.load(self._path(PUBLISHED))
+        states = {name: self.state(name) for name in WORKFLOWS}
+        if only_changes and states == (before.get("tasks") or {name: tasks.task() for name in WORKFLOWS}):
+            return
+        nodes = before.get("nodes", [])
+        with suppress(ConfigError):  # then the declared controllers may be those of another cluster
+            self._declaration.declared(self._request.cluster)
+            nodes = [*map(str, self._declared("controllers"))] or nodes
+        transport, errors = Transport(self._declaration.opts, self._request.saltenv, self._request.pillarenv), []
+        try:
+            for node in nodes:
+                results, failures = orders.ask_any(transport, [node], "publish", {"tasks": states}, _after(PUBLISH_S))
+                if results:
+                    self._write(PUBLISHED, {"tasks": states, "nodes": nodes})
+                    return
+                errors += failures
+        except CommandExecutionError as exc:
+            errors.append(str(exc))
+        finally:
+            transport.close()
+        log.info("The controllers' metrics do not show the master's tasks: %s", " ".join(errors))
+
+    def _declared(self, key: str) -> Mapping[str, Any]:
+        declared = self._declaration.unchecked(self._request.cluster)
+        section = declared.get(key) if isinstance(declared, Mapping) else None
+        return section if isinstance(section, Mapping) else {}
+
+    def _update(self, name: str, **fields: Any) -> None:
+        self._write(name, {**files.load(self._path(name)), **fields})
+
+    def _write(self, name: str, document: Mapping[str, Any]) -> None:
+        with suppress(OSError):  # then the task becomes overdue
+            os.makedirs(self._directory, mode=0o700, exist_ok=True)
+            files.write(self._path(name), json.dumps(document, indent=1) + "\n")
+
+    def _path(self, name: str) -> str:
+        return os.path.join(self._directory, f"task-{name}.json")
+
+
+def record(request: Request, declaration: Declaration, result: Record) -> None:
+    """
+    Record how a run ended, whoever started it. An operator sees a failure, so only that of a scheduled run is kept. A drill of a
+    named backup says nothing of the newest.
+    """
+    name = next((name for name, workflow in WORKFLOWS.items() if workflow is request.workflow and not request.source), None)
+    if request.test or not (name or request.workflow is Workflow.DEPLOY or request.token):
+        return
+    with suppress(CommandExecutionError):  # the run has reported what is wrong with the pillar
+        task_log, succeeded = TaskLog(declaration, request), result["result"] == "ok"
+        if name and succeeded:
+            task_log.succeed(name)
+        elif name and request.scheduled:
+            task_log.fail(name, summary.failures(result))
+        if succeeded or name and request.scheduled:
+            task_log.publish(only_changes=request.workflow is Workflow.DEPLOY)  # a restore may have brought back an old copy
+
+
+def _after(seconds: float) -> Callable[[], bool]:
+    deadline = time.monotonic() + seconds
+    return lambda: time.monotonic() > deadline

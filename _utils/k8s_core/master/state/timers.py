@@ -1,0 +1,84 @@
+"""
+The systemd timers of the master's tasks, which tools/configure-master sets up.
+
+Salt's own schedule will not do: its process is replaced every hour and counts from zero, and it never catches up.
+"""
+
+import json
+import os
+import time
+from collections.abc import Iterator, Mapping
+from typing import Any
+
+from k8s_core.master.state import task_log
+from k8s_core.model.formats import systemd
+from k8s_core.system import files, processes
+
+UNITS = "/etc/systemd/system"
+MASTER = "salt-master.service"
+MISSED = "kubernetes-missed-tasks.service"
+OFF = "off"
+TIMEOUT_S = 2 * 3600
+STOP_S = 300  # for the present step to end
+COMMENT = "Written by tools/configure-master of kubernetes_controller."
+
+
+def settings(config_dir: str, schedules: Mapping[str, str | None], identity: str | None, timeout_s: int | None) -> dict[str, Any]:
+    """Return the present settings with these changes. None keeps a value, and the schedule OFF removes its task."""
+    result = {"timeout_s": TIMEOUT_S, **files.load(os.path.join(config_dir, task_log.SCHEDULE))}
+    for name, schedule in schedules.items():
+        if schedule == OFF:
+            result.pop(name, None)
+        elif schedule and schedule != result.get(name, {}).get("schedule"):
+            result[name] = {"schedule": schedule, "since": int(time.time())}
+    return result | {key: value for key, value in {"identity": identity, "timeout_s": timeout_s}.items() if value}
+
+
+def install(config_dir: str, declared: Mapping[str, Any], salt_run: str, dry_run: bool) -> Iterator[str]:
+    """Bring settings and units in line, and yield a line for each change. Run again, it completes an interrupted run."""
+    texts = _units(declared, [salt_run, f"--config-dir={config_dir}", "k8s_rollout.scheduled"])
+    known = [MISSED, *(f"kubernetes-{name}.{kind}" for name in task_log.WORKFLOWS for kind in ("timer", "service"))]
+    for unit in (unit for unit in known if unit not in texts and os.path.exists(f"{UNITS}/{unit}")):
+        if not dry_run:
+            processes.systemctl("disable", *["--now"] * unit.endswith(".timer"), unit)  # a run may come to its end
+            os.unlink(f"{UNITS}/{unit}")
+        yield f"{'Would remove' if dry_run else 'Removed'} {UNITS}/{unit}"
+    contents = {os.path.join(config_dir, task_log.SCHEDULE): json.dumps(declared, indent=1, sort_keys=True) + "\n"}
+    for path, text in (contents | {f"{UNITS}/{unit}": text for unit, text in texts.items()}).items():
+        if files.text(path) != text:
+            if not dry_run:
+                files.write(path, text, mode="0644")
+            yield f"{'Would write' if dry_run else 'Wrote'} {path}"
+    if not dry_run:
+        processes.systemctl("daemon-reload")
+        if timers := [unit for unit in texts if unit.endswith(".timer")]:
+            processes.systemctl("enable", MISSED, *timers)
+            processes.systemctl("restart", *timers)
+
+
+def _units(declared: Mapping[str, Any], command: list[str]) -> dict[str, str]:
+    """
+    A timer fires only while the machine is up, and its run needs the salt-master. So each start of the master runs what was
+    missed, failed or interrupted.
+    """
+
+    def service(description: str, arguments: list[str], **sections: list[tuple[str, object]]) -> str:
+        options: list[tuple[str, object]] = [
+            ("Type", "oneshot"),
+            ("ExecStart", systemd.command([*command, *arguments, "test=False"])),
+            ("TimeoutStartSec", 2 * (declared["timeout_s"] + STOP_S)),  # a last resort: the command limits each cluster itself
+            *{"TimeoutStopSec": STOP_S, "KillMode": "mixed"}.items(),
+        ]
+        return systemd.unit(COMMENT, {"Unit": [("Description", description), ("After", MASTER)], "Service": options, **sections})
+
+    units = {}
+    for name in filter(declared.get, task_log.WORKFLOWS):
+        description = f"Scheduled {name} of kubernetes_controller"
+        timer = [("OnCalendar", declared[name]["schedule"]), ("AccuracySec", "1s")]
+        units[f"kubernetes-{name}.service"] = service(description, [name])
+        units[f"kubernetes-{name}.timer"] = systemd.unit(
+            COMMENT, {"Unit": [("Description", description)], "Timer": timer, "Install": [("WantedBy", "timers.target")]}
+        )
+    if units:
+        units[MISSED] = service("Missed tasks of kubernetes_controller", [], Install=[("WantedBy", MASTER)])
+    return units

@@ -1,1 +1,0 @@
-"""The steps that workflows consist of. Each is a value, and knows how to execute itself."""
