@@ -3,31 +3,37 @@ What the master asks of nodes with a kubelet, and of a controller about their No
 results.
 """
 
+import contextlib
 from typing import Any
 
 import k8s_core
 
 k8s_core.renew(__file__)
+from k8s_core.model import node_files
 from k8s_core.model.config.types import Component, Download
+from k8s_core.model.displacement import Limits
 from k8s_core.model.drain import Blocker
-from k8s_core.model.nodes import Machine, Marks, NodeObject, Question, Update
-from k8s_core.node.cluster import nodes
-from k8s_core.node.kubelet import layout, lifecycle, machine
+from k8s_core.model.node_gate import Observation, Workload
+from k8s_core.model.nodes import Machine, Marks, NodeObject, Question, Update, Vitals
+from k8s_core.node.cluster import canary, nodes, workloads
+from k8s_core.node.kubelet import bridge, layout, lifecycle, machine, vitals
 from k8s_core.node.operations import reboot as boot
-from k8s_core.system import pillar, synced
+from k8s_core.node.report import metrics as as_metrics
+from k8s_core.node.report import support
+from k8s_core.system import files, pillar, synced
 from k8s_core.system.loader import JOB
 
 
 def survey(
-    code: dict[str, str], question: Question, servers: dict[str, str], downloads: dict[str, list[Download]]
+    code: dict[str, str], question: Question, servers: dict[str, str], downloads: dict[str, list[Download]], wait: bool = True
 ) -> Machine | str:
     """
     Internal. The state of this node, unless it lacks some of ``code``. ``servers`` has the URLs of the nodes that do not use the
-    one of ``question``.
+    one of ``question``. With ``wait``, a change that is under way ends first.
     """
     if not code.items() <= synced.installed(JOB.opts["extension_modules"]).items():
         return "It has another version of the formula's modules."
-    with layout.locked():
+    with layout.locked() if wait else contextlib.nullcontext():
         return machine.survey(JOB, {**question, "server": servers.get(JOB.minion, question["server"])}, downloads)
 
 
@@ -53,17 +59,70 @@ def fetch(downloads: dict[str, list[Download]]) -> bool:
     return True
 
 
-def update(expected: dict[str, dict[str, str]], timeout_s: float, ready: list[str], keep: dict[str, int]) -> Update:
-    """Internal. Run the files whose fingerprints ``expected`` has by node. Those in ``ready`` must be Ready again."""
+def update(
+    expected: dict[str, dict[str, str]], timeout_s: float, ready: list[str], keep: dict[str, int], trials: list[str] | None = None
+) -> Update:
+    """
+    Internal. Run the files whose fingerprints ``expected`` has by node. Those in ``ready`` must be Ready again, and those in
+    ``trials`` wait for ``conclude``.
+    """
     with layout.locked():
-        return lifecycle.update(JOB, expected[JOB.minion], JOB.minion in ready, timeout_s, keep)
+        return lifecycle.update(JOB, expected[JOB.minion], JOB.minion in ready, timeout_s, keep, JOB.minion in (trials or ()))
 
 
-def renew(expected: dict[str, dict[str, str]], timeout_s: float) -> bool:
-    """Internal. Install the credentials whose fingerprints ``expected`` has by node."""
+def conclude(errors: dict[str, str], timeout_s: float, ready: list[str], keep: dict[str, int]) -> Update:
+    """Internal. Keep the change of ``update``, or roll it back if ``errors`` has one for this node."""
     with layout.locked():
-        lifecycle.renew(JOB, expected[JOB.minion], timeout_s)
+        return lifecycle.conclude(JOB, errors[JOB.minion], JOB.minion in ready, timeout_s, keep)
+
+
+def renew(expected: dict[str, dict[str, str]], timeout_s: float, servers: dict[str, str] | None = None) -> bool:
+    """Internal. Install the credentials whose fingerprints ``expected`` has by node. Those in ``servers`` register there."""
+    with layout.locked():
+        lifecycle.renew(JOB, expected[JOB.minion], timeout_s, (servers or {}).get(JOB.minion, ""))
     return True
+
+
+def health() -> Vitals:
+    """Internal. Whether kubelet, container runtime and kube-proxy work, and what the test pod needs."""
+    return vitals.report()
+
+
+def texts() -> dict[str, str]:
+    """Internal. The files of the live generation, without what may be secret."""
+    return {name: node_files.public(name, text) for name, text in layout.in_place(layout.read("live")).items()}
+
+
+def clear_network(ranges: list[str]) -> bool:
+    """Internal. Delete the bridge that has one of these former pod ``ranges``."""
+    bridge.clear(ranges)
+    return True
+
+
+def journals() -> dict[str, Any]:
+    """Internal. What ``k8s_support.collect`` returns, for kubelet, kube-proxy and containerd."""
+    return support.of_kubelet()
+
+
+def metrics(path: str | None = None) -> str:
+    """
+    Return the health of kubelet, container runtime and kube-proxy as Prometheus metrics, or write them to a file.
+
+    path
+        Absolute path of a ``.prom`` file in the node exporter's textfile collector directory (default: return the metrics).
+
+    docs/monitoring.md lists the metrics and shows how to schedule this function.
+
+    CLI Example:
+
+    .. code-block:: bash
+
+        salt-call k8s_node.metrics /var/lib/prometheus/node-exporter/kubernetes_node.prom
+    """
+    text = as_metrics.formatted(as_metrics.of_kubelet(JOB))
+    if path:
+        files.write(path, text, mode="0644")
+    return path or text
 
 
 def remove() -> bool:
@@ -85,10 +144,43 @@ def listed(names: list[str] | None = None) -> dict[str, NodeObject]:
     return nodes.listed(_api(), names)
 
 
-def mark(marks: dict[str, tuple[Marks, Marks]]) -> dict[str, Any]:
-    """Internal. On a controller: set labels and taints. ``marks`` has the declared and the previous ones by node."""
-    nodes.mark(_api(), marks)
+def mark(marks: dict[str, tuple[Marks, Marks]], obstacles: dict[str, str] | None = None) -> dict[str, Any]:
+    """
+    Internal. On a controller: set labels and taints. ``marks`` has the declared and the previous ones by node, and ``obstacles``
+    why a node must take no pods.
+    """
+    nodes.mark(_api(), marks, obstacles or {})
     return {}
+
+
+def observe(names: list[str], images: dict[str, str], owners: dict[str, list[str]], timeout_s: float) -> dict[str, Observation]:
+    """Internal. On a controller: what works on these nodes. ``k8s_core.node.cluster.canary`` has the details."""
+    return canary.observe(_api(), names, images, owners, timeout_s)
+
+
+def readiness(owners: list[str]) -> dict[str, Workload]:
+    """Internal. On a controller: how ready these workloads are."""
+    return workloads.readiness(_api(), owners)
+
+
+def displaced(limits: dict[str, Limits]) -> dict[str, str]:
+    """Internal. On a controller: why these new limits of nodes would push running pods out."""
+    return workloads.displaced(_api(), limits)
+
+
+def unreleased(names: list[str]) -> dict[str, list[str]]:
+    """Internal. On a controller: the volumes of evicted pods that these nodes still use."""
+    return nodes.unreleased(_api(), names)
+
+
+def start_times(names: list[str]) -> dict[str, float]:
+    """Internal. On a controller: when these kubelets started."""
+    return nodes.start_times(_api(), names)
+
+
+def delete_stale_pods(name: str, ranges: list[str]) -> dict[str, list[str]]:
+    """Internal. On a controller: delete the pods that keep the former pod ``ranges`` of a Node in use."""
+    return {"deleted": workloads.delete_stale(_api(), name, ranges)}
 
 
 def evict(names: list[str], force: bool, uids: list[str] | None = None) -> dict[str, list[Blocker]]:

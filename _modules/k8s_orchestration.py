@@ -15,6 +15,7 @@ from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine.step import CONFIRM
 from k8s_core.master.minions import minion_keys
+from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.nodes import manual as worker_steps
 from k8s_core.master.pki import admin, forecast
 from k8s_core.master.state import cluster
@@ -31,6 +32,9 @@ def plan(cfg: Config, scheduled: bool = False, test: bool = False) -> dict[str, 
     """Deprecated. How a rollout goes over the controllers."""
     with STANDALONE.run(cfg, test) as run:
         Survey().attempt(run)
+        if run.cluster.former:
+            run.nodes = inventory.read(run)
+            endpoint.note_dependents(run)
         rollout = planning.rollout(cfg, run.cluster, scheduled)
     members = rollout.membership
     return {

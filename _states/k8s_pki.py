@@ -10,6 +10,7 @@ k8s_core.renew(__file__)
 from k8s_core.master.commands.standalone import Standalone
 from k8s_core.master.controllers import certificates, rotation
 from k8s_core.master.nodes import manual as worker_steps
+from k8s_core.master.nodes import unreached
 from k8s_core.master.pki.rotation import Step as Stage
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.config.types import Config, Pki
@@ -120,7 +121,7 @@ def waiting(name: str, pki: Pki, authorities: list[str], workers: list[str]) -> 
     workers
         Workers (list) that are no minions of this master, which cannot update them.
     """
-    return STANDALONE.state(name, worker_steps.WaitForWorkers(name, authorities, workers), {"pki": pki})
+    return STANDALONE.state(name, unreached.AwaitNodes(name, authorities, workers), {"pki": pki})
 
 
 def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
@@ -134,7 +135,7 @@ def cut_off(name: str, pki: Pki, workers: list[str]) -> dict[str, Any]:
     workers
         Workers (list) that are no minions of this master, which cannot update them.
     """
-    return STANDALONE.state(name, worker_steps.ReportCutOffWorkers(name, workers), {"pki": pki})
+    return STANDALONE.state(name, unreached.ReportCutOff(name, (), workers), {"pki": pki})
 
 
 def exchanged(name: str, pki: Pki, authorities: list[str]) -> dict[str, Any]:

@@ -129,6 +129,7 @@ def test_upgrade_fails_no_request(cluster, service):
     assert (requests.errors, admissions.errors) == ([], [])
     assert requests.count > 100 and admissions.count > 30
     assert (releases(cluster), cordoned(cluster)) == (dict.fromkeys(NODES, RELEASE), [])
+    assert "not checked: new pod" not in output
     assert before.keys().isdisjoint(pods(cluster))
     steps = re.findall(r"(Drain|Update the kubelet on) (\S+): starts", output)
     assert steps == [(step, name) for name in (*WORKERS, *NODES[:2]) for step in ("Drain", "Update the kubelet on")]
@@ -142,6 +143,15 @@ def test_second_rollout_has_nothing_to_do(cluster, service):
     assert "Nothing to do" in run(cluster, "deploy")
     assert f"Nodes: 4 of 4 ready ({RELEASE})" in run(cluster, "status")
     assert not restarted(cluster, before)
+
+
+def test_change_after_which_no_pod_starts_is_rolled_back(cluster, service):
+    before, running = pids(cluster), objects(cluster, "pods", "--all-namespaces").keys()
+    runtime = {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}
+    output = run(cluster, "deploy", once(worker={"containerd": runtime, "ready_timeout_s": 25}), status=1)
+    assert re.search(r"worker-1: a new pod does not start: .*busybox:typo.* It was rolled back\. No other node", output)
+    assert (restarted(cluster, before), cordoned(cluster)) == (["worker-1"], [])
+    assert objects(cluster, "pods", "--all-namespaces").keys() == running
 
 
 def test_states_are_idempotent(cluster, service):

@@ -2,6 +2,7 @@
 
 import base64
 import datetime
+import functools
 import json
 
 from cryptography import x509
@@ -78,22 +79,26 @@ def pair():
     return builder.sign(key, hashes.SHA256()).public_bytes(pem), private
 
 
-def deploy(cluster):
-    """Returns the address of the Service."""
-    certificate, key = pair()
+def _apply(kubectl, version, kind, **fields):
+    kubectl("apply", "-f", "-", input=json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, **fields}))
 
-    def apply(version, kind, **fields):
-        cluster.kubectl(
-            "apply", "-f", "-", input=json.dumps({"apiVersion": version, "kind": kind, "metadata": {"name": "web"}, **fields})
-        )
 
+def serve(kubectl):
+    """Start the Deployment without its webhook. Returns the address of the Service, and its certificate."""
+    (certificate, key), apply = pair(), functools.partial(_apply, kubectl)
     selector, template = {"matchLabels": LABELS}, {"metadata": {"labels": LABELS}, "spec": POD}
     ports = [{"name": "http", "port": 80, "targetPort": 8080}, {"name": "https", "port": 443, "targetPort": 8443}]
     apply("v1", "Secret", stringData={"pair.pem": (certificate + key).decode()})
     apply("apps/v1", "Deployment", spec={"replicas": 2, "selector": selector, "template": template})
     apply("policy/v1", "PodDisruptionBudget", spec={"minAvailable": 1, "selector": selector})
     apply("v1", "Service", spec={"selector": LABELS, "ports": ports})
-    cluster.kubectl("rollout", "status", "deployment/web", "--timeout=120s")
+    kubectl("rollout", "status", "deployment/web", "--timeout=120s")
+    return kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}").stdout, certificate
+
+
+def deploy(cluster):
+    """Returns the address of the Service."""
+    address, certificate = serve(cluster.kubectl)
     hook = {
         "name": "web.example.com",
         "admissionReviewVersions": ["v1"],
@@ -102,12 +107,12 @@ def deploy(cluster):
         "objectSelector": {"matchLabels": LABELS},
         "rules": [{"apiGroups": [""], "apiVersions": ["v1"], "operations": ["CREATE"], "resources": ["configmaps"]}],
     }
-    apply("admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", webhooks=[hook])
+    _apply(cluster.kubectl, "admissionregistration.k8s.io/v1", "MutatingWebhookConfiguration", webhooks=[hook])
     for node in cluster.nodes:
         cluster.wait_for(
             "the webhook", lambda node=node: not admission_error(cluster, f"--server=https://{node.address}:6443"), 60
         )
-    return cluster.kubectl("get", "service", "web", "-o", "jsonpath={.spec.clusterIP}").stdout
+    return address
 
 
 def admission_error(cluster, *options):

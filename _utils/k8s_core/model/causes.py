@@ -52,8 +52,19 @@ class Cause(str, enum.Enum):
     MEMBERS = "MembersUnhealthy"
     CONVERSION_WEBHOOK = "ConversionWebhookFails"
     AGGREGATED_API = "AggregatedAPIUnavailable"
+    NO_NODE_READY = "NoNodeReady"
+    KUBELET = "KubeletFailing"
     NODE_MISSING = "NodeNotRegistered"
     NODE_NOT_READY = "NodeNotReady"
+    NODE_TAINTED = "NodeUninitialized"
+    SANDBOX = "PodSandboxFailing"
+    PROXY = "KubeProxyFailing"
+    NODE_SILENT = "NodeNoResponse"
+    NODE_CREDENTIALS = "NodeCredentialsOutdated"
+    NODE_CUT_OFF = "NodeMissedRotation"
+    NODE_SETTING = "NodeHostSetting"
+    NODE_UNVERIFIED = "NodeChangeUnverified"
+    NODE_ROLLED_BACK = "NodeChangeRolledBack"
     NODE_SKEW = "NodeVersionSkew"
     NODE_CORDONED = "NodeLeftCordoned"
     NO_POD_NETWORK = "PodNetworkMissing"
@@ -92,6 +103,7 @@ JOURNAL = "salt {node} cmd.run 'journalctl -n 100 -u {subject}'"
 DOWN, BROKEN, GONE = "A component is down", "A member of etcd is broken", "A controller is gone"
 HOST, STALE = "A component would not survive a restart", "A backup is overdue"
 UNATTENDED, NODE = "A renewal or drill is overdue", "A node is not ready"
+NO_PODS = "A node is ready but does not work"
 BACKUP_LOG = "salt {node} cmd.run 'journalctl -n 50 -u kubernetes-backup'"
 CUT_OFF, SOUND, UNCHECKED = "A member of etcd is cut off", "A sound object cannot be read", "A check could not run"
 NO_RESTART = "Restart no API server: it may not become ready."
@@ -187,6 +199,19 @@ TABLE = {
     ),
     Cause.NODE_MISSING: Advice("The node is declared, but no rollout has finished its registration.", RUN + "deploy", NODE),
     Cause.NODE_NOT_READY: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u kubelet'", NODE),
+    Cause.NO_NODE_READY: Advice("No Node is Ready, so no pod can start.", "kubectl describe node {node}", NODE),
+    Cause.KUBELET: Advice("", JOURNAL, NO_PODS),
+    Cause.NODE_TAINTED: Advice("The node is tainted until a rollout has started a pod there.", RUN + "deploy", NO_PODS),
+    Cause.SANDBOX: Advice(
+        "Pods cannot get a sandbox.", "kubectl get events -A --field-selector reason=FailedCreatePodSandBox", NO_PODS
+    ),
+    Cause.PROXY: Advice("Services may fail on this node:", JOURNAL, NO_PODS),
+    Cause.NODE_SILENT: Advice("", "salt {node} test.ping", NODE),
+    Cause.NODE_CREDENTIALS: Advice("The node lacks its current certificate or CAs.", RUN + "deploy", NODE),
+    Cause.NODE_CUT_OFF: Advice("The node has missed a rotation, and needs its script.", "kubectl describe node {node}", NODE),
+    Cause.NODE_SETTING: Advice("", "salt {node} mount.swaps", NO_PODS),
+    Cause.NODE_UNVERIFIED: Advice("", RUN + "deploy", NO_PODS),
+    Cause.NODE_ROLLED_BACK: Advice("The declared change was rolled back. Fix or revert it.", RUN + "plan", NO_PODS),
     Cause.NODE_SKEW: Advice("", RUN + "deploy", NODE),
     Cause.NODE_CORDONED: Advice("An interrupted or failed run has left the node cordoned.", RUN + "deploy", NODE),
     Cause.NO_POD_NETWORK: Advice(

@@ -8,6 +8,7 @@ from k8s_core.model import messages
 Pod = Mapping[str, Any]
 UNMANAGED = "No controller would recreate it"
 MIRROR = "kubernetes.io/config.mirror"
+TEST_POD = "kubernetes-controller/test-pod"  # the label of the gate's own pods
 MAX_PODS = 10  # in a message
 
 
@@ -22,10 +23,38 @@ def controller_of(pod: Pod) -> str:
     return next((owner["kind"] for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller")), "")
 
 
+def name_of(pod: Pod) -> str:
+    return f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
+
+
+def is_test_pod(pod: Pod) -> bool:
+    return TEST_POD in pod["metadata"].get("labels", {})
+
+
+def has_ended(pod: Pod) -> bool:
+    return pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
+
+
+def stays(pod: Pod) -> bool:
+    """Tell whether a drain leaves a pod alone. Static pods and those of DaemonSets would come back at once."""
+    return controller_of(pod) == "DaemonSet" or MIRROR in pod["metadata"].get("annotations", {})
+
+
 def must_leave(pod: Pod) -> bool:
-    """Static pods and those of DaemonSets would come back at once."""
-    has_ended = pod.get("status", {}).get("phase") in ("Succeeded", "Failed")
-    return not has_ended and controller_of(pod) != "DaemonSet" and MIRROR not in pod["metadata"].get("annotations", {})
+    """
+    Tell whether a drain has to evict a pod, or wait for it.
+
+    A kubelet reports the final phase before it unmounts the volumes. Afterwards it deletes the pod without a grace period, and
+    only a finalizer can keep the object.
+    """
+    return not stays(pod) and (not has_ended(pod) or bool(pod["metadata"].get("deletionGracePeriodSeconds")))
+
+
+def is_volume(name: str, source: Mapping[str, Any]) -> bool:
+    """Tell whether an entry of a Node's ``volumesInUse`` may be this volume. Only CSI volumes can be told apart."""
+    if csi := source.get("csi"):
+        return name == f"kubernetes.io/csi/{csi['driver']}^{csi.get('volumeHandle')}"
+    return any(name.startswith(f"kubernetes.io/{plugin}/") for plugin in source)
 
 
 def terminating(pod: Pod) -> str:
@@ -36,8 +65,9 @@ def terminating(pod: Pod) -> str:
 def by_node(pods: Iterable[tuple[Pod, str]]) -> dict[str, list[Blocker]]:
     blockers: dict[str, list[Blocker]] = {}
     for pod, reason in pods:
-        name = f"{pod['metadata']['namespace']}/{pod['metadata']['name']}"
-        blockers.setdefault(pod["spec"]["nodeName"], []).append({"pod": name, "uid": pod["metadata"]["uid"], "reason": reason})
+        blockers.setdefault(pod["spec"]["nodeName"], []).append(
+            {"pod": name_of(pod), "uid": pod["metadata"]["uid"], "reason": reason}
+        )
     return blockers
 
 

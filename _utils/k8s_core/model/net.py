@@ -2,6 +2,9 @@
 
 import ipaddress
 import urllib.parse
+from collections.abc import Iterable
+
+from k8s_core.errors import suppress
 
 IPAddress = ipaddress.IPv4Address | ipaddress.IPv6Address
 WILDCARDS = ("0.0.0.0", "::", "")  # noqa: S104 (compared with, not bound)
@@ -37,3 +40,10 @@ def parse_ip(text: str | None) -> IPAddress | None:
 
 def is_ip(text: str | None) -> bool:
     return parse_ip(text) is not None
+
+
+def is_within(address: str, ranges: Iterable[str]) -> bool:
+    """Tell whether an address, which may have a prefix length, is in one of these ranges. An invalid one is in none."""
+    with suppress(ValueError):
+        return any(ipaddress.ip_interface(address).ip in ipaddress.ip_network(text, strict=False) for text in ranges)
+    return False

@@ -4,7 +4,6 @@ import hashlib
 import json
 import re
 from collections.abc import Mapping
-from dataclasses import dataclass, field
 from typing import Any, Literal, TypedDict, get_args, get_origin, is_typeddict
 
 from k8s_core.model.status import file_fingerprint
@@ -19,8 +18,15 @@ CONTAINERD = "unix:///run/containerd/containerd.sock"
 SERVER = re.compile(r"\bserver: *['\"]?(https://[^\s'\",}]+)")  # in a kubeconfig
 NO_NETWORK = "NetworkReady=false"
 CORDON_MANAGER = "kubernetes-controller-drain"
-# A kubelet registers with it, and it goes when the Node gets its declared labels and taints. So no pod is scheduled before that.
-STARTUP_TAINT = "kubernetes-controller/uninitialized:NoSchedule"
+# A kubelet registers with this taint. It is removed once the Node has its declared labels and taints, and has started a pod.
+UNINITIALIZED = "kubernetes-controller/uninitialized"  # also the annotation that says why the taint stays
+STARTUP_TAINT = f"{UNINITIALIZED}:NoSchedule"
+CONFIRMED_AUTHORITIES = "kubernetes-controller/authorities"  # the annotation by which a foreign node confirms new CAs
+# After a change of one of these, kubelet or containerd no longer finds or keeps the running containers.
+CONTAINER_SETTING = re.compile(
+    r'^ *"?(cgroupDriver|cgroupRoot|cgroupsPerQOS|containerRuntimeEndpoint|SystemdCgroup|snapshotter|root|state)"? *[:=] *(\S+)',
+    re.M,
+)
 
 
 class Question(TypedDict):
@@ -37,6 +43,15 @@ class Runtime(TypedDict):
     error: str  # why a kubelet cannot use one that is not managed
 
 
+class Vitals(TypedDict):
+    """What a node itself contributes to its gate."""
+
+    boot_id: str
+    checks: dict[str, str]  # an error or "" for kubelet and container runtime, and for kube-proxy if there is one
+    sandbox_image: str  # "" if it is not known
+    pod_ranges: list[str]  # that its pod network has set up
+
+
 class Machine(TypedDict):
     """A node's response to the survey."""
 
@@ -48,7 +63,13 @@ class Machine(TypedDict):
     cgroup_v1: bool
     advertised: list[str]  # interfaces that would lose their IPv6 default route when forwarding is enabled
     runtime: Runtime
-    server_error: str
+    boot_id: str
+    problems: dict[str, str]  # the failed checks of ``Vitals``
+    server_error: str  # why it cannot reach the server of the question
+    server: str  # that its kubelet uses now
+    is_server_gone: bool  # that is another one, which does not respond
+    container_settings: list[str]
+    tolerated: list[str]  # by the settings that its kubelet has now
     untrusted: str  # an error if another account could replace what root runs
     foreign: str  # the unit of a kubelet that has none of the formula's files
     foreign_settings: dict[str, str]  # its flags, and what its configuration sets, as JSON
@@ -76,6 +97,11 @@ class NodeObject(TypedDict):
     labels: dict[str, str]
     taints: list[str]
     cordon: Literal["", "operator", "formula"]
+    pressure: list[str]  # conditions such as DiskPressure
+    pod_ranges: list[str]
+    volumes: int  # that are in use
+    obstacle: str  # why it keeps the STARTUP_TAINT
+    authorities: str  # its CONFIRMED_AUTHORITIES
 
 
 class Marks(TypedDict):
@@ -89,16 +115,6 @@ class Update(TypedDict):
     result: Literal["new serving", "old serving", "not serving"]
     error: str
     seconds: float
-
-
-@dataclass
-class NodesStatus:
-    """The result of the survey of nodes."""
-
-    machines: dict[str, Machine] = field(default_factory=dict)
-    unsynced: list[str] = field(default_factory=list)  # lack this version of the formula; a test run does not send it
-    unavailable: dict[str, str] = field(default_factory=dict)  # why these could not be surveyed
-    objects: dict[str, NodeObject] | None = None  # None if the API was not asked, or a test run could not
 
 
 def has_type(value: object, hint: Any) -> bool:
@@ -124,6 +140,22 @@ def fingerprints(texts: Mapping[str, str], has_own_runtime: bool) -> dict[str, s
     return {name: file_fingerprint(text) for name, text in texts.items() if has_own_runtime or name != RUNTIME_CONFIG}
 
 
+def container_settings(texts: Mapping[str, str], has_own_runtime: bool) -> list[str]:
+    """Return the settings in a node's files whose change needs a drain."""
+    text = "\n".join([texts.get("kubelet.yaml", ""), texts.get(RUNTIME_CONFIG, "") if has_own_runtime else ""])
+    return sorted({f"{key}={value}" for key, value in CONTAINER_SETTING.findall(text)})
+
+
+def tolerated(settings: object, unit: str = "") -> list[str]:
+    """Return the kubelet's checks of its machine that its settings or the flags in its unit turn off."""
+    flags = {"failSwapOn": "--fail-swap-on=false", "failCgroupV1": "--fail-cgroupv1=false"}
+    return [key for key, flag in flags.items() if flag in unit or (isinstance(settings, Mapping) and settings.get(key) is False)]
+
+
+def server_of(kubeconfig: str) -> str:
+    return next(iter(SERVER.findall(kubeconfig)), "")
+
+
 def summarize(node: Mapping[str, Any]) -> NodeObject:
     metadata, spec, status = node["metadata"], node.get("spec", {}), node.get("status", {})
     ready: Mapping[str, str] = next(
@@ -141,7 +173,16 @@ def summarize(node: Mapping[str, Any]) -> NodeObject:
         "labels": metadata.get("labels", {}),
         "taints": [*map(taint_text, spec.get("taints") or ())],
         "cordon": "" if not spec.get("unschedulable") else "formula" if owners == [CORDON_MANAGER] else "operator",
+        "pressure": [entry["type"] for entry in status.get("conditions") or () if _is_pressure(entry)],
+        "pod_ranges": spec.get("podCIDRs", []),
+        "volumes": len(status.get("volumesInUse") or ()),
+        "obstacle": metadata.get("annotations", {}).get(UNINITIALIZED, ""),
+        "authorities": metadata.get("annotations", {}).get(CONFIRMED_AUTHORITIES, ""),
     }
+
+
+def _is_pressure(condition: Mapping[str, str]) -> bool:
+    return condition["type"] in ("MemoryPressure", "DiskPressure", "PIDPressure") and condition["status"] == "True"
 
 
 def _has_cordoned(entry: Mapping[str, Any]) -> bool:
@@ -168,19 +209,24 @@ def taint_object(text: str) -> dict[str, str]:
     return {"key": key, "value": value, "effect": effect}
 
 
-def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks) -> dict[str, Any]:
-    """Return the merge patch that gives a Node its declared labels and taints. Of the others, only the ``previous`` ones go."""
+def marks_patch(node: Mapping[str, Any], declared: Marks, previous: Marks, obstacle: str = "") -> dict[str, Any]:
+    """
+    Return the merge patch that gives a Node its declared labels and taints. Of the others, only the ``previous`` ones go.
+
+    With an ``obstacle``, the Node keeps or gets the STARTUP_TAINT.
+    """
     ours = {
         (taint["key"], taint["effect"]) for taint in map(taint_object, [STARTUP_TAINT, *previous["taints"], *declared["taints"]])
     }
     others = [taint for taint in node.get("spec", {}).get("taints") or () if (taint["key"], taint["effect"]) not in ours]
     labels = dict.fromkeys(previous["labels"]) | declared["labels"]
+    metadata = {"resourceVersion": node["metadata"]["resourceVersion"], "annotations": {UNINITIALIZED: obstacle or None}}
+    taints = [*declared["taints"], STARTUP_TAINT] if obstacle else declared["taints"]
     return {
-        "metadata": {"resourceVersion": node["metadata"]["resourceVersion"], **({"labels": labels} if labels else {})},
-        "spec": {"taints": [*others, *map(taint_object, declared["taints"])]},
+        "metadata": metadata | ({"labels": labels} if labels else {}),
+        "spec": {"taints": [*others, *map(taint_object, taints)]},
     }
 
 
 def has_marks(node: NodeObject, marks: Marks) -> bool:
-    has_all = marks["labels"].items() <= node["labels"].items() and {*marks["taints"]} <= {*node["taints"]}
-    return has_all and STARTUP_TAINT not in node["taints"]
+    return marks["labels"].items() <= node["labels"].items() and {*marks["taints"]} <= {*node["taints"]}

@@ -3,7 +3,7 @@
 import enum
 from collections.abc import Mapping
 from dataclasses import dataclass, field
-from typing import TypedDict
+from typing import TypedDict, cast
 
 from k8s_core.model.request import Workflow
 
@@ -69,7 +69,7 @@ class Operation:
     began: float = 0  # 0 if that is not known
     updated: float = 0
     done: list[tuple[float, str]] = field(default_factory=list)  # time and title of the steps that changed something
-    data: Data = field(default_factory=lambda: {})
+    data: Data = field(default_factory=lambda: cast(Data, {}))
     paused: bool = False  # it waits for the operator by design
 
     def next(self, now: float) -> str:

@@ -90,6 +90,7 @@ class Diagnosis(TypedDict, total=False):
     notes: dict[str, str]  # the texts of the notes among them
     tasks: dict[str, Task]
     nodes: dict[str, Any]  # each a ``NodeObject`` without labels; missing if its API server did not list them
+    sandboxes: dict[str, str]  # by node, why pods cannot get one; missing likewise
     drift: dict[str, str]  # by component, what differs from the pillar
     restore: Note  # of the last restore
 
@@ -99,7 +100,7 @@ class Overview(TypedDict):
 
     nodes: dict[str, dict[str, str] | None]  # as ``Diagnosis.components``
     releases: dict[str, list[str]]
-    kubelets: dict[str, dict[str, Any]] | None  # by Node, also a declared one that is missing: ready, release and skewed
+    kubelets: dict[str, dict[str, Any]] | None  # by Node, also a declared one that is missing: kind, ready, release, skewed
     etcd: dict[str, int] | None  # size and quota of the largest member
     certificate: dict[str, Any] | None  # the next to expire
     backup: Copy | None  # the last one, on the master or a controller
@@ -118,7 +119,8 @@ class FormerController:
     rejected: bool = False  # its Salt key
     installed: bool = False  # it has something of the formula
     serving: bool | None = None  # its API server runs; None if that is not known
-    workers: tuple[str, ...] = ()  # that know the API servers only at its address
+    workers: tuple[str, ...] = ()  # that know the API servers only at its address, once the nodes are surveyed
+    addresses: tuple[str, ...] = ()
 
 
 @dataclass

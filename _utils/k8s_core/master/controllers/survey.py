@@ -9,7 +9,7 @@ from k8s_core.master.engine import health
 from k8s_core.master.engine.step import Run
 from k8s_core.master.minions import minion_keys
 from k8s_core.master.minions.formula import Formula
-from k8s_core.master.pki import links, workers
+from k8s_core.master.pki import links
 from k8s_core.model import bootstrap, messages, salt_settings
 from k8s_core.model.bootstrap import Mark
 from k8s_core.model.status import ClusterStatus, FormerController, NodeStatus
@@ -82,7 +82,7 @@ def former_controllers(run: Run, state: Mark) -> dict[str, FormerController]:
             rejected=node in rejected,
             installed=node in responding and node not in empty,
             serving=serving[node] if isinstance(serving.get(node), bool) else None,
-            workers=tuple(name for name in workers.led_to(config["pki"], traces[node]) if name not in nodes),
+            addresses=tuple(traces[node]),
         )
         for node in nodes
     }

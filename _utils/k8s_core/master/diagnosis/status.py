@@ -4,7 +4,7 @@ import concurrent.futures
 import math
 import time
 from collections.abc import Iterator, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, cast
 
 from k8s_core.errors import FormulaError, origin, suppress
@@ -12,14 +12,16 @@ from k8s_core.master.backup import catalog, offsite
 from k8s_core.master.engine import hold, operations, reporter
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
-from k8s_core.master.nodes import node_plan
+from k8s_core.master.nodes import endpoint, inventory
+from k8s_core.master.nodes import findings as node_findings
 from k8s_core.master.pki import rotation
 from k8s_core.master.report import status, store, summary
 from k8s_core.master.state import task_log
 from k8s_core.model import backup, causes, operation, restore, tasks
+from k8s_core.model import nodes as node_model
 from k8s_core.model.backup import Copy
 from k8s_core.model.causes import Cause, Finding, Problem
-from k8s_core.model.config import workers as declaration
+from k8s_core.model.config.schema import API
 from k8s_core.model.operation import Kind, Operation
 from k8s_core.model.record import Record
 from k8s_core.model.result import Result
@@ -52,6 +54,32 @@ def diagnose(run: Run, timeout_s: float | None) -> tuple[dict[str, Diagnosis], l
     return reports, causes.problems(findings, run.request.cluster)
 
 
+def _diagnose_all(run: Run, timeout_s: float) -> tuple[dict[str, Diagnosis], list[Problem]]:
+    """Diagnose the controllers, and survey the nodes at the same time, so that dead machines cost one timeout."""
+    with suppress(OSError):  # the check of the master's certificates reports it
+        run.nodes = inventory.read(run)
+    members, results = [node for node in run.nodes if node.minion], []
+    if members:
+        responses = inventory.ask_machines(
+            run,
+            run.nodes,
+            [node.minion for node in members],
+            is_brief=True,
+            timeout_s=timeout_s,
+            give_up=run.give_up_after(timeout_s),
+            meanwhile=lambda: results.append(diagnose(run, timeout_s)),
+        )
+        inventory.add_machines(run, members, responses)
+    reports, problems = results[0] if members else diagnose(run, timeout_s)
+    if report := next((report for report in reports.values() if "nodes" in report), None):
+        blank = node_model.summarize({"metadata": {}})  # a controller with an earlier release reports fewer fields
+        inventory.add_objects(run, run.nodes, {name: blank | entry for name, entry in report["nodes"].items()})
+        live = report.get("releases", {}).get(API)
+        for node in run.nodes if live and "release" in run.config["unsaid"] else ():
+            node.target = node.target and replace(node.target, release=run.config["worker"]["release"] or str(live))
+    return reports, problems
+
+
 def _findings(run: Run, node: str, responses: Mapping[str, Any]) -> list[Finding]:
     response = responses.get(node)
     if isinstance(response, dict):
@@ -75,7 +103,7 @@ class ShowStatus(Step):
     def execute(self, run: Run) -> Result:
         timeout_s, deadline = run.request.timeout_s, time.monotonic() + run.request.timeout_s + 1
         listing = offsite.start_listing(run, timeout_s) if run.config["backups"]["destination"] else None
-        reports, problems = diagnose(run, timeout_s)
+        reports, problems = _diagnose_all(run, timeout_s)
         copies, errors = catalog.copies(run, [catalog.MASTER])
         for node, report in reports.items():
             copies += backup.copies(node, run.config["backups"]["directory"], report.get("backups", {}), report.get("notes", {}))
@@ -101,11 +129,16 @@ class ShowStatus(Step):
             unfinished = operations.unfinished(run, notes)
         except OSError as exc:
             findings.append(causes.unknown("unfinished operations", files.explain(exc)))
-        kubelets, of_nodes = node_plan.diagnose(run.config, reports)
-        if kubelets is None and not problems and declaration.declared(run.config):
-            findings.append(causes.unknown("the nodes", "no API server has listed them"))
-        problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
         is_running = "error" not in record and summary.is_running(record)
+        servers = sorted({release for report in reports.values() if (release := report.get("releases", {}).get(API))})
+        sandboxes = next((report["sandboxes"] for report in reports.values() if "sandboxes" in report), None)
+        kubelets = node_findings.overview(run.nodes, servers)
+        of_nodes = [] if kubelets is None else node_findings.of_nodes(run, servers, sandboxes or {}, is_running)
+        if kubelets is None and not problems and run.nodes.nodes:
+            findings.append(causes.unknown("the nodes", "no API server has listed them"))
+        elif kubelets and sandboxes is None and not (problems or of_nodes):
+            findings.append(causes.unknown("the pods' sandboxes"))
+        problems += causes.problems([*of_nodes, *(("master", finding) for finding in findings)], run.request.cluster)
         if not is_running:  # or its operation is in good hands
             problems = with_operations(problems, unfinished, [node for node in notes if restore.is_held(notes[node])], now)
         last = catalog.newest(run, copies, complete=False)
@@ -115,6 +148,8 @@ class ShowStatus(Step):
         overview["kubelets"] = kubelets
         overview |= {"tasks": states, "destination": uploaded, "notes": [] if log.schedule(tasks.RENEWAL) else [NO_RENEWAL]}
         if log.schedule(tasks.RENEWAL) and not is_running and (note := hold.describe(run)):
+            overview["notes"].append(note)
+        if not problems and (note := endpoint.controllers_without_kubelet(run.config, run.nodes)):
             overview["notes"].append(note)
         text = status.screen(overview, problems, now, has_destination=bool(listing))
         return Result("Asked.", summary=text, fields={"status": overview, "problems": problems})

@@ -7,23 +7,33 @@ import tarfile
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, TypedDict
 
 import yaml
 
 from k8s_core.errors import FormulaError, origin
 from k8s_core.master.diagnosis.status import ShowStatus
 from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.nodes.wording import by_reason
 from k8s_core.master.report import store
 from k8s_core.model import masking
+from k8s_core.model.causes import Problem
 from k8s_core.model.config import certificates, clusters, schema, sections
+from k8s_core.model.inventory import Node
+from k8s_core.model.nodes import has_type
 from k8s_core.model.result import Result
 from k8s_core.system import files, versions
 from k8s_core.system.run import last_line
 
-RECORDS = 10
+RECORDS, MAX_NODES = 10, 10
 COLLECT_S = 120  # for a controller that answers, but hangs
 Members = dict[str, Any]  # by name: a text, or a document in the format of the name's suffix
+
+
+class Collected(TypedDict):
+    versions: dict[str, object]
+    journals: dict[str, str]
+    missing: list[str]
 
 
 @dataclass(frozen=True)
@@ -39,9 +49,11 @@ class WriteArchive(Step):
         if os.path.lexists(path):
             raise FormulaError(f"{path} exists. Remove it, or use another path=.")
         declared, defaults, missing = declaration.declared(cluster), declaration.formula.defaults, list[str]()
+        status = _status(run, missing)
         members = {
-            **_status(run, missing),
-            **_controllers(run, missing),
+            **status,
+            **_machines(run, status.get("status.json", {}).get("problems", []), missing),
+            "nodes.json": {node.name: _facts(node) for node in run.nodes},
             **_records(directory, missing),
             "pillar.yaml": masking.mask(declared, defaults),
             "configuration.yaml": masking.mask(run.config, defaults),
@@ -69,28 +81,49 @@ def _status(run: Run, missing: list[str]) -> Members:
     return {"status.txt": f"{result.summary}\n", "status.json": masking.without_diffs(result.fields)}
 
 
-def _controllers(run: Run, missing: list[str]) -> Members:
+def _facts(node: Node) -> dict[str, Any]:
+    """Return what the inventory has on a node. The settings of another installer's kubelet may have secrets."""
+    machine = node.machine and node.machine | {"foreign_settings": {}}
+    return {"kind": node.kind.value, "node": node.api, "machine": machine, "error": node.error, "trials": node.trials}
+
+
+def _machines(run: Run, problems: list[Problem], missing: list[str]) -> Members:
+    """Collect versions and journals of all controllers, and of some nodes, first those with a problem."""
+    troubled = {name for problem in problems for name in problem["nodes"]}
+    kubelets = sorted((node.name for node in run.nodes if node.machine), key=lambda name: name not in troubled)
+    missing += [
+        f"{line} Its journals are missing." for line in by_reason({node.name: node.error for node in run.nodes if node.error})
+    ]
+    if kubelets[MAX_NODES:]:
+        missing.append(f"journals: {len(kubelets) - MAX_NODES} further nodes were not asked.")
     nodes = list(run.config["controllers"])
     homes = {schema.CONTROL_PLANE[key]: home for key, home in sections.homes(run.config).items()}
-    try:
-        responses = run.transport.call(nodes, "k8s_support.collect", homes=homes, give_up=run.give_up_after(COLLECT_S))
-    except FormulaError as exc:
-        responses = dict.fromkeys(nodes, str(exc))
-    run.stop_if_requested()
+    responses = [
+        *_collect(run, nodes, "k8s_support.collect", homes=homes),
+        *_collect(run, kubelets[:MAX_NODES], "k8s_node.journals"),
+    ]
     machines = {"master": versions.of_machine()}
     members: Members = {"versions.yaml": machines}
-    for node in nodes:
-        response = responses.get(node, "no answer")
-        if not isinstance(response, dict) or not response.keys() >= {"versions", "journals", "missing"}:
+    for node, response in responses:
+        if not has_type(response, Collected):
             reason = last_line(str(response))
             advice = f" Run `salt {node} saltutil.sync_all`." if "k8s_support" in reason else ""
             missing.append(f"{node}: versions and journals: {reason.rstrip('.')}.{advice}")
             continue
-        machines[node] = response["versions"]
+        machines[node] = machines.get(node, {}) | response["versions"]
         missing += [f"{node}: {line}" for line in response["missing"]]
         # Nodes are not trusted with the paths of an archive.
         members |= {f"journals/{node}/{os.path.basename(unit)}.log": text for unit, text in response["journals"].items()}
     return members
+
+
+def _collect(run: Run, nodes: list[str], function: str, **keywords: Any) -> list[tuple[str, Any]]:
+    try:
+        responses = run.transport.call(nodes, function, give_up=run.give_up_after(COLLECT_S), **keywords) if nodes else {}
+    except FormulaError as exc:
+        responses = dict.fromkeys(nodes, str(exc))
+    run.stop_if_requested()
+    return [(node, responses.get(node, "no answer")) for node in nodes]
 
 
 def _records(directory: str, missing: list[str]) -> Members:

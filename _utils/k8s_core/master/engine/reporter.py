@@ -21,6 +21,8 @@ from k8s_core.system.pki import expiry, tree
 Printer = Callable[[str], None]
 QUIET_S = 15  # without a line, until one tells what is being waited for
 MAX_LINE_CHARS = 2000
+# A record is written whole. From this many steps on, each line of the log pays for only so many of its bytes.
+LONG_RUN, BYTES_PER_LINE = 200, 4096
 STOPPING = "the current step finishes, and no other step starts"
 
 
@@ -36,6 +38,7 @@ class Reporter:
         self._step, self._began, self._spoke = Step(""), 0.0, time.monotonic()
         self._doing: dict[str, str] = {}  # by node: the component and step that it last reported
         self._waited = self._stopping = False
+        self._debt = 0  # bytes of the last save that later lines have not paid for yet
         self.results: list[tuple[Step, Result, float]] = []  # with the seconds that each took
         self.location = ""  # for the operator: where the record is, or why there is none
 
@@ -168,12 +171,14 @@ class Reporter:
             self._spoke = time.monotonic()
             self._printer.submit(self._show, text)
         self.append_to_log(f"{text}: {detail}" if detail else text)
-        self._save()
+        self._debt -= BYTES_PER_LINE
+        if self._debt <= 0 or len(self.record["steps"]) < LONG_RUN:
+            self._save()
 
     def _save(self) -> None:
         try:
             if self._path:
-                store.save(self._path, self.record)
+                self._debt = store.save(self._path, self.record)
         except OSError as exc:
             self._cannot_record(os.path.dirname(str(self._path)), exc)
 

@@ -15,7 +15,7 @@ from k8s_core.master.pki import links
 from k8s_core.model.backup import Contents
 from k8s_core.model.config import clusters
 from k8s_core.model.config.types import Config
-from k8s_core.model.nodes import NodesStatus
+from k8s_core.model.inventory import Inventory
 from k8s_core.model.operation import Operation
 from k8s_core.model.request import Request
 from k8s_core.model.result import Outcome, Result
@@ -48,7 +48,8 @@ class Run:
     cleanup: contextlib.ExitStack = field(default_factory=contextlib.ExitStack)  # closed when the run ends
     backup: Contents | None = None  # that is being restored
     cluster: ClusterStatus = field(default_factory=ClusterStatus)  # as of the last survey
-    nodes: NodesStatus = field(default_factory=NodesStatus)  # those with a kubelet, as of their last survey
+    nodes: Inventory = field(default_factory=Inventory)  # as of the last survey of the nodes
+    stranded: dict[str, str] = field(default_factory=dict)  # why running kubelets could not be connected to the cluster again
     health: dict[str, Health] = field(default_factory=dict)  # of the nodes that nothing has changed since they reported it
     undo: list["Step"] = field(default_factory=list)  # executed if the run does not succeed
     outage: "Step | None" = None  # while this run has stopped all API servers: what starts them if it fails

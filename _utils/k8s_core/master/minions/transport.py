@@ -1,5 +1,6 @@
 """Jobs on minions. This is the only module that publishes them and reads the master's event bus."""
 
+import collections
 import contextlib
 import logging
 import math
@@ -24,6 +25,7 @@ BUSY_S = 20  # for one that has; the master's ``timeout`` plus ``gather_job_time
 PROBE_S = 5  # without a sign of a job, until its minion is asked whether it still runs
 POLL_S = 0.2
 QUEUE = 9  # state runs of a minion, such as a scheduled highstate, for which ours waits. With True, Salt would not wait.
+Event = tuple[str, Mapping[str, Any]]
 NO_MASTER = "Cannot reach the salt-master. Check that it runs, and that its disk is not full."
 
 
@@ -54,6 +56,7 @@ class Transport:
     silent: set[str] = field(default_factory=set)  # not waited for a second time
     alive: set[str] = field(default_factory=set)
     _listeners: dict[str, Callable[[Mapping[str, Any]], None]] = field(default_factory=dict)
+    _backlogs: dict[str, collections.deque[Event]] = field(default_factory=dict)  # by the job that waits for ``meanwhile``
     _client: Any = None
     _bus: Any = None
 
@@ -70,17 +73,19 @@ class Transport:
         activity: str = "",
         timeout_s: float = 0,
         give_up: Callable[[], bool] = lambda: False,
+        meanwhile: Callable[[], object] = lambda: None,
         **keywords: Any,
     ) -> dict[str, Any]:
         """
         Call an idempotent function, and return the responses by minion. A minion that does not respond is left out.
 
         A job is waited for as long as it runs, or until ``give_up``. ``timeout_s`` replaces the wait for a first sign of life.
+        ``meanwhile`` is called once the job is published, and may run other jobs beside it.
         """
         if function.startswith("k8s_") and self.environment:
             arguments, keywords = (), {"function": function, "args": [*arguments], "kwargs": keywords, **self.environment}
             function = "k8s_controller.call"
-        return self._job(nodes, function, arguments, keywords, activity, timeout_s, give_up, repeatable=True)
+        return self._job(nodes, function, arguments, keywords, activity, timeout_s, give_up, True, meanwhile)
 
     def apply(self, nodes: Sequence[str], sls: Sequence[str], pillar: Mapping[str, Any], test: bool) -> dict[str, Any]:
         """Apply SLS, and return the response of each minion; None for one that does not respond."""
@@ -121,18 +126,26 @@ class Transport:
         timeout_s: float = 0,
         give_up: Callable[[], bool] = lambda: False,
         repeatable: bool = False,
+        meanwhile: Callable[[], object] = lambda: None,
     ) -> dict[str, Any]:
         targets = self._reachable(nodes)
         if not targets:
+            meanwhile()
             return {}
         self._connect()
         waits, responses = {node: _Wait() for node in targets}, dict[str, Any]()
         jid = self._publish(targets, function, arguments, keywords)
         jids, probes, clock = dict.fromkeys(targets, jid), set[str](), time.monotonic()
-        total_s = 0.0
-        while waits and not give_up():
-            tag, data = self._next_event()
+        total_s, self._backlogs[jid] = 0.0, collections.deque()
+        try:
+            meanwhile()
+        finally:
+            backlog = self._backlogs.pop(jid)
+        while waits and (backlog or not give_up()):
+            tag, data = backlog.popleft() if backlog else self._next_event()
             node, job = str(data.get("id")), str(data.get("jid"))
+            if job in self._backlogs:
+                self._backlogs[job].append((tag, data))
             if node in waits:
                 self.alive.add(node)
                 if tag == f"salt/job/{jids[node]}/ret/{node}":
@@ -213,7 +226,7 @@ class Transport:
         log.debug("Job %s: %s on %s", job["jid"], function, ", ".join(nodes))
         return str(job["jid"])
 
-    def _next_event(self) -> tuple[str, Mapping[str, Any]]:
+    def _next_event(self) -> Event:
         began = time.monotonic()
         with _master_errors():
             event = self._bus.get_event(wait=POLL_S, full=True)

@@ -1,72 +1,78 @@
-"""Steps that take the pods off nodes, through whichever controller's API server responds."""
+"""Steps that take the pods off nodes, and let pods return."""
 
+import itertools
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Any
 
-from k8s_core.errors import FormulaError, log_ignored, suppress
-from k8s_core.master.controllers import survey
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.errors import FormulaError
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.nodes import jobs
+from k8s_core.master.nodes.wording import override, some
 from k8s_core.model import drain as rules
 from k8s_core.model import messages, nodes
+from k8s_core.model.config import workers
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.inventory import Kind, Node
 from k8s_core.model.nodes import NodeObject
 from k8s_core.model.result import Outcome, Result
 
-MAX_NAMES = 5
 REPEAT_S = 10  # until a wait is explained again, before the reporter says less
-RECOVERY_S = 30
+RECOVERY_S, POLL_S = 30, 1
+WITNESSES = 3  # peers whose Nodes are read again before a drain
 
 
-def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
-    """Return the response of the first controller that has one to this function of ``k8s_node``. Raises FormulaError."""
-    errors = {}
-    for node in run.config["controllers"]:
-        if node not in run.cluster.unsynced:
-            response = run.transport.call([node], f"k8s_node.{function}", *arguments).get(node)
-            if isinstance(response, dict):
-                return response
-            errors[node] = [error_of(response)]
-    raise FormulaError("\n".join(survey.grouped(errors)))
-
-
-def listed(run: Run, names: Sequence[str] | None = None) -> dict[str, NodeObject]:
-    return ask(run, "listed", names and list(names))
-
-
-def listed_if_possible(run: Run) -> dict[str, NodeObject] | None:
-    """A test run may find no API server where a real one would have started it."""
-    try:
-        return listed(run)
-    except FormulaError as exc:
-        if not run.test:
-            raise
-        log_ignored(exc)
-        return None
-
-
-def obstacles(run: Run, names: Sequence[str], objects: Mapping[str, NodeObject]) -> dict[str, str]:
+def obstacles(run: Run, members: Sequence[Node]) -> dict[str, str]:
     """Return by node why its drain would be refused."""
-    names = [name for name in names if name in objects and nodes.can_drain(objects[name])]
+    names = [node.name for node in members if node.api and nodes.can_drain(node.api)]
     if not names or {"drain", "unmanaged-pods"} & {*run.config["rollout"]["ignore"]}:
         return {}
     return {
         name: f"pod {messages.some([pod['pod'] for pod in pods], rules.MAX_PODS)}: {rules.UNMANAGED}. {_unmanaged_advice(run)}"
-        for name, pods in ask(run, "unmanaged", names).items()
+        for name, pods in jobs.ask(run, "unmanaged", names).items()
     }
 
 
 def _unmanaged_advice(run: Run) -> str:
-    override = messages.override({"ignore": [*run.config["rollout"]["ignore"], "unmanaged-pods"]})
-    return f"Delete or move it, and run this again. {override}"
+    return f"Delete or move it, and run this again. {override(run, 'unmanaged-pods')}"
 
 
-def drain(names: Sequence[str]) -> Step:
-    return Drain(f"Drain {messages.some(names, MAX_NAMES)}", names)
+def spares(run: Run, node: Node, excluded: Collection[str]) -> Iterator[Node]:
+    """Yield the working nodes that can take the pods of a node."""
+    return (peer for peer in run.nodes.peers(node, excluded) if peer.works and not peer.cordon)
+
+
+def refresh_spares(run: Run, node: Node, excluded: Collection[str]) -> None:
+    """Read the Nodes of some peers again, which may have failed since the survey. If none of them works, read all."""
+    for peers in (itertools.islice(spares(run, node, excluded), WITNESSES), run.nodes.peers(node, excluded)):
+        names = [peer.name for peer in peers]
+        objects = jobs.listed(run, names) if names else {}
+        for name in names:
+            run.nodes[name].api = objects.get(name)
+        if any(peer.name in objects for peer in spares(run, node, excluded)):
+            return
+
+
+def last_worker_error(run: Run, node: Node, leaving: Collection[str], recovering: Collection[str] = ()) -> str:
+    """Return an error if a node is the only one of several that can run its pods. ``recovering`` nodes will work before that."""
+    if not node.works or workers.CONTROL_PLANE_TAINT in node.dedication or "last-worker" in run.config["rollout"]["ignore"]:
+        return ""
+    peers = [] if any(spares(run, node, leaving)) else [*run.nodes.peers(node, leaving)]
+    if not peers or any(peer.name in recovering for peer in peers):
+        return ""
+    states = some(f"{peer.name} {'is cordoned' if peer.works else 'does not work'}" for peer in peers)
+    return f"is the last worker that can run its pods: {states}. Bring another one back first. {override(run, 'last-worker')}"
 
 
 def uncordon(names: Sequence[str]) -> Step:
-    return Uncordon(f"Uncordon {messages.some(names, MAX_NAMES)}", names)
+    return Uncordon(f"Uncordon {some(names)}", names)
+
+
+def uncordon_leftovers(run: Run, but: Collection[str] = ()) -> Iterator[Step]:
+    """Uncordon the nodes that an earlier run has drained, and has not disturbed any further."""
+    left = [node for node in run.nodes if node.cordon == "formula" and not node.trials and node.kind is not Kind.LEAVING]
+    if names := [node.name for node in left if node.name not in but and node.api and nodes.can_drain(node.api)]:
+        yield uncordon(names)
 
 
 def keep_cordoned(run: Run, but: Sequence[str] = ()) -> None:
@@ -74,9 +80,22 @@ def keep_cordoned(run: Run, but: Sequence[str] = ()) -> None:
     run.undo[:] = [*(step for step in run.undo if not isinstance(step, Uncordon)), *([uncordon(but)] if but else [])]
 
 
+def wait_until(run: Run, pending: Callable[[], list[str]], deadline: float, advice: str) -> None:
+    """Wait until ``pending`` names nothing. Raises FormulaError with what it names at the ``deadline``."""
+    explained = time.monotonic()
+    while lines := pending():
+        run.stop_if_requested()
+        if time.monotonic() > deadline:
+            raise FormulaError("\n".join([*lines, advice]))
+        if time.monotonic() - explained > REPEAT_S:
+            explained = time.monotonic()
+            run.say(f"Waiting for {lines[0]}" + (f" ({len(lines) - 1} more)" if lines[1:] else ""))
+        time.sleep(POLL_S)
+
+
 @dataclass(frozen=True)
 class Drain(Step):
-    """The pods of a node whose kubelet does not work cannot terminate, so it is left as it is."""
+    """Ends when the pods are gone and their volumes released. A node whose kubelet cannot terminate pods is left as it is."""
 
     names: Sequence[str]
     waiting: Sequence[str] = ()  # nodes that must not get the evicted pods, and are cordoned, too
@@ -88,67 +107,69 @@ class Drain(Step):
             return Result("Left out, as requested.")
         if run.test:
             return Result("Its pods would be evicted.", Outcome.PLANNED)
-        give_up, explained, names = run.give_up_after(timeout_s), time.monotonic(), self._await_kubelets(run, timeout_s)
-        keep_cordoned(run, but=[*names, *self.waiting])
+        deadline, objects = time.monotonic() + timeout_s, self._await_kubelets(run, timeout_s)
+        keep_cordoned(run, but=[*objects, *self.waiting])
         if self.waiting:
-            ask(run, "cordon", list(self.waiting))
-        uids: list[str] | None = None
-        while names and (blockers := ask(run, "evict", names, "unmanaged-pods" in ignore, uids)):
-            lines, uids = rules.describe(blockers), [pod["uid"] for pods in blockers.values() for pod in pods]
-            if any(pod["reason"] == rules.UNMANAGED for pods in blockers.values() for pod in pods):  # then no other is listed
-                raise FormulaError("\n".join([*lines, _unmanaged_advice(run)]))
-            if give_up():
-                run.stop_if_requested()
-                advice = (
-                    f"The drain did not end within {timeout_s:g} s (kubernetes_controller:worker:drain_timeout_s). Make room for "
-                    f"the pod elsewhere, or relax its budget, and run this again. "
-                    + messages.override({"ignore": [*ignore, "drain"]})
-                )
-                raise FormulaError("\n".join([*lines, advice]))
-            if time.monotonic() - explained > REPEAT_S:
-                explained, names = time.monotonic(), [name for name, node in listed(run, names).items() if node["reports"]]
-                run.say(f"Waiting for {lines[0]}" + " Other pods are left, too." * (len(lines) > 1))
+            jobs.ask(run, "cordon", list(self.waiting))
+        timeout = f"The drain did not end within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s)."
+        again = f"and run this again. {override(run, 'drain')}"
+        names = self._evict(run, [*objects], deadline, f"{timeout} Make room for the pod elsewhere, or relax its budget, {again}")
+        if mounting := [name for name in names if objects[name]["volumes"]]:
+            wait_until(run, lambda: _volumes(run, mounting), deadline, f"{timeout} Check the storage driver there, {again}")
         if skipped := [name for name in self.names if name not in names]:
-            return Result("See the warning.", warnings=[f"{', '.join(skipped)}: not drained, as its Node is not Ready."])
+            return Result("See the warning.", warnings=[f"{', '.join(skipped)}: not drained, as its kubelet does not work."])
         return Result("All pods are evicted.")
 
-    def _await_kubelets(self, run: Run, timeout_s: float) -> list[str]:
+    def _evict(self, run: Run, names: list[str], deadline: float, advice: str) -> list[str]:
+        """Evict the pods, and return the nodes whose kubelets have lasted until the end."""
+        uids: list[str] | None = None
+
+        def remaining() -> list[str]:
+            nonlocal names, uids
+            if uids:
+                names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
+            force = "unmanaged-pods" in run.config["rollout"]["ignore"]
+            blockers = jobs.ask(run, "evict", names, force, uids) if names else {}
+            uids = [pod["uid"] for pods in blockers.values() for pod in pods]
+            if any(pod["reason"] == rules.UNMANAGED for pods in blockers.values() for pod in pods):  # then no other is listed
+                raise FormulaError("\n".join([*rules.describe(blockers), _unmanaged_advice(run)]))
+            return rules.describe(blockers)
+
+        wait_until(run, remaining, deadline, advice)
+        return names
+
+    def _await_kubelets(self, run: Run, timeout_s: float) -> dict[str, NodeObject]:
         """Return the nodes that can be drained. One may be NotReady for a moment, as after the restart of its API server."""
         give_up = run.give_up_after(min(RECOVERY_S, timeout_s))
+        names = [name for name in self.names if not run.nodes[name].is_broken]
         while True:
-            objects = listed(run, self.names)
-            names = [name for name, node in objects.items() if nodes.can_drain(node)]
-            if objects.keys() <= {*names, *run.nodes.unavailable} or give_up():
+            objects = jobs.listed(run, names) if names else {}
+            able = {name: node for name, node in objects.items() if nodes.can_drain(node)}
+            if able.keys() == objects.keys() or give_up():
                 run.stop_if_requested()
-                return names
+                return able
             time.sleep(2)
+
+
+def _volumes(run: Run, names: list[str]) -> list[str]:
+    return [
+        f"{name}: volume {some(volumes)}: It is still in use." for name, volumes in jobs.ask(run, "unreleased", names).items()
+    ]
 
 
 @dataclass(frozen=True)
 class Uncordon(Step):
-    """A node that the operator has cordoned stays so."""
+    """Uncordons what a drain has cordoned. A node that the operator has cordoned stays so."""
 
     names: Sequence[str]
     part = "drain"
 
     def execute(self, run: Run) -> Result:
         keep_cordoned(run)
-        names = list(self.names) if run.test else ask(run, "uncordon", list(self.names))["uncordoned"]
+        names = list(self.names) if run.test else jobs.ask(run, "uncordon", list(self.names))["uncordoned"]
         if not names:
             return Result("Nothing to uncordon.")
-        message = f"Pods {'would' if run.test else 'can'} be scheduled on {messages.some(names, MAX_NAMES)} again."
+        for entry in filter(None, (run.nodes[name].api for name in names)):
+            entry["cordon"] = ""
+        message = f"Pods {'would' if run.test else 'can'} be scheduled on {some(names)} again."
         return Result(message, run.changed, dict.fromkeys(names, "uncordoned"))
-
-
-@dataclass(frozen=True)
-class UncordonLeftovers(Step):
-    """For an operation that is abandoned, maybe because the API is down."""
-
-    title: str = "Uncordon the drained nodes"
-    listed = False
-
-    def execute(self, run: Run) -> Result:
-        with suppress(FormulaError):  # the status names a node that is left cordoned
-            if names := [name for name, node in listed(run).items() if node["cordon"] == "formula" and nodes.can_drain(node)]:
-                return uncordon(names).execute(run)
-        return Result()

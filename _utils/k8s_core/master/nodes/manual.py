@@ -1,7 +1,7 @@
 """Steps for the workers that joined by ``k8s_rollout.worker``."""
 
 import time
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from dataclasses import dataclass
 
 import yaml
@@ -9,7 +9,9 @@ import yaml
 from k8s_core.errors import log_ignored
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.minions import minion_keys
-from k8s_core.master.pki import material, rotation, workers
+from k8s_core.master.pki import material, workers
+from k8s_core.master.pki.foreign import AUTHORITIES
+from k8s_core.master.state import node_notes
 from k8s_core.model import messages
 from k8s_core.model.config.workers import default_server
 from k8s_core.model.request import Worker
@@ -18,11 +20,9 @@ from k8s_core.model.status import certificate_identity
 from k8s_core.system import files, pillar
 from k8s_core.system.pki import issue, kubeconfig
 
-AUTHORITIES = ("kubernetes", "signer")  # that a worker knows
 KUBELET_PORT = 10250
 RELOAD_S = 10  # a kubelet watches its certificate's files
 ONLY_THE_PAIR = {"kubernetes_worker_only": ["kubelet.crt", "kubelet.key"]}  # see worker.sls
-MAX_NAMES = 20
 
 
 def affected(run: Run, authorities: Collection[str]) -> tuple[list[str], list[str]]:
@@ -64,6 +64,8 @@ class WithdrawWorker(WorkerStep):
 
     def execute(self, run: Run) -> Result:
         paths = workers.withdraw(run.config["pki"], self.name, dry_run=run.test)
+        if not run.test:
+            node_notes.save(run.declaration.record_dir(run.request.cluster), self.name, node_notes.empty())
         if not paths:
             return Result(f"The master has no files for a worker {self.name}.")
         message = f"The files of worker {self.name} {'would be' if run.test else 'were'} archived and removed."
@@ -71,47 +73,16 @@ class WithdrawWorker(WorkerStep):
 
 
 @dataclass(frozen=True)
-class WaitForWorkers(WorkerStep):
-    """The rotation stays at ``sign``, where both CAs are trusted, until it is run again."""
-
-    authorities: Sequence[str]
-    names: Sequence[str]  # of workers that are no minions
-
-    def execute(self, run: Run) -> Result:
-        if not run.test:
-            rotation.wait(run.config["pki"], list(self.authorities))
-        warning = (
-            f"This master cannot update {messages.some(self.names, MAX_NAMES)}, which would be NotReady after the next step. "
-            "So the rotation waits here, while both CAs are trusted. Run the commands below as root. Then run this again: it "
-            f"drops the former CA.\n{workers.by_hand(run.config['pki'], self.names)}"
-        )
-        pending = "" if run.test else "is not complete: it waits for the workers above"
-        return Result("Both CAs are trusted.", warnings=[warning], pending=pending)
-
-
-@dataclass(frozen=True)
-class ReportCutOffWorkers(WorkerStep):
-    names: Sequence[str]  # of workers that are no minions
-
-    def execute(self, run: Run) -> Result:
-        names = messages.some(self.names, MAX_NAMES)
-        warning = (
-            f"This master cannot update {names}. The API servers refuse the former certificates, so these workers are NotReady. "
-            f"To bring them back, run as root:\n{workers.by_hand(run.config['pki'], self.names)}"
-        )
-        return Result(f"{names}: cut off.", warnings=[warning])
-
-
-@dataclass(frozen=True)
 class RenewWorkers(WorkerStep):
-    """No kubelet restarts, and no worker makes a rollout fail."""
+    """Checks the certificates of the workers that the roll does not reach. No kubelet restarts, and no worker fails a run."""
 
     title: str = "Renew the certificates of workers"
 
     def execute(self, run: Run) -> Result:
         pki = run.config["pki"]
-        names = list(workers.addresses(pki))
-        outdated, silent = _kubelets(run, names)
+        surveyed = {node.name for node in run.nodes if node.machine}
+        names = [name for name in workers.addresses(pki) if name not in surveyed]
+        outdated, silent = ask_kubelets(run, names)
         renewed = [name for name in affected(run, AUTHORITIES)[0] if name in outdated] if outdated else []
         if renewed and not run.test:
             renewed = _deliver(run, renewed)
@@ -133,7 +104,7 @@ class RenewWorkers(WorkerStep):
         return Result(message, run.changed, changes, warnings)
 
 
-def _kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]]:
+def ask_kubelets(run: Run, names: Collection[str]) -> tuple[list[str], list[str]]:
     """
     Return the workers that serve a former certificate, and those that did not answer. A controller asks the kubelets, as only
     controllers are sure to reach them. One whose certificate is from another CA (``serverTLSBootstrap``) is in neither list.
@@ -157,7 +128,7 @@ def _deliver(run: Run, names: list[str]) -> list[str]:
     run.transport.apply(names, ["kubernetes_controller.worker"], ONLY_THE_PAIR, test=False)
     deadline = time.monotonic() + RELOAD_S
     while True:
-        outdated, silent = _kubelets(run, names)
+        outdated, silent = ask_kubelets(run, names)
         if not (outdated or silent) or time.monotonic() > deadline:
             return [name for name in names if name not in outdated + silent]
         time.sleep(1)

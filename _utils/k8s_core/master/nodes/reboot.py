@@ -7,10 +7,10 @@ from typing import Any, cast
 
 from k8s_core.errors import FormulaError
 from k8s_core.master.controllers import survey
-from k8s_core.master.controllers.steps import Apply, options
+from k8s_core.master.controllers.steps import options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Run, Step
-from k8s_core.master.nodes import drain
+from k8s_core.master.nodes import drain, jobs
 from k8s_core.model import clock, operation
 from k8s_core.model.operation import Data, Kind, Operation, RebootSelection
 from k8s_core.model.request import Request, command
@@ -22,7 +22,7 @@ POLL_S, CONTACT_S = 1, 4
 
 @dataclass
 class Progress:
-    selection: RebootSelection = field(default_factory=lambda: {})
+    selection: RebootSelection = field(default_factory=lambda: cast(RebootSelection, {}))
     nodes: list[str] = field(default_factory=list)  # in their order
     boot_ids: dict[str, str] = field(default_factory=dict)  # before the reboot, of the nodes that were told to reboot
     done: list[str] = field(default_factory=list)
@@ -82,7 +82,7 @@ class CheckRestartable(Step):
 
 
 @dataclass(frozen=True)
-class ApplyOwn(Apply):
+class ApplyOwn(jobs.ApplyOnNodes):
     """SLS of the operator's."""
 
     prefix = ""
@@ -132,14 +132,16 @@ class Reboot(NodeStep):
         if run.test:
             self.progress.boot_ids[node] = ""  # for the summary; a test run saves nothing
             return Result(f"{node} would be drained and rebooted.", Outcome.PLANNED, changes={node: "reboot"})
-        boot_id = self.progress.boot_ids[node] = run.call(node, "k8s_reboot.status", dict)["boot_id"]
+        with run.transport.limited(jobs.QUESTION_S):
+            boot_id = self.progress.boot_ids[node] = run.call(node, "k8s_reboot.status", dict)["boot_id"]
         self.progress.times[node] = time.time()
         self.progress.save(run)
         # A response may be lost in the shutdown, so only the boot id tells what has happened.
         if node in run.config["controllers"]:
             responses = run.transport.call([node], "k8s_reboot.begin", boot_id, options(run.config).pillar(), activity="drain")
         else:
-            responses = run.transport.call([node], "k8s_node.reboot", boot_id)
+            with run.transport.limited(jobs.change_s(run)):
+                responses = run.transport.call([node], "k8s_node.reboot", boot_id)
         if (response := responses.get(node, True)) is not True:
             raise FormulaError(f"{node} was not rebooted: {str(response).removeprefix('ERROR: ')}")
         drain.keep_cordoned(run)
@@ -187,31 +189,6 @@ def _start(run: Run, node: str) -> None:
 
 
 @dataclass(frozen=True)
-class AwaitNode(Step):
-    """Until the kubelet reports the new boot, the Node's condition is that of before."""
-
-    machine: str
-    name: str  # of its Node
-    part, activity = "reboot", "report that Node as Ready"
-
-    def execute(self, run: Run) -> Result:
-        boot_id, timeout_s = run.call(self.machine, "k8s_reboot.status", dict)["boot_id"], run.request.reboot.timeout_s
-        give_up = run.give_up_after(timeout_s)
-        while True:
-            node = drain.listed(run, [self.name]).get(self.name)
-            if node and node["boot_id"] == boot_id and node["ready"]:
-                return Result("It is back.")
-            if give_up():
-                run.stop_if_requested()
-                reason = node["message"] if node and node["boot_id"] == boot_id else "its kubelet has not reported since the boot"
-                raise FormulaError(
-                    f"{self.name} is not Ready {timeout_s} s after its reboot: {reason.rstrip('.')}. No other machine is "
-                    f"rebooted until it is.\n  Next: salt {self.machine} cmd.run 'journalctl -n 50 -u kubelet'"
-                )
-            time.sleep(POLL_S)
-
-
-@dataclass(frozen=True)
 class Settle(NodeStep):
     """Admission and load balancers need a moment after the gate."""
 
@@ -240,8 +217,9 @@ class Finish(Step):
 
     def execute(self, run: Run) -> Result:
         progress, groups = self.progress, dict[str, list[str]]()
+        unreached = {node.name for node in run.nodes if node.error}
         for node in progress.nodes:
-            if node not in progress.boot_ids and node in run.nodes.unavailable:
+            if node not in progress.boot_ids and node in unreached:
                 groups.setdefault("Did not reach", []).append(node)
             elif node not in progress.boot_ids:
                 groups.setdefault("No reboot is required on", []).append(node)

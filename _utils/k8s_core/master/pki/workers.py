@@ -23,7 +23,7 @@ from k8s_core.system.pki import issue, tree
 
 KEY = nodes.SHARE  # of the pillar that file_tree makes of the share
 MARKS = "marks.json"  # in the share of a declared node: the labels and taints that its Node last got
-UPDATING = "updating"  # there, from before a change until the node responds again: the generation that it was to run
+UPDATING = "updating"  # release 1.1 left it there if a node fell silent in a change: the generation that it was to run
 
 AGAIN = "rm -f /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"  # with a new CA
 
@@ -144,23 +144,23 @@ def updating(pki: Pki, worker: str) -> str:
     return files.text(f"{share(pki, worker)}/{UPDATING}")
 
 
-def note_update(pki: Pki, worker: str, generation: str) -> None:
-    """An empty ``generation`` removes the note."""
-    path = f"{share(pki, worker)}/{UPDATING}"
-    if generation:
-        files.write(path, generation)
-    elif os.path.exists(path):
-        files.remove(path)
+def forget_update(pki: Pki, worker: str) -> None:
+    files.remove(f"{share(pki, worker)}/{UPDATING}")
 
 
 def note_marks(pki: Pki, worker: str, given: nodes.Marks) -> None:
     files.write(f"{share(pki, worker)}/{MARKS}", json.dumps(given) + "\n")
 
 
-def led_to(pki: Pki, addresses: Collection[str]) -> list[str]:
-    """Return the workers whose files lead to API servers at one of these addresses."""
-    urls = {name: nodes.SERVER.findall(files.text(f"{share(pki, name)}/bootstrap.kubeconfig")) for name in names(pki)}
-    return [name for name, servers in urls.items() if {net.host(url) for url in servers} & {*addresses}]
+def server(pki: Pki, worker: str) -> str:
+    """Return the API's URL in a node's files on the master. The node may not have taken them yet."""
+    return nodes.server_of(files.text(f"{share(pki, worker)}/bootstrap.kubeconfig"))
+
+
+def set_server(pki: Pki, worker: str, url: str) -> None:
+    path, former = f"{share(pki, worker)}/bootstrap.kubeconfig", server(pki, worker)
+    if former not in ("", url):
+        files.write(path, files.text(path).replace(former, url))
 
 
 def withdraw(pki: Pki, worker: str, dry_run: bool = False) -> list[str]:

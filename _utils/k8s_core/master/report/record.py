@@ -35,10 +35,13 @@ class Recorder:
             "result": "running", "retcode": 1, "rows": [], "steps": [], "failures": [], "not_started": [], "nodes": [],
             "unknown": [], "others": [], "progress": [], "warnings": [],
         }  # fmt: skip
+        self._nodes: set[str] = set()
         self._switched: set[tuple[str, str]] = set()  # components that one step stopped, and another one starts
 
     def add_nodes(self, nodes: Iterable[str]) -> None:
-        self.record["nodes"][:] = dict.fromkeys([*self.record["nodes"], *nodes])
+        new = [node for node in dict.fromkeys(nodes) if node not in self._nodes]
+        self._nodes.update(new)
+        self.record["nodes"] += new
 
     def progress(self, node: str, event: Mapping[str, Any], now: float) -> bool:
         """Take a node's progress event. Returns False if it is not about a component."""

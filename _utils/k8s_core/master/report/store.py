@@ -33,14 +33,15 @@ def create(directory: str, started: str) -> str:
             path = f"{base}-{next(numbers)}"
 
 
-def save(path: str, record: Record) -> None:
-    """Write a record. ``last.json`` leads to it, unless it waits for the run lock. Raises OSError."""
+def save(path: str, record: Record) -> int:
+    """Write a record, and return its size. ``last.json`` leads to it, unless it waits for the run lock. Raises OSError."""
     with open(f"{path}.json.new", "w", encoding="utf-8", opener=files.private) as handle:
-        handle.write(json.dumps(record, indent=1, default=str) + "\n")
+        size = handle.write(json.dumps(record, indent=1, default=str) + "\n")
     files.move(f"{path}.json.new", f"{path}.json")  # or a power cut leaves an empty or old record, when it is needed most
     if not record.get("turn"):
         os.symlink(f"{os.path.basename(path)}.json", f"{path}.json.link")
         os.replace(f"{path}.json.link", os.path.join(os.path.dirname(path), "last.json"))
+    return size
 
 
 def prune(directory: str) -> None:

@@ -92,7 +92,8 @@ def _rows(record: Record) -> list[TableRow]:
         for row in record["rows"]
         if row["result"] not in (None, "failed") or row["step"] not in HARMLESS or _begun(row, record) is not None
     ]
-    return sorted(rows, key=lambda row: ["master", *record["nodes"]].index(row["node"]))
+    positions = {node: position for position, node in enumerate(record["nodes"])}
+    return sorted(rows, key=lambda row: positions.get(row["node"], -1))
 
 
 def _expiring(certificates: dict[str, Any]) -> list[str]:

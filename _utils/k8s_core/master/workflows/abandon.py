@@ -7,7 +7,7 @@ from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import hold, operations
 from k8s_core.master.engine.abandonment import CONSEQUENCES, Forget
 from k8s_core.master.engine.step import Plan, Run, Step, answer, question, refusal
-from k8s_core.master.nodes import drain
+from k8s_core.master.nodes import patching
 from k8s_core.master.nodes.reboot import Progress, Restart
 from k8s_core.master.workflows import adopt, deploy, pending, restore
 from k8s_core.model.config.types import Config
@@ -56,7 +56,7 @@ def _steps(run: Run, operation: Operation, unfinished: list[Operation]) -> Itera
         yield from way_back
         if operation.kind is Kind.REBOOT:
             yield from (Restart(f"Start the components on {node}", node) for node in Progress.of(operation).interrupted)
-            yield drain.UncordonLeftovers()
+            yield Plan("Release the drained nodes", patching.release)
         if operation.kind is Kind.ROTATION:
             yield CancelRotation("Archive the new keys", operation.data["names"])
         yield Forget(f"Abandon the {operation.title}", operation)

@@ -10,7 +10,6 @@ from k8s_core.master.controllers.plan import RolloutPlan
 from k8s_core.master.controllers.steps import Apply, CheckHealth, RecordCluster, Survey, options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, answer
-from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.master.pki import eviction
 from k8s_core.master.state import cluster as cluster_state
 from k8s_core.master.workflows import kubelets, refusals, upgrade
@@ -61,7 +60,7 @@ def _deploy(config: Config, survey: Survey, scheduled: bool, force: bool, nested
         yield from node_steps(config, cluster, scheduled, back_up, run.test, begin)
         if not nested and planning.mode(config, scheduled) == "automatic":
             yield Plan("Finish the change of members", _end_change_of_members)
-        yield from kubelets.rollout(run, config, only_credentials=nested or planning.mode(config, scheduled) != "automatic")
+        yield from kubelets.rollout(run, is_deploy=not nested and planning.mode(config, scheduled) == "automatic")
         if not nested and not run.test and upgrade.changes_minor(config, cluster, scheduled):  # others have their own answer
             yield upgrade.reminder(run.request)
 
@@ -116,8 +115,6 @@ def node_steps(
     postponed = plan.mode != "automatic" and (cluster.former or _joining(cluster))
     if outdated and not postponed and not cluster.unsynced:
         yield RecordCluster(members_changed=plan.membership.changes)
-    if cluster.has_workers and not cluster.unsynced:
-        yield RenewWorkers()
     if config["admin"]["kubeconfig"]:
         yield WriteKubeconfig()
     yield from refresh_backup_keys(config, keys_only=plan.mode != "automatic")
@@ -163,6 +160,8 @@ def _changes(
     if plan.newcomers and not waiting:
         introduced = replace(common, introduced=True)
         yield Apply("Add the new controllers to the shared address", plan.newcomers, ["endpoint"], introduced)
+    if plan.serving and membership.leaving:
+        yield kubelets.remove_from_controllers(membership.leaving)
     yield from _departures(plan, common)
     if plan.serving:
         yield CheckHealth(HEALTH, nodes, options=replace(common, repaired=True))

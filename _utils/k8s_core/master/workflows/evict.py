@@ -15,11 +15,13 @@ from k8s_core.master.controllers.certificates import AwaitCertificates, IssueCer
 from k8s_core.master.controllers.rotation import AdvanceRotation, ListAccess, RejectMinion, ReplaceKeys
 from k8s_core.master.controllers.steps import Apply, AwaitAll, CheckHealth, StartAll, StopAll, Survey, options
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Run, Step, question, refusal
-from k8s_core.master.nodes import manual
+from k8s_core.master.engine.step import Plan, Run, Step, question, refusal, warning
+from k8s_core.master.nodes import inventory, manual, unreached
+from k8s_core.master.nodes.wording import some
 from k8s_core.master.pki import eviction, rotation
+from k8s_core.master.pki.foreign import AUTHORITIES
 from k8s_core.master.state import cluster
-from k8s_core.master.workflows import deploy, pending
+from k8s_core.master.workflows import deploy, kubelets, pending
 from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import RESTART_LOCK, Request, command, with_overrides
@@ -34,12 +36,11 @@ class Replacement:
     """Keys to replace, or why that is refused."""
 
     names: Sequence[str] = ()
-    minion_workers: Sequence[str] = ()
-    other_workers: Sequence[str] = ()
     question: str = ""
     refusal: str = ""
     stolen: Sequence[str] = ()  # of ``names``, those that the evicted machine has
     leaving: Sequence[str] = ()  # the machines that are being evicted
+    addresses: Sequence[str] = ()  # of those that were controllers
 
 
 def evict(config: Config, request: Request) -> Iterator[Step]:
@@ -62,6 +63,7 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
     yield Plan(f"Remove {minion} from etcd", lambda run: _remove_member(config, run.cluster, minion))
     yield from replacement_steps(config, keys) if keys.names else deploy.rollout(config)
     yield ListAccess()
+    yield Plan("Check the nodes", kubelets.require_connected)
 
 
 def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
@@ -73,6 +75,7 @@ def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
             BackUpFirst(required=False),
             operations.begin(Kind.KEY_REPLACEMENT, "replacement of keys", ""),  # its marks name the keys and the command
             *replacement_steps(config, keys),
+            Plan("Check the nodes", kubelets.require_connected),
         ]
 
     yield Plan("Replace the keys", expand)
@@ -91,26 +94,21 @@ def replacement_steps(config: Config, keys: Replacement) -> Iterator[Step]:
     yield StartAll()
     yield AwaitAll("Wait until all controllers are ready", nodes, [], together)
     yield from deploy.rollout(cast(Config, with_overrides(config, {"rollout": {"ignore": unblocked}})))
+    if {*keys.names} & {*AUTHORITIES}:
+        yield Plan("List the Nodes", _list_nodes)
+        yield unreached.ReportCutOff("List the nodes to update manually", keys.names, None, [*keys.leaving, *keys.addresses])
     yield AdvanceRotation("Finish the replacement", keys.names, "end")
     yield from deploy.refresh_backup_keys(config)
-    if keys.minion_workers:
-        yield update_workers(keys.minion_workers)
-    if keys.other_workers:
-        yield manual.ReportCutOffWorkers("List the workers to update manually", keys.other_workers)
     if config["endpoint"]["managed"] and "holders" not in ignored:
         yield CheckHealth("Check the shared address", nodes, options=options(config))
-
-
-def update_workers(names: Sequence[str]) -> Step:
-    return Apply("Update the workers' certificates", names, ["worker"])
 
 
 def inspect_rotation(run: Run, authority: str | list[str] | None, until: str | None) -> Replacement:
     pki, controllers = run.config["pki"], run.config["controllers"]
     plan = rotation.plan(pki, authority, until, overlap=False)
-    minions, others = manual.affected(run, plan["names"])
+    others = manual.affected(run, plan["names"])[1]
     error = plan["fault"] or eviction.other_controllers(cluster.read(pki["directory"]), controllers)
-    return Replacement(plan["names"], minions, others, eviction.ends(plan["names"], list(controllers), others), error)
+    return Replacement(plan["names"], eviction.ends(plan["names"], list(controllers), others), error)
 
 
 def inspect_eviction(run: Run, minion: str) -> Replacement:
@@ -134,9 +132,10 @@ def inspect_eviction(run: Run, minion: str) -> Replacement:
     if error:
         return Replacement(refusal=error)
     names = list(plan["names"]) if plan else []
-    minions, others = ([name for name in group if name != minion] for group in manual.affected(run, names))
+    others = [name for name in manual.affected(run, names)[1] if name != minion]
     text = eviction.question(minion, names, list(controllers), eviction.by_hand(run.config, minion), others)
-    return Replacement(names, minions, others, text, stolen=stolen, leaving=leaving)
+    addresses = [address for name, address in cluster.read(pki["directory"]).get("nodes", {}).items() if name in leaving]
+    return Replacement(names, text, stolen=stolen, leaving=leaving, addresses=addresses)
 
 
 def _obstacles(config: Config, title: str, request: Request, keys: Replacement) -> list[Step]:
@@ -146,7 +145,32 @@ def _obstacles(config: Config, title: str, request: Request, keys: Replacement) 
     if not request.is_preview:
         return []
     survey = Survey(required=False, pending=True)
-    return [survey, pending.check(config, is_rotation=True, leaving=keys.leaving), question(title, keys.question)]
+    return [
+        survey,
+        pending.check(config, is_rotation=True, leaving=keys.leaving),
+        Plan(title, lambda run: _ask(run, title, keys)),
+    ]
+
+
+def _ask(run: Run, title: str, keys: Replacement) -> Iterator[Step]:
+    """Yield the question, with the foreign nodes that the API lists."""
+    text = keys.question
+    if {*keys.names} & {*AUTHORITIES} and any(status["health"]["serving"] for status in run.cluster.nodes.values()):
+        run.nodes = inventory.read(run)
+        inventory.list_objects(run, run.nodes)
+        if names := [node.name for node in unreached.foreign_nodes(run, [*keys.leaving, *keys.addresses])]:
+            text += f"\nThe kubelets of {some(names)} are cut off until you run the scripts that this command writes for them."
+    yield question(title, text)
+
+
+def _list_nodes(run: Run) -> Iterator[Step]:
+    """List the Nodes, unless the rollout has done so."""
+    if run.nodes.listing_error:
+        inventory.list_objects(run, run.nodes)
+    if run.nodes.listing_error:
+        yield warning(
+            "List the Nodes", f"Kubelets of other installers are cut off, and cannot be named: {run.nodes.listing_error}"
+        )
 
 
 def _remove_member(config: Config, status: ClusterStatus, minion: str) -> Iterator[Step]:

@@ -1,40 +1,56 @@
 """The part of a rollout that follows the control plane: workers, and the kubelets of controllers."""
 
 import functools
-from collections.abc import Iterator, Mapping, Sequence
-from dataclasses import replace
+from collections.abc import Collection, Iterator, Sequence
+from typing import NamedTuple
 
-from k8s_core.errors import FormulaError, suppress
+from k8s_core.errors import FormulaError
 from k8s_core.master.backup.steps import RefreshBackupKeys, controllers_keep_keys
 from k8s_core.master.controllers import plan as planning
-from k8s_core.master.controllers import survey
-from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
-from k8s_core.master.nodes import drain, kubelets, node_plan
-from k8s_core.master.nodes.kubelets import RenewCredentials, SurveyNodes, some
-from k8s_core.master.nodes.node_plan import Change, Target
+from k8s_core.master.nodes import changes, credentials, drain, endpoint, inventory, jobs, registration, removal, roll, update
+from k8s_core.master.nodes.action import Task
+from k8s_core.master.nodes.inventory import SurveyNodes
+from k8s_core.master.nodes.manual import RenewWorkers
+from k8s_core.master.nodes.roll import Errors, Roll
+from k8s_core.master.nodes.update import KubeletUpdate
+from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import links
 from k8s_core.master.pki import workers as shares
-from k8s_core.master.workflows import removal
-from k8s_core.model import messages, nodes, upgrade
-from k8s_core.model.config import downloads, workers
+from k8s_core.master.state import node_notes
+from k8s_core.model import upgrade
+from k8s_core.model.config import workers
 from k8s_core.model.config.schema import API, PILLAR
-from k8s_core.model.config.types import Config
+from k8s_core.model.inventory import Kind, Node
 from k8s_core.model.request import Workflow, command
 from k8s_core.model.result import Outcome, Result
-from k8s_core.model.status import ClusterStatus
-from k8s_core.system import mirror
-
-PREFLIGHT = "Run the preflight of the nodes"
-SKIP = "nodes"  # in ``rollout:ignore``
 
 
 def check_declaration(run: Run) -> Iterator[Step]:
     """Refuse what is wrong with the declared nodes, or with the confirmation of a removal."""
     links.refuse_foreign(run.config["pki"], workers.declared(run.config))
-    errors = [_declaration_error(run.config, run.cluster, run.request.scheduled), *removal.argument_errors(run)]
-    if any(errors):
-        yield refusal("Check the nodes", "\n".join(filter(None, errors)))
+    if run.request.remove or run.request.confirm:
+        run.nodes = inventory.read(run)
+    if errors := [*filter(None, [_declaration_error(run), *removal.argument_errors(run)])]:
+        yield refusal("Check the nodes", "\n".join(errors))
+
+
+def _declaration_error(run: Run) -> str:
+    """Return what is wrong with the declared nodes before anything is touched, or ""."""
+    config, cluster = run.config, run.cluster
+    if not workers.declared(config) or planning.mode(config, run.request.scheduled) != "automatic":
+        return ""
+    if not config["pki"]["authorities"]["kubernetes"]["managed"]:
+        return (
+            f"{PILLAR}:pki:authorities:kubernetes: the master lacks this CA's key, so it cannot issue the certificates of "
+            'declared nodes. docs/workers.md has the manual steps ("With a CA that you brought").'
+        )
+    release, ignore = inventory.release(run), config["rollout"]["ignore"]
+    relation = upgrade.kubelet_skew(release, str(planning.target_releases(config, cluster)[API]))
+    if relation and "kubelet-skew" not in ignore:
+        return f"{PILLAR}:worker:release: {release} is {relation}. {override(run, 'kubelet-skew')}"
+    return ""
 
 
 def check_first(run: Run) -> Iterator[Step]:
@@ -44,232 +60,287 @@ def check_first(run: Run) -> Iterator[Step]:
     No node may hold up a repair of the control plane or a renewal, so these leave it out.
     """
     config, cluster = run.config, run.cluster
-    plan, ignore = planning.rollout(config, cluster), config["rollout"]["ignore"]
+    plan = planning.rollout(config, cluster)
     is_repair = not (plan.serving and planning.is_healthy(cluster)) or plan.etcd_full or plan.membership.remove_first
     is_repair = is_repair or any(status.get("stopped") for status in cluster.nodes.values())
     is_renewal = run.request.scheduled or run.request.workflow is Workflow.RENEW
-    if is_repair or is_renewal or SKIP in ignore or len(plan.converged) == len(config["controllers"]):
+    if is_repair or is_renewal or "nodes" in config["rollout"]["ignore"] or len(plan.converged) == len(config["controllers"]):
         return
-    survey_nodes = _survey(run)
 
     def judge(run: Run) -> Iterator[Step]:
-        with suppress(FormulaError):  # the rollout may be what lets the API list them again
-            run.nodes = replace(run.nodes, objects=drain.listed(run))
-            if errors := _preflight(run, survey_nodes.targets, is_early=True):
-                advice = f"Nothing was changed, not even the control plane. {messages.override({'ignore': [*ignore, SKIP]})}"
-                yield refusal(PREFLIGHT, "\n".join([*survey.grouped(errors), advice]))
+        if not run.nodes.listing_error:  # the rollout may be what lets the API list them again
+            errors = [*_plan(run, is_early=True).errors, *_departure(run, plan.membership.leaving).errors(run)]
+            if errors:
+                yield roll.refuse(
+                    [*dict.fromkeys(errors)], f"Nothing was changed, not even the control plane. {override(run, 'nodes')}"
+                )
 
-    if survey_nodes.names:
-        yield replace(survey_nodes, with_objects=False)
-        yield Plan(PREFLIGHT, judge)
-
-
-def _survey(run: Run) -> SurveyNodes:
-    targets = node_plan.targets(run.config, _release(run.config, run.cluster))
-    return SurveyNodes(names=[*dict.fromkeys([*targets, *shares.managed(run.config["pki"])])], targets=targets)
+    if inventory.has_nodes(config):
+        yield from (SurveyNodes(), Plan(roll.PREFLIGHT, judge))
 
 
-def _declaration_error(config: Config, cluster: ClusterStatus, scheduled: bool) -> str:
-    """Return what is wrong with the declared nodes before anything is touched, or ""."""
-    if not workers.declared(config) or planning.mode(config, scheduled) != "automatic":
-        return ""
-    if not config["pki"]["authorities"]["kubernetes"]["managed"]:
-        return (
-            f"{PILLAR}:pki:authorities:kubernetes: the master lacks this CA's key, so it cannot issue the certificates of "
-            'declared nodes. docs/workers.md has the manual steps ("With a CA that you brought").'
+def remove_from_controllers(leaving: Sequence[str]) -> Step:
+    """Return the step that drains and removes the kubelets of controllers, while their own API servers still serve them."""
+
+    def expand(run: Run) -> Iterator[Step]:
+        if (
+            run.request.workflow in (Workflow.DEPLOY, Workflow.RENEW)
+            and not run.request.scheduled
+            and inventory.has_nodes(run.config)
+        ):
+            yield from (SurveyNodes(), Plan(removal.TITLE, lambda run: _departure(run, leaving).steps(run)))
+
+    return Plan("Remove the kubelets of former controllers", expand)
+
+
+def _departure(run: Run, leaving: Collection[str]) -> Roll:
+    return removal.roll(run, [node for node in run.nodes.of(Kind.LEAVING) if node.name in leaving and not node.error])
+
+
+def rollout(run: Run, is_deploy: bool) -> Iterator[Step]:
+    """
+    Yield the nodes' part of a rollout.
+
+    Only a deploy changes a kubelet's release or configuration. Other commands keep nodes connected, and a restore or an eviction
+    also installs the kubelets that controllers lack.
+    """
+    vacated, replaced = endpoint.vacated(run), planning.replaced(run.config, run.cluster)
+    if inventory.has_nodes(run.config) or node_notes.exist(run.declaration.record_dir(run.request.cluster)):
+        yield SurveyNodes()
+        yield Plan("Update the nodes", _deploy if is_deploy else _keep_connected)
+        yield Plan("Check the workers that are no minions", _check_manual_workers)
+    if (vacated or replaced) and not run.test and not run.request.scheduled:
+        yield Plan("Check the nodes of former controllers", functools.partial(_after_change_of_controllers, vacated, replaced))
+
+
+def _keep_connected(run: Run) -> Iterator[Step]:
+    due = credentials.due(run, is_deploy=False)
+    yield from credentials.reconnect(run, due.reconnections)
+    if run.request.workflow in credentials.RESCUES:
+        yield Plan("Install the missing kubelets", _install_missing)
+    yield from (Plan("Renew the nodes' certificates", due.renewals.steps), Plan("Update the nodes' CAs", due.restarts.steps))
+
+
+def _install_missing(run: Run) -> Iterator[Step]:
+    def missing(run: Run) -> KubeletUpdate:
+        """Workers that have never joined wait for a deploy."""
+        new = [
+            change for change in changes.due(run.nodes) if change.is_new and (change.node.api or change.target.node.is_controller)
+        ]
+        return update.Installation(
+            {change.name: change for change in new if change.node.machine and change.name not in run.stranded}, is_required=False
         )
-    release, ignore = _release(config, cluster), config["rollout"]["ignore"]
-    relation = upgrade.kubelet_skew(release, str(planning.target_releases(config, cluster)[API]))
-    if relation and "kubelet-skew" not in ignore:
-        return f"{PILLAR}:worker:release: {release} is {relation}. {messages.override({'ignore': [*ignore, 'kubelet-skew']})}"
-    return ""
+
+    action = missing(run)
+    run.stranded |= dict(_installation(run, action).errors(run))
+    if members := [change.node for change in missing(run).changes.values()]:
+        yield from () if run.test else [update.IssueNodeFiles(members=members)]
+        yield from _prepare_machines(run, members)
+        yield Plan("Start the kubelets", lambda run: _installation(run, missing(run)).steps(run))
+        yield from _refresh_backup_keys(run)
 
 
-def rollout(run: Run, config: Config, only_credentials: bool) -> Iterator[Step]:
-    """Repairs, restores, rotations and scheduled renewals bring nodes their credentials, and change nothing else there."""
-    managed = shares.managed(config["pki"])
-    if only_credentials:
-        yield from (SurveyNodes(names=managed, with_objects=False), RenewCredentials()) if managed else ()
-    elif managed or workers.declared(config):
-        survey_nodes = _survey(run)
-        yield survey_nodes
-        yield Plan("Prepare the nodes", functools.partial(_prepare, survey_nodes))
+def require_connected(run: Run) -> Iterator[Step]:
+    """End a restore or a replacement of keys with what it has cost the nodes. The operation itself is complete by then."""
+    title, deploy = "Check that the nodes are back", command(run.request, "deploy")
+    if run.stranded and not run.test:
+        yield from [operations.End("Record the end of the operation", run.operation)] if run.operation else []
+        advice = f"The control plane is done, but these nodes do not work. Fix that.\n  Next: {deploy}"
+        yield refusal(title, "\n".join([*by_reason(run.stranded), advice]))
+    elif names := [node.name for node in run.nodes.of(Kind.DECLARED) if node.error]:
+        text = f"{some(names)}: may be cut off until it responds and gets a rollout. Next: `{deploy}`"
+        yield Report(title, Result("See the warning.", warnings=[text], pending=f"has reached all nodes but {some(names)}"))
 
 
-def require_credentials(config: Config) -> Step:
-    """For a rotation that is about to drop a CA."""
+class _Work(NamedTuple):
+    """What a deploy has to do on the nodes."""
 
-    def expand(run: Run) -> Iterator[Step]:
-        if managed := shares.managed(config["pki"]):
-            yield from (SurveyNodes(names=managed), RenewCredentials(required=True))
-
-    return Plan("Check the credentials of the nodes", expand)
-
-
-def require_minions(config: Config, manual: Sequence[str]) -> Step:
-    """Return the step that refuses a rotation if a worker would stop it later. ``manual`` are those of ``k8s_rollout.worker``."""
-
-    def expand(run: Run) -> Iterator[Step]:
-        responses = run.transport.call(manual, "test.ping") if manual else {}
-        if silent := [name for name in manual if name not in responses]:
-            advice = 'Start it, or see docs/workers.md, "Remove a worker". Nothing was changed.'
-            yield refusal("Check the workers", f"{some(silent)}: The minion does not respond, and would be cut off. {advice}")
-        if managed := shares.managed(config["pki"]):
-            yield from (SurveyNodes(names=managed, with_objects=False), kubelets.CheckReachable())
-
-    return Plan("Check the nodes", expand)
+    installation: Roll
+    updates: Roll
+    tainting: Roll
+    postponed: list[str]  # a scheduled run drains no node
+    machines: list[Node]  # that may be prepared
+    errors: Errors
 
 
-def _release(config: Config, cluster: ClusterStatus) -> str:
-    return config["worker"]["release"] or str(planning.target_releases(config, cluster)[API])
-
-
-def _prepare(survey_nodes: SurveyNodes, run: Run) -> Iterator[Step]:
-    """All nodes pass the preflight and have their binaries before any kubelet restarts."""
-    config, targets = run.config, survey_nodes.targets
-    machines = {name: machine for name, machine in run.nodes.machines.items() if name in targets}
-    errors = _preflight(run, targets)
-    if not run.test:
-        # A run that is refused takes on no node, so the pillar of before is still right.
-        accepted = machines.keys() & {*shares.managed(config["pki"])} - errors.keys() if errors else machines.keys()
-        yield kubelets.IssueNodeFiles(targets=[targets[name] for name in machines if name in accepted])
-    yield RenewCredentials()
-    if errors:
-        yield _refusal(errors)
-        return
-    unprepared = [name for name, machine in machines.items() if machine["unprepared"]]
-    lacking = [name for name, machine in machines.items() if machine["downloads"]]
-    if run.test:
-        needs = {name: [*machines[name]["unprepared"], *machines[name]["downloads"]] for name in [*unprepared, *lacking]}
-        for line in kubelets.by_reason({name: f"would get {', '.join(items)}." for name, items in needs.items()}):
-            yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
+def _plan(run: Run, is_early: bool = False) -> _Work:
+    """Decide what is due, and run its preflight. ``is_early``: the control plane has yet to change."""
+    due, scheduled = changes.due(run.nodes), run.request.scheduled
+    displaced, tainted = update.displaced(run, due), update.displaced_by_taints(run)
+    errors = removal.rename_errors(run)
+    if "displaced-pods" in run.config["rollout"]["ignore"]:
+        due = [change._replace(drains=True) if change.name in displaced else change for change in due]
     else:
-        if unprepared:
-            yield Apply("Install the container runtime and the kernel settings", unprepared, ["runtime"])
-        if lacking:
-            release = targets[lacking[0]].release
-            yield kubelets.FetchBinaries(f"Download {' and '.join(workers.programs(config))} {release}", lacking, release)
-        if unprepared or lacking:
-            yield survey_nodes
-    yield Plan("Update the nodes", functools.partial(_roll, targets))
-
-
-def _due(run: Run, targets: Mapping[str, Target]) -> tuple[list[Change], list[Change]]:
-    """Return the changes that this run makes, and those that wait for an operator: a scheduled run evicts no pod."""
-    changes = node_plan.changes(targets, run.nodes)
-    if not run.request.scheduled:
-        return changes, []
-    return [change for change in changes if not change.drains], [change for change in changes if change.drains]
-
-
-def _preflight(run: Run, targets: Mapping[str, Target], is_early: bool = False) -> dict[str, list[str]]:
-    """Return the errors of the nodes that would be changed or removed. ``is_early``: the control plane has yet to change."""
-    config, status, errors = run.config, run.nodes, removal.errors(run)
-    changes = _due(run, targets)[0]
-    due = {change.name for change in changes}
+        advice = f"Move those pods first, or let the rollout drain the node. {override(run, 'displaced-pods')}"
+        errors += [(name, f"{reason}. {advice}") for name, reason in (*displaced.items(), *tainted.items())]
+    postponed = {*tainted, *(change.name for change in due if change.drains)} if scheduled else set()
+    due = [change for change in due if change.name not in postponed]
     # Before the control plane is as declared, its endpoint may be yet to come, unless some node reaches it already.
     is_final = not (run.test or is_early) or all(
-        run.cluster.nodes.get(node, {}).get("converged") for node in config["controllers"]
+        run.cluster.nodes.get(name, {}).get("converged") for name in run.config["controllers"]
     )
-    connected = [name for name, machine in status.machines.items() if name in targets and not machine["server_error"]]
-    servers = set() if is_final else {targets[name].question["server"] for name in connected}
-    for name, target in targets.items():
-        machine = status.machines.get(name)
-        if machine and (name in due or machine["unprepared"] or machine["downloads"]):
-            rows = [
-                row for row in downloads.of_nodes(config, machine["arch"], target.release) if row["name"] in machine["downloads"]
-            ]
-            api_serves = is_final or target.question["server"] in servers
-            errors[name] = [
-                *node_plan.preflight(config, target, machine, api_serves, name in (status.objects or {})),
-                *filter(None, (row["unsupported"] or mirror.untrusted(row) for row in rows)),
-                *[kubelets.FORBIDDEN] * kubelets.is_forbidden(run, machine),
-            ]
-            failure = machine["failures"].get(nodes.generation(target.fingerprints(machine)))
-            if failure and run.request.scheduled:
-                errors[name].append(f"this change was rolled back before, and only a run by hand tries it again: {failure}")
-    for name in _lost(run, targets) if any(not change.is_new for change in changes) else ():
-        errors[name] = ["has not responded since it got this change. Bring it back, or remove it from the pillar."]
-    draining = [*(change.name for change in changes if change.drains), *removal.confirmed(run)]
-    for name, error in drain.obstacles(run, draining, status.objects or {}).items():
-        errors.setdefault(name, []).append(error)
-    return {name: texts for name, texts in errors.items() if texts}
+    surveyed = [node for node in run.nodes.of(Kind.DECLARED) if node.machine]
+    servers = (
+        None
+        if is_final
+        else {inventory.server(run, node) for node in surveyed if node.machine and not node.machine["server_error"]}
+    )
+    restarts = KubeletUpdate({change.name: change for change in due if not change.is_new}, servers)
+    if run.test and not is_early:
+        restarts.live_texts = jobs.call(run, [change.node for change in restarts.changes.values()], jobs.QUESTION_S, "texts")
+    installation = _installation(run, update.Installation({change.name: change for change in due if change.is_new}, servers))
+    updates = Roll(restarts, restarts.tasks(run))
+    tainting = Roll(registration.Tainting(), [Task(run.nodes[name], drains=True) for name in tainted if name not in postponed])
+    changing = {change.name for change in due}
+    others = [
+        Task(node, is_in_service=False, is_optional=scheduled) for node in surveyed if _lacks(node) and node.name not in changing
+    ]
+    rolls = (installation, updates, tainting, Roll(restarts, others), removal.roll(run, removal.confirmed(run)))
+    errors += [error for own in rolls for error in own.errors(run)]
+    optional, refused = {task.name for own in rolls for task in own.tasks if task.is_optional}, {name for name, _ in errors}
+    fatal = [
+        error for error in errors if error[0] not in optional or error[0] in displaced or error in removal.rename_errors(run)
+    ]
+    return _Work(
+        installation, updates, tainting, sorted(postponed), [node for node in surveyed if node.name not in refused], fatal
+    )
 
 
-def _refusal(errors: Mapping[str, Sequence[str]]) -> Step:
-    return refusal(PREFLIGHT, "\n".join([*survey.grouped(errors), "No kubelet was changed."]))
+def _installation(run: Run, action: KubeletUpdate) -> Roll:
+    """New nodes have no pods to lose. The first still goes alone, unless the cluster has no pod network to try it with."""
+    is_first = not run.nodes.listing_error and not any(node.is_ready for node in run.nodes)
+    return Roll(action, action.tasks(run), at_once=is_first, batch_size=jobs.CHUNK)
 
 
-def _roll(targets: Mapping[str, Target], run: Run) -> Iterator[Step]:
-    if errors := _preflight(run, targets):  # only now is the version of a runtime known that was just installed
-        yield _refusal(errors)
+def _lacks(node: Node) -> list[str]:
+    return [*node.machine["unprepared"], *node.machine["downloads"]] if node.machine else []
+
+
+def _deploy(run: Run) -> Iterator[Step]:
+    """Certificates come first, so that no refusal lets them expire. All nodes have their binaries before a kubelet restarts."""
+    if run.nodes.listing_error and not run.test:
+        raise FormulaError(run.nodes.listing_error)
+    work = _plan(run)
+    if not run.test:
+        # A run that is refused takes on no node, so the pillar of before is still right.
+        managed = {*shares.managed(run.config["pki"])} if work.errors else run.nodes.nodes
+        yield update.IssueNodeFiles(members=[node for node in work.machines if node.name in managed])
+    yield Plan("Renew the nodes' certificates", functools.partial(_connect, work))
+
+
+def _connect(work: _Work, run: Run) -> Iterator[Step]:
+    due, surveyed = credentials.due(run, is_deploy=True), run.nodes
+    yield from due.renewals.steps(run)
+    yield from credentials.reconnect(run, due.reconnections)
+    if work.errors:
+        yield roll.refuse(work.errors)
         return
-    status, (due, postponed) = run.nodes, _due(run, targets)
-    objects, new = status.objects or {}, [change for change in due if change.is_new]
-    cordoned = {name for name, node in objects.items() if node["cordon"] == "formula"}
-    changing = {change.name for change in (*due, *postponed)}
+    renamed = [run.nodes[name] for name in removal.renamed(run)]
+    yield from removal.roll(run, renamed).steps(run)
+    unverified = [task.node for task in work.updates.tasks if _is_unverified(task.node) and not task.is_optional]
+    if unverified and not run.test:
+        yield update.RollBackUnverified(
+            f"Roll back the interrupted change of {some(node.name for node in unverified)}", unverified
+        )
+    if (due.reconnections.tasks or renamed or unverified) and not run.test:
+        yield SurveyNodes()
+    names = {node.name for node in work.machines}
+    yield Plan("Prepare the machines", lambda run: _prepare_machines(run, [node for node in run.nodes if node.name in names]))
+    # Only a new survey has the version of a runtime that was just installed.
+    yield Plan("Update the kubelets", lambda run: _roll(run, work if run.nodes is surveyed else _plan(run)))
+
+
+def _is_unverified(node: Node) -> bool:
+    """Tell whether a node is in the middle of a change of which this master has no baseline."""
+    machine, trial = node.machine, node.trials.get(KubeletUpdate.name)
+    return bool(
+        node.api and machine and machine["unfinished"] and len(machine["releases"]) > 1 and not (trial and trial["observed"])
+    )
+
+
+def _prepare_machines(run: Run, members: Sequence[Node]) -> Iterator[Step]:
+    if run.test:
+        for line in by_reason({node.name: f"would get {', '.join(_lacks(node))}." for node in members if _lacks(node)}):
+            yield Report("Prepare the machines", Result(line, Outcome.PLANNED, {"machines": "prepared"}))
+        return
+    if names := [node.name for node in members if node.machine and node.machine["unprepared"]]:
+        yield jobs.ApplyOnNodes("Install the container runtime and the kernel settings", names, ["runtime"])
+    if lacking := [node for node in members if node.machine and node.machine["downloads"]]:
+        yield update.FetchBinaries(f"Download {' and '.join(workers.programs(run.config))} {inventory.release(run)}", lacking)
+    if names or lacking:
+        yield SurveyNodes()
+
+
+def _roll(run: Run, work: _Work) -> Iterator[Step]:
+    if work.errors:
+        yield roll.refuse(work.errors)
+        return
+    held = {*work.postponed, *(task.name for task in work.tainting.tasks)}
+    registering = {task.name for own in (work.installation, work.updates) for task in own.tasks if not task.is_in_service}
     # Before the next drain, whose pods need the room.
-    if left := [name for name in targets if name in cordoned and name not in changing and nodes.can_drain(objects[name])]:
-        yield drain.uncordon(left)
-    if unmarked := [target for name, target in targets.items() if name in status.machines and _is_unmarked(run, target)]:
-        yield kubelets.MarkNodes(targets=unmarked)
-    if new:
-        yield from _update(run, f"Start the kubelet on {_names(new)}", new)
-    for batch in node_plan.batches(due, status, run.config["worker"]["batch_size"]):
-        draining = [change.name for change in batch if change.drains]
-        if draining and not run.test:
-            yield drain.drain(draining)
-        yield from _update(run, f"Update the kubelet on {_names(batch)}", batch)
-        if not run.test and (draining or any(change.name in cordoned for change in batch)):
-            yield drain.uncordon([change.name for change in batch])
-    if postponed:
-        message = f"{_names(postponed)}: not updated, as a scheduled run drains no node. Next: `{command(run.request, 'deploy')}`"
-        result = Result("See the warning.", warnings=[message], pending=f"has not updated {_names(postponed)}")
-        yield Report("Postpone the drains", result)
-    yield from removal.steps(run)
+    yield from drain.uncordon_leftovers(run, but={*held, *(task.name for task in work.updates.tasks if task.drains)})
+    if unmarked := [node for node in work.machines if node.name not in held and registration.is_unmarked(run, node)]:
+        yield registration.MarkNodes(members=unmarked)
+    yield from (
+        Plan(f"Do the {own.action.name} of the nodes", own.steps) for own in (work.installation, work.updates, work.tainting)
+    )
+    yield Plan("Update the nodes' CAs", lambda run: credentials.due(run, is_deploy=True).restarts.steps(run))
+    tainted = [node for node in work.machines if node.is_uninitialized and node.name not in registering]
+    yield from registration.admit(tainted, is_required=not run.request.scheduled)
+    yield Plan("Check the nodes that earlier runs have left", _recheck)
+    if work.postponed:
+        message = (
+            f"{some(work.postponed)}: not updated, as a scheduled run drains no node. Next: `{command(run.request, 'deploy')}`"
+        )
+        yield Report(
+            "Postpone the drains",
+            Result("See the warning.", warnings=[message], pending=f"has not updated {some(work.postponed)}"),
+        )
+    yield Plan(removal.TITLE, removal.steps)
+    yield from _refresh_backup_keys(run)
+    yield Plan("Check that all nodes were reached", functools.partial(_gaps, registering))
+
+
+def _recheck(run: Run) -> Iterator[Step]:
+    if any(node.trials and not node.minion for node in run.nodes):
+        inventory.find_controllers(run)
+    return roll.recheck_all(run)
+
+
+def _refresh_backup_keys(run: Run) -> Iterator[Step]:
     if not run.test and controllers_keep_keys(run.config):
         yield RefreshBackupKeys()  # the nodes' shares are part of them
-    if new and not run.test:
-        yield Plan("Check the pod network", _check_network)
-    yield from _gaps(run, targets, changing)
 
 
-def _update(run: Run, title: str, batch: Sequence[Change]) -> Iterator[Step]:
-    yield kubelets.UpdateNodes(title, batch)
-    registered = [change.target for change in batch if change.name not in (run.nodes.objects or {})]
-    if registered and not run.test:
-        yield kubelets.MarkNodes(targets=registered)
+def _gaps(registering: Collection[str], run: Run) -> Iterator[Step]:
+    """Name the nodes that were not reached or do not work. They fail no run, but it must not claim that all is as declared."""
+    title, declared = "Check that all nodes were reached", run.nodes.of(Kind.DECLARED)
+    unknown = {node.name: "not reached." for node in declared if node.error}
+    if problems := [
+        (node.name, f"{error.rstrip('.')}.")
+        for node in declared
+        if node.machine and node.name not in registering
+        for error in node.machine["problems"].values()
+    ]:
+        yield warning(title, *by_reason(problems))
+    if run.test:
+        unsynced = [node.name for node in declared if node.is_unsynced and node.name not in registering]
+        unknown |= dict.fromkeys(unsynced, "no modules of this version of the formula. A real run sends them.")
+    if unknown and run.test:
+        yield Report(title, Result(f"Not known yet: {' '.join(by_reason(unknown))}", Outcome.UNKNOWN))
+    elif unknown:
+        yield Report(title, Result("See the warning.", pending=f"has reached all nodes but {some(unknown)}"))
 
 
-def _is_unmarked(run: Run, target: Target) -> bool:
-    name, marks = target.node.name, target.node.marks
-    node = (run.nodes.objects or {}).get(name)
-    return bool(node and (not nodes.has_marks(node, marks) or shares.marks(run.config["pki"], name) != marks))
+def _check_manual_workers(run: Run) -> Iterator[Step]:
+    if run.cluster.has_workers and not run.cluster.unsynced and any(not node.machine for node in run.nodes.of(Kind.MANUAL)):
+        yield RenewWorkers()
 
 
-def _lost(run: Run, targets: Mapping[str, Target]) -> list[str]:
-    """Return the nodes that the declared change may have taken down."""
-    silent = [name for name in run.nodes.unavailable if name in targets]
-    return [name for name in silent if shares.updating(run.config["pki"], name) == targets[name].digest]
-
-
-def _names(batch: Sequence[Change]) -> str:
-    return messages.some([change.name for change in batch], drain.MAX_NAMES)
-
-
-def _check_network(run: Run) -> Iterator[Step]:
-    if names := [name for name, node in drain.listed(run).items() if nodes.lacks_only_network(node)]:
-        yield warning("Check the pod network", f"{some(names)}: NotReady until a pod network runs there. See docs/workers.md.")
-
-
-def _gaps(run: Run, targets: Mapping[str, Target], due: set[str]) -> Iterator[Step]:
-    """A node that was not reached fails no run, but the run must not claim that all is as declared."""
-    title = "Check that all nodes were reached"
-    unreached = [name for name in run.nodes.unavailable if name in targets]
-    unsynced = [name for name in run.nodes.unsynced if name in targets and name not in due]
-    if run.test and (unreached or unsynced):
-        lines = [f"{some(unreached)}: not reached."] * bool(unreached)
-        lines += [f"{some(unsynced)}: no modules of this version of the formula. A real run sends them."] * bool(unsynced)
-        yield Report(title, Result(f"Not known yet: {' '.join(lines)}", Outcome.UNKNOWN))
-    elif unreached:
-        yield Report(title, Result("See the warning.", pending=f"has reached all nodes but {some(unreached)}"))
+def _after_change_of_controllers(vacated: Collection[str], replaced: Collection[str], run: Run) -> Iterator[Step]:
+    inventory.list_objects(run, run.nodes)
+    if texts := [
+        *endpoint.left_behind(run, vacated),
+        *filter(None, [endpoint.controllers_without_kubelet(run.config, run.nodes, replaced)]),
+    ]:
+        yield warning("Check the nodes of former controllers", *texts)

@@ -4,27 +4,20 @@ import functools
 import time
 from collections.abc import Iterator
 from dataclasses import replace
-from typing import NamedTuple
 
-from k8s_core.master.controllers.steps import CheckHealth, Survey, options
+from k8s_core.master.controllers.steps import Survey
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Plan, Report, Run, Step, question, refusal, warning
-from k8s_core.master.nodes import drain, node_plan
+from k8s_core.master.engine.step import Plan, Run, Step, question, refusal, warning
+from k8s_core.master.nodes import drain, inventory, patching, roll
 from k8s_core.master.nodes import reboot as steps
-from k8s_core.master.nodes.kubelets import FORBIDDEN, SurveyNodes, by_reason, is_forbidden
-from k8s_core.master.nodes.reboot import ApplyOwn, CheckRestartable, Finish, MarkDone, Progress, Reboot, Recover, Settle
-from k8s_core.model import messages
-from k8s_core.model.config import workers as declaration
+from k8s_core.master.nodes.action import Task
+from k8s_core.master.nodes.reboot import Finish, MarkDone, Progress, Recover, Settle
+from k8s_core.master.nodes.wording import some
+from k8s_core.model import messages, node_gate
 from k8s_core.model.config.types import Config
+from k8s_core.model.inventory import Node
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Request
-from k8s_core.model.result import Result
-
-
-class Kubelet(NamedTuple):
-    name: str  # of its Node
-    must_be_ready: bool  # after the reboot
-    is_left_cordoned: bool
 
 
 def reboot(config: Config, request: Request) -> Iterator[Step]:
@@ -52,17 +45,10 @@ def _begin(run: Run) -> Iterator[Step]:
         yield Survey(required=False)
     else:
         yield Survey()
-        yield from _check(run, controllers)
+        yield from patching.check_controllers(run, controllers)
         yield from (Settle(f"Wait until {node} takes requests", node, earlier) for node in interrupted if node in controllers)
-    workers = [node for node in run.request.reboot.nodes or machines if node not in controllers]
-    if workers and run.request.confirm:
-        yield SurveyNodes(names=workers, with_objects=False)
+    yield inventory.SurveyNodes()
     yield Plan("Plan the order", functools.partial(_roll, earlier))
-
-
-def _check(run: Run, nodes: list[str]) -> Iterator[Step]:
-    yield CheckHealth(f"Check the health of {nodes[0] if len(nodes) == 1 else 'the cluster'}", nodes, options=options(run.config))
-    yield CheckRestartable()
 
 
 def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
@@ -82,85 +68,42 @@ def _roll(earlier: Progress, run: Run) -> Iterator[Step]:
             done, left = ", ".join(map(earlier.when, earlier.done)) or "no controller", ", ".join(earlier.remaining) or "none"
             text = f"An unfinished reboot completed {done}, and left {left}. {reason}, so it starts over."
             yield warning("Discard the unfinished reboot", text)
-    if not request.confirm:
-        yield question("Confirm the reboot", _question(run, progress, again))
-        return
-    errors = {node: run.nodes.unavailable[node] for node in request.reboot.nodes if node in run.nodes.unavailable}
-    errors |= {node: FORBIDDEN for node, machine in run.nodes.machines.items() if is_forbidden(run, machine)}
-    if errors:
-        yield refusal("Check the workers", "\n".join(by_reason(errors)))
-        return
-    rebooted, kubelets = dict(progress.boot_ids), _kubelets(run)
-    for node, kubelet in kubelets.items():  # before the next drain, whose pods need the room
-        if node in earlier.interrupted:
-            yield from _return(run, node, kubelet)
-        elif kubelet.is_left_cordoned and not run.test:
-            yield drain.uncordon([kubelet.name])
-    due = [node for node in progress.remaining if (node in again or node not in rebooted) and node not in run.nodes.unavailable]
-    yield from _check_drains(run, {kubelets[node].name: node for node in due if node in kubelets})
-    for node in progress.remaining:
-        if node in due:
-            if request.reboot.sls:
-                yield ApplyOwn(f"Apply {', '.join(request.reboot.sls)} on {node}", [node], request.reboot.sls)
-                yield from () if run.test or node not in controllers else _check(run, [node])
-            yield Plan(f"Reboot {node}", functools.partial(_reboot, node, kubelets.get(node), progress))
-        yield MarkDone(f"Record that {node} is done", node, progress)
-    yield Finish("Finish the reboot", progress, rebooted)
+    yield from _steps(run, progress, earlier.interrupted, again)
 
 
-def _check_drains(run: Run, machines: dict[str, str]) -> Iterator[Step]:
-    """Refuse now what a later drain would refuse. ``machines`` has the minion of each Node."""
-    errors = drain.obstacles(run, [*machines], drain.listed(run)) if machines else {}
-    if run.request.reboot.if_required:
-        required = run.transport.call([machines[name] for name in errors], "k8s_reboot.required")
-        errors = {name: error for name, error in errors.items() if required.get(machines[name]) is True}
-    if errors:
-        yield refusal("Check the drains", "\n".join(by_reason(errors)))
-
-
-def _kubelets(run: Run) -> dict[str, Kubelet]:
-    """Return the machines that have a Node, whoever has installed their kubelets. That of one which is gone does not count."""
-    objects = (drain.listed_if_possible(run) if run.config["apiserver"]["enabled"] else None) or {}
-    active = {name: node for name, node in objects.items() if node["reports"] or node["cordon"] == "formula"}
-    declared = declaration.declared(run.config)
-    names = {machine: machine for machine in _machines(run.config) if machine in (objects if machine in declared else active)}
-    for machine, address in run.config["controllers"].items():
-        # Any kubelet can claim an address, but it does not know another machine's boot id.
-        for name in (name for name, node in active.items() if machine not in names and address in node["addresses"]):
-            boot = run.transport.call([machine], "k8s_reboot.status").get(machine)
-            if active[name]["cordon"] == "formula" or isinstance(boot, dict) and boot["boot_id"] == active[name]["boot_id"]:
-                names[machine] = name
-    return {
-        machine: Kubelet(
-            name, node_plan.must_be_ready(name, objects), objects[name]["cordon"] == "formula" and objects[name]["ready"]
-        )
-        for machine, name in names.items()
+def _steps(run: Run, progress: Progress, interrupted: list[str], again: list[str]) -> Iterator[Step]:
+    rebooted, members = dict(progress.boot_ids), patching.machines(run, [*progress.nodes, *interrupted])
+    action = patching.Patching(progress)
+    for node in (members[minion] for minion in interrupted if any(other.is_ready for other in run.nodes)):
+        if node.cordon == "formula":  # release 1.1 kept no baseline
+            node.notes["trials"].setdefault(action.name, inventory.assumed_trial(action.name, "kubelet", node_gate.READY))
+    due = {
+        minion: members[minion]
+        for minion in progress.remaining
+        if (minion in again or minion not in rebooted) and not members[minion].error
     }
+    required = patching.requiring(run, [node for node in due.values() if node.api])
+    reboots = roll.Roll(action, [Task(node, drains=minion in required) for minion, node in due.items()])
+    errors = [(minion, members[minion].error) for minion in run.request.reboot.nodes if members[minion].error]
+    if not run.request.confirm and interrupted:  # that machine may be down, and only a confirmed run waits for it
+        yield question("Confirm the reboot", _question(run, progress, again, members))
+    elif errors := errors or reboots.errors(run):
+        yield roll.refuse(errors, "No machine was rebooted.")
+    elif not run.request.confirm:
+        yield question("Confirm the reboot", _question(run, progress, again, members))
+    else:
+        yield from drain.uncordon_leftovers(run)  # before the next drain, whose pods need the room
+        # A machine that has rebooted keeps its trial, and the roll checks that first.
+        yield from (
+            MarkDone(f"Record that {minion} is done", minion, progress)
+            for minion in progress.remaining
+            if minion not in due and minion in rebooted
+        )
+        yield Plan("Reboot the machines", reboots.steps)
+        yield Finish("Finish the reboot", progress, rebooted)
 
 
-def _return(run: Run, node: str, kubelet: Kubelet | None) -> Iterator[Step]:
-    if kubelet and not run.test:
-        if kubelet.must_be_ready:
-            yield steps.AwaitNode(f"Wait until {kubelet.name} is Ready", node, kubelet.name)
-        yield drain.uncordon([kubelet.name])
-
-
-def _reboot(node: str, kubelet: Kubelet | None, progress: Progress, run: Run) -> Iterator[Step]:
-    is_known = node not in run.nodes.unsynced
-    if run.request.reboot.if_required and is_known and not run.call(node, "k8s_reboot.required", bool):
-        caveat = " The SLS may change that." if run.test and run.request.reboot.sls else ""
-        yield Report(f"Skip {node}", Result(f"Its system requires no reboot.{caveat}"), prominent=True)
-        return
-    if kubelet:
-        yield drain.drain([kubelet.name])
-    yield Reboot(f"Reboot {node}", node, progress)
-    if not run.test and node in run.config["controllers"]:
-        yield CheckHealth(f"Check the health of {node}", [node], options=options(run.config))
-        yield Settle(f"Wait until {node} takes requests", node, progress)
-    yield from _return(run, node, kubelet)
-
-
-def _question(run: Run, progress: Progress, again: list[str]) -> str:
+def _question(run: Run, progress: Progress, again: list[str], members: dict[str, Node]) -> str:
     wanted, count = run.request.reboot, len(run.config["controllers"])
     nodes = [node for node in progress.remaining if node in again or node not in progress.boot_ids]
     done = ", ".join(map(progress.when, progress.done))
@@ -173,8 +116,9 @@ def _question(run: Run, progress: Progress, again: list[str]) -> str:
     controllers = [node for node in nodes if node in run.config["controllers"]]
     for kind, names in (("controllers", controllers), ("workers", [node for node in nodes if node not in controllers])):
         lines += [f"These {kind} are drained and rebooted, one at a time: {', '.join(names)}."] * bool(names)
-    kubelets = _kubelets(run) if controllers else {}
-    if evicted := [node for node in controllers if node in kubelets]:
+    if down := [node.name for node in run.nodes if node.api and not node.works]:
+        lines.append(f"These nodes do not work now, and take no evicted pods: {some(down)}.")
+    if evicted := [node for node in controllers if members[node].api]:
         lines.append(f"The pods on {', '.join(evicted)} are evicted, too.")
     lines += [f"Each first gets the SLS {', '.join(wanted.sls)}."] * bool(wanted.sls)
     lines += ["A machine that requires no reboot is skipped."] * wanted.if_required

@@ -9,7 +9,9 @@ from collections.abc import Iterator
 from k8s_core.master.controllers import plan as planning
 from k8s_core.master.controllers.upgrade import CheckUpgrade
 from k8s_core.master.engine import operations
-from k8s_core.master.engine.step import Run, Step, refusal, warning
+from k8s_core.master.engine.step import Plan, Run, Step, refusal, warning
+from k8s_core.master.nodes import endpoint, inventory
+from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.pki import admin, eviction
 from k8s_core.master.workflows import upgrade
 from k8s_core.model.bootstrap import FOUNDED, Mark
@@ -18,7 +20,11 @@ from k8s_core.model.config.types import Config
 from k8s_core.model.operation import Kind
 from k8s_core.model.request import Workflow, command
 
-ADOPTION = "Check the adoption"
+ADOPTION, ENDPOINT = "Check the adoption", "Check the workers' endpoint"
+NODES_FOLLOW = (
+    "Afterwards, the kubelets of minions are restarted where their CA, server or Node is gone, and declared kubelets are "
+    "installed where they are missing."
+)
 
 
 def of_rollout(run: Run, scheduled: bool = False) -> Iterator[Step]:
@@ -28,12 +34,20 @@ def of_rollout(run: Run, scheduled: bool = False) -> Iterator[Step]:
     if workflow is not Workflow.ADOPT:
         yield from _of_other_installers(run, is_restore)
     # After a restore, former controllers that serve are left alone.
-    if not is_restore and (message := planning.rollout(config, cluster, scheduled).membership.refusal):
-        yield refusal("Check the workers' endpoint", message)
+    if not is_restore and any(former.serving for former in cluster.former.values()):
+        yield from (SurveyNodes(), Plan(ENDPOINT, lambda run: _of_departures(run, scheduled)))
+    if workflow in (Workflow.RESTORE, Workflow.EVICT) and inventory.has_nodes(config) and run.request.is_preview:
+        yield warning(ENDPOINT, NODES_FOLLOW)
     if message := admin.unresolvable_endpoint_error(config):
         yield refusal("Resolve the endpoint", message)
     if upgrade.changes_minor(config, cluster, scheduled):
         yield CheckUpgrade(ignore=config["rollout"]["ignore"])
+
+
+def _of_departures(run: Run, scheduled: bool) -> Iterator[Step]:
+    endpoint.note_dependents(run)
+    if message := planning.rollout(run.config, run.cluster, scheduled).membership.refusal:
+        yield refusal(ENDPOINT, message)
 
 
 def _of_other_installers(run: Run, is_restore: bool) -> Iterator[Step]:

@@ -11,7 +11,7 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, answer, question, refusal
 from k8s_core.master.minions import orders
 from k8s_core.master.state import restoring
-from k8s_core.master.workflows import deploy, pending, refusals
+from k8s_core.master.workflows import deploy, kubelets, pending, refusals
 from k8s_core.model import clock, operation
 from k8s_core.model import restore as notes
 from k8s_core.model.config.types import Config
@@ -34,6 +34,7 @@ def restore(config: Config, request: Request) -> Iterator[Step]:
         yield pending.check(config)
         yield Plan(RESTORED, lambda run: exchange(run, token, _preparation(config, request, token)))
         yield from deploy.rollout(config)
+        yield Plan("Check the nodes", kubelets.require_connected)
     else:
         yield OpenBackup("Read the backup", request.source.get("file", ""))
         yield Survey(pending=True, members=False)

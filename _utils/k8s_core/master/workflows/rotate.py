@@ -9,9 +9,12 @@ from k8s_core.master.controllers.rotation import USED_BY_PODS, AdvanceRotation, 
 from k8s_core.master.controllers.steps import CheckHealth, Survey, options
 from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Run, Step, answer, refusal
-from k8s_core.master.nodes import manual
+from k8s_core.master.nodes import unreached
+from k8s_core.master.nodes.credentials import CheckCredentials
+from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.pki import rotation
-from k8s_core.master.workflows import deploy, evict, kubelets, pending
+from k8s_core.master.pki.foreign import AUTHORITIES
+from k8s_core.master.workflows import deploy, evict, pending
 from k8s_core.model.config.types import Config, Pki
 from k8s_core.model.operation import Kind
 from k8s_core.model.pki import pem
@@ -37,9 +40,11 @@ class Rotation:
     begins: bool = False
     waited: bool = False  # for workers that are no minions
     rewinds: Sequence[RewindRotation] = ()
-    minion_workers: Sequence[str] = ()
-    other_workers: Sequence[str] = ()
     status: Mapping[str, str] = field(default_factory=dict)
+
+    @property
+    def affects_nodes(self) -> bool:
+        return bool({*self.names} & {*AUTHORITIES})
 
 
 def rotate_ca(config: Config, request: Request) -> Iterator[Step]:
@@ -63,30 +68,57 @@ def steps(config: Config, request: Request, todo: Rotation) -> Iterator[Step]:
     yield from todo.rewinds
     if todo.begins:
         yield CheckHealth(deploy.HEALTH, list(config["controllers"]), options=options(config))
-    if {"trust", "drop"} <= {*todo.stages} and {*todo.names} & {*manual.AUTHORITIES}:
-        yield kubelets.require_minions(config, todo.minion_workers)
+    if "trust" in todo.stages and todo.affects_nodes:
+        yield from (
+            SurveyNodes(),
+            CheckCredentials(drops="drop" in todo.stages),
+            Plan("Check the other nodes", unreached.announce),
+        )
     if todo.begins:
         yield BackUpFirst()
-    waits = bool(todo.other_workers) and "sign" in todo.stages and not todo.waited
-    stages = [stage for stage in todo.stages if not (waits and stage in ("drop", "end") or request.test and stage == "end")]
-    if stages:  # the marks give it its title and its command
-        yield operations.begin(Kind.ROTATION, "rotation", "", data={"names": list(todo.names), "until": request.until})
-    for stage in stages:
-        if stage == "drop" and todo.minion_workers and not request.test:
-            yield evict.update_workers(todo.minion_workers)
-        if stage == "drop" and {*todo.names} & {*manual.AUTHORITIES} and not request.test:
-            yield kubelets.require_credentials(config)
-        yield AdvanceRotation(STAGES[stage], todo.names, stage)
-        if stage != "end" and not request.test:
-            yield from deploy.rollout(config)
-        if stage == "sign" and todo.other_workers and (waits or todo.stages[-1] == "sign"):
-            yield manual.WaitForWorkers("Pause for the workers that need a manual update", todo.names, todo.other_workers)
-        if stage == "sign" and not request.ignore_pods and {*todo.names} & {*USED_BY_PODS}:
-            yield CheckPods("Check for pods that depend on the old CA or key", todo.names, pause=not request.until)
-    if "end" in stages:
-        yield from deploy.refresh_backup_keys(config)
-    if not stages:
+    if not todo.stages:
         yield answer("Show the rotation's stage", " ".join(todo.status.values()))
+        return
+    # The marks give it its title and its command.
+    yield operations.begin(Kind.ROTATION, "rotation", "", data={"names": list(todo.names), "until": request.until})
+    yield from _stages(config, request, todo, ("trust", "sign"))
+    if "sign" in todo.stages and todo.affects_nodes and not request.test:
+        yield from (SurveyNodes(), Plan("Drop the old keys", lambda run: _await_nodes(run, request, todo)))
+    else:
+        yield from (*_check_pods(request, todo, pause=not request.until), *_stages(config, request, todo, ("drop", "end")))
+
+
+def _stages(config: Config, request: Request, todo: Rotation, wanted: Sequence[rotation.Step]) -> Iterator[Step]:
+    for stage in (stage for stage in wanted if stage in todo.stages and not (stage == "end" and request.test)):
+        if stage == "end" and todo.affects_nodes:
+            yield from () if "sign" in todo.stages else [SurveyNodes()]
+            yield unreached.ReportCutOff("List the nodes that have missed the rotation", todo.names, () if todo.waited else None)
+        yield AdvanceRotation(STAGES[stage], todo.names, stage)
+        if stage == "end":
+            yield from deploy.refresh_backup_keys(config)
+        elif not request.test:
+            yield from deploy.rollout(config)
+
+
+def _await_nodes(run: Run, request: Request, todo: Rotation) -> Iterator[Step]:
+    """Go beyond ``sign`` only when no running kubelet depends on the former CA."""
+    drops = "drop" in todo.stages
+    if waiting := unreached.awaited(run, todo.names, todo.waited, drops):
+        yield from (
+            (*_check_pods(request, todo, pause=False), waiting)
+            if waiting.pause
+            else (waiting, *_check_pods(request, todo, drops))
+        )
+        return
+    yield from _check_pods(request, todo, pause=drops)
+    if drops:
+        yield CheckCredentials("Check the credentials of the nodes", is_final=True)
+        yield from _stages(run.config, request, todo, ("drop", "end"))
+
+
+def _check_pods(request: Request, todo: Rotation, pause: bool) -> Iterator[Step]:
+    if "sign" in todo.stages and not request.ignore_pods and {*todo.names} & {*USED_BY_PODS}:
+        yield CheckPods("Check for pods that depend on the old CA or key", todo.names, pause)
 
 
 def inspect(run: Run, request: Request) -> Rotation:
@@ -97,9 +129,8 @@ def inspect(run: Run, request: Request) -> Rotation:
     reports = [cast(TrustReport, report) for report in responses.values() if isinstance(report, dict)]
     rewinds = [step for name, stage in signing.items() if (step := rewind(pki, name, stage, reports))]
     plan = rotation.plan(pki, request.authority, request.until, rewound={step.name: step.stage for step in rewinds})
-    minions, others = manual.affected(run, plan["names"])
     status = rotation.status(pki["directory"])
-    return Rotation(plan["names"], plan["steps"], plan["begins"], plan.get("waited", False), rewinds, minions, others, status)
+    return Rotation(plan["names"], plan["steps"], plan["begins"], plan.get("waited", False), rewinds, status)
 
 
 def rewind(pki: Pki, name: str, stage: str, reports: Collection[TrustReport]) -> RewindRotation | None:

@@ -33,7 +33,7 @@ Override = Literal[
     "turn", "neighbours", "skew", "downgrade", "etcd", "overlap", "etcd-ports", "members", "identity", "release", "drop-ins",
     "issuers", "audiences", "service-account-key", "client-ca", "service-cidr", "pod-cidr", "api-port", "names",
     "endpoint", "plain-mirror", "holders", "source-address", "declared", "quorum", "backup", "removed-apis", "kubelet-skew",
-    "unmanaged-pods", "drain", "nodes",
+    "unmanaged-pods", "drain", "nodes", "node-gate", "last-worker", "displaced-pods", "foreign-nodes",
 ]  # fmt: skip
 Usage = Literal["serverAuth", "clientAuth"]
 Unit = dict[str, dict[str, Any]]  # of systemd: {section: {option: value}}
@@ -367,8 +367,12 @@ class Worker(TypedDict):
     #: Where workers reach the API. Empty: `admin:server`.
     server: Annotated[str, optional(values.https_url("https://10.8.0.100:6443")), ""]
     batch_size: Annotated[int, number("nodes", 1), 1]  #: How many workers change at once, after the first has passed.
-    drain_timeout_s: Annotated[float, timeout, 600]  #: When a drain fails.
-    ready_timeout_s: Annotated[float, timeout, 120]  #: When a node that does not become ready is rolled back.
+    #: How long to wait for pods and volumes to leave a node, and then for the replacements to be ready, before the run stops.
+    drain_timeout_s: Annotated[float, timeout, 600]
+    #: How long to wait for a changed node to be `Ready`, and then to work as before, before it is rolled back.
+    ready_timeout_s: Annotated[float, timeout, 120]
+    #: How long a worker may take to install packages, to download binaries, or to apply the SLS of `reboot`.
+    install_timeout_s: Annotated[float, timeout, 3600]
     #: `/etc/containerd/config.toml`, as YAML or text, where the formula installs containerd. A change restarts it, but no pod.
     containerd: Annotated[str | dict[str, Any], compounds.content]
     #: They go to `/etc/kubernetes`. `{id}` and `{address}` are the node's; `{server}` is the API. A change restarts kubelets.

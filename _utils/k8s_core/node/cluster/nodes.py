@@ -1,8 +1,9 @@
 """The Nodes of the cluster: their state, labels and taints, and the eviction of their pods."""
 
 import json
+import re
 import time
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
 from typing import Any
 
 from k8s_core.errors import FormulaError, log_ignored, suppress
@@ -28,13 +29,14 @@ def listed(api: Instance, names: Collection[str] | None = None, probe: bool = Fa
         return {node["metadata"]["name"]: nodes.summarize(node) for node in objects if node}
 
 
-def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]]) -> None:
-    """Give Nodes their declared labels and taints in the place of the previous ones."""
+def mark(api: Instance, marks: Mapping[str, tuple[Marks, Marks]], obstacles: Mapping[str, str]) -> None:
+    """Replace the previous labels and taints of Nodes by the declared ones. Those with ``obstacles`` take no pods."""
     with Client(api, TRIES) as client:
         for name, (declared, previous) in marks.items():
             for retries in reversed(range(CONFLICT_TRIES)):
                 try:
-                    _patch(client, name, nodes.marks_patch(client.call(f"{NODES}/{name}"), declared, previous), FORMULA)
+                    patch = nodes.marks_patch(client.call(f"{NODES}/{name}"), declared, previous, obstacles.get(name, ""))
+                    _patch(client, name, patch, FORMULA)
                     break
                 except ApiError as exc:
                     if exc.status != CONFLICT or not retries:
@@ -66,7 +68,46 @@ def evict(api: Instance, names: Collection[str], force: bool, uids: Collection[s
 def unmanaged(api: Instance, names: Collection[str]) -> dict[str, list[Blocker]]:
     """Return by node the pods that no controller would recreate."""
     with Client(api, TRIES) as client:
-        return drain.by_node((pod, drain.UNMANAGED) for pod in _pods(client, names) if not drain.controller_of(pod))
+        pods = [pod for pod in _pods(client, names) if not pod["metadata"].get("deletionTimestamp")]
+    return drain.by_node((pod, drain.UNMANAGED) for pod in pods if not drain.controller_of(pod))
+
+
+def unreleased(api: Instance, names: Collection[str]) -> dict[str, list[str]]:
+    """Return by node the volumes that are still in use, although no pod there needs them."""
+    volumes = {}
+    with Client(api, TRIES) as client:
+        for name in names:
+            in_use = (client.find(f"{NODES}/{name}") or {}).get("status", {}).get("volumesInUse") or []
+            sources = [source for pod in pods_on(client, name) if not drain.has_ended(pod) for source in _sources(client, pod)]
+            volumes[name] = [volume for volume in in_use if not any(drain.is_volume(volume, source) for source in sources)]
+    return {name: own for name, own in volumes.items() if own}
+
+
+def _sources(client: Client, pod: Object) -> Iterator[Object]:
+    """Yield the volumes of a pod, and the specifications of the PersistentVolumes behind its claims."""
+    claims = f"/api/v1/namespaces/{pod['metadata']['namespace']}/persistentvolumeclaims"
+    for volume in pod["spec"].get("volumes") or ():
+        yield volume
+        generated = f"{pod['metadata']['name']}-{volume['name']}" if "ephemeral" in volume else ""
+        name = volume.get("persistentVolumeClaim", {}).get("claimName", generated)
+        if name and (claim := client.find(f"{claims}/{name}")) and (bound := claim["spec"].get("volumeName")):
+            yield (client.find(f"/api/v1/persistentvolumes/{bound}") or {}).get("spec", {})
+
+
+def start_times(api: Instance, names: Collection[str]) -> dict[str, float]:
+    """Return when these kubelets started. One that does not tell is left out."""
+
+    def start_time(name: str) -> float:
+        with suppress(FormulaError, IndexError, ValueError):
+            metrics = Client(api).send(f"{NODES}/{name}/proxy/metrics/probes", probe=True, accept="*/*")["body"]
+            return float(re.findall(r"^process_start_time_seconds (\S+)", metrics, re.M)[0])
+        return 0
+
+    return {name: moment for name, moment in observations.parallel(start_time, names).items() if moment}
+
+
+def pods_on(client: Client, name: str) -> list[Object]:
+    return [*client.items("/api/v1/pods", f"spec.nodeName={name}")]
 
 
 def cordon(api: Instance, names: Collection[str]) -> None:
@@ -101,7 +142,7 @@ def _patch(client: Client, name: str, patch: Mapping[str, Any], manager: str) ->
 
 
 def _pods(client: Client, names: Collection[str]) -> list[Object]:
-    return [pod for name in names for pod in client.items("/api/v1/pods", f"spec.nodeName={name}") if drain.must_leave(pod)]
+    return [pod for name in names for pod in pods_on(client, name) if drain.must_leave(pod)]
 
 
 def _evict(api: Instance, pod: Object) -> str:

@@ -21,6 +21,7 @@ RUNTIME_CONFIG = "/etc/containerd/config.toml"
 HOME = f"{CONFIG}/node"
 OWN_RUNTIME = f"{HOME}/runtime"  # runtime.sls creates it before it installs containerd
 TRUST = f"{HOME}/trust"  # the fingerprint of the CAs that the kubelet has started with
+KUBECONFIG = f"{STATE}/kubeconfig"
 LOCK = "/run/kubernetes-node.lock"
 
 
@@ -53,7 +54,7 @@ def read(link: disk.Link) -> dict[str, str]:
 
 
 def manifest(texts: Mapping[str, str]) -> dict[str, Any]:
-    """What ran before the formula managed this node has none."""
+    """Parse node.json. The result is empty for a kubelet that was installed by hand."""
     return dict(json.loads(texts.get(nodes.MANIFEST) or "{}"))
 
 
@@ -95,6 +96,10 @@ def exposed() -> list[str]:
     """Return the paths of the live files and credentials that are open to others."""
     names = [*read("live"), "kubelet.key"] if disk.target(HOME, "live") else []
     return [path for path in map(place, names) if is_exposed(path)]
+
+
+def server() -> str:
+    return nodes.server_of(files.text(place("bootstrap.kubeconfig")))
 
 
 def trust() -> str:

@@ -6,18 +6,20 @@ import re
 import shutil
 import time
 from collections.abc import Mapping, Sequence
+from typing import get_args
 
 from k8s_core.errors import FormulaError, describe, suppress
 from k8s_core.model import nodes
 from k8s_core.model.config.types import Download
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, SHARE, Update
+from k8s_core.model.pki import pem
 from k8s_core.node.generation import binaries, disk, store
 from k8s_core.node.kubelet import layout, registration
-from k8s_core.node.kubelet.layout import HOME
+from k8s_core.node.kubelet.layout import HOME, KUBECONFIG
 from k8s_core.system import files, mirror, pillar, processes, run
 
-KUBECONFIG, CLIENT_CERTIFICATE = f"{layout.STATE}/kubeconfig", f"{layout.STATE}/pki/kubelet-client-current.pem"
+CLIENT_CERTIFICATE = f"{layout.STATE}/pki/kubelet-client-current.pem"
 STANDARD_UNITS = (f"{KUBELET}.service", f"{PROXY}.service")  # of a worker that was set up by hand
 UNDELIVERED = (
     "its pillar lacks the files that the master has for it. The master's ext_pillar needs `file_tree` (docs/salt.md), and no "
@@ -35,15 +37,16 @@ def fetch(downloads: Sequence[Download]) -> None:
             binaries.install(download)
 
 
-def update(job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: float, keep: Mapping[str, int]) -> Update:
+def update(
+    job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: float, keep: Mapping[str, int], on_trial: bool = False
+) -> Update:
     """
     Run the files of this node's pillar, which must have the ``expected`` fingerprints. Roll back if the gate fails.
 
-    ``keep`` has the numbers of ``generations`` and ``releases`` that stay.
+    ``keep`` has the numbers of ``generations`` and ``releases`` that stay. A change ``on_trial`` waits for ``conclude``.
     """
     began, share = time.monotonic(), _share(job, expected)
     texts = {name: text for name, text in share.items() if name not in nodes.CREDENTIALS}
-    expectation: registration.Expectation = "ready" if was_ready else "registered"
     if not layout.read("live"):
         for name, text in share.items():
             if not layout.has_kubelet_files() and files.text(layout.place(name)) != text:
@@ -53,30 +56,62 @@ def update(job: Job, expected: Mapping[str, str], was_ready: bool, timeout_s: fl
         name = layout.keep(present)
         store.promote(HOME, name, "good")
         store.promote(HOME, name)
-    name, good = layout.keep(texts), disk.target(HOME, "good")
+    name = layout.keep(texts)
     layout.put_credentials(share)
-    if not (error := _run(job, name, expectation, timeout_s)):
+    error = _run(job, name, "ready" if was_ready else "registered", timeout_s)
+    result: Update = {"result": "new serving", "error": "", "seconds": 0}
+    if error or not on_trial:
+        result = conclude(job, error, was_ready, timeout_s, keep)
+    return result | {"seconds": time.monotonic() - began}
+
+
+def conclude(job: Job, error: str, was_ready: bool, timeout_s: float, keep: Mapping[str, int]) -> Update:
+    """Keep the live generation, or roll it back because of an ``error``."""
+    began, name, good = time.monotonic(), disk.target(HOME, "live"), disk.target(HOME, "good")
+    if name and not error:
         store.promote(HOME, name, "good")
-        _tidy(layout.manifest(texts), keep)
-        return {"result": "new serving", "error": "", "seconds": time.monotonic() - began}
-    if not good or good == name:
-        return {"result": "not serving", "error": error, "seconds": time.monotonic() - began}
+        _tidy(layout.manifest(layout.read("live")), keep)
+        return {"result": "new serving", "error": "", "seconds": 0}
+    if not name or not good or good == name:
+        return {"result": "not serving", "error": error, "seconds": 0}
     if was_ready:  # also if the rollback fails or is killed, this node stays the first that gets this change
         store.record_failure(HOME, name, error)
-    if second := _run(job, good, expectation, timeout_s):
+    if second := _run(job, good, "ready" if was_ready else "registered", timeout_s):
         error = f"{error.rstrip('.')}. The rollback failed, too: {second}"
     return {"result": "not serving" if second else "old serving", "error": error, "seconds": time.monotonic() - began}
 
 
-def renew(job: Job, expected: Mapping[str, str], timeout_s: float) -> None:
-    """Install the credentials. A kubelet reloads its certificate, but needs a restart for other CAs. Raises FormulaError."""
+def renew(job: Job, expected: Mapping[str, str], timeout_s: float, server: str = "") -> None:
+    """
+    Install the credentials. Raises FormulaError.
+
+    A kubelet reloads its certificate. It is restarted for other CAs, and to register with a ``server``.
+    """
     layout.put_credentials(_share(job, expected))
+    if server:
+        files.write(layout.TRUST, "")  # if this is interrupted, the next run restarts the kubelet
+        _set_server(server)
     if layout.has_new_authorities():
         units = layout.units(layout.read("live") or layout.in_place(STANDARD_UNITS))
         _restart(units)
         if error := registration.wait(job.minion, units, "", "connected", timeout_s):
             files.write(layout.TRUST, "")  # the next run tries again
             raise FormulaError(error)
+
+
+def _set_server(server: str) -> None:
+    """Replace the API's URL, and nothing else. The good generation gets it too, or a rollback would lose it."""
+
+    def replaced(texts: Mapping[str, str]) -> dict[str, str]:
+        former = nodes.server_of(texts.get("bootstrap.kubeconfig", "")) or server
+        return {name: text.replace(former, server) for name, text in texts.items()}
+
+    for link in get_args(disk.Link):
+        if texts := layout.read(link):
+            store.promote(HOME, layout.keep(replaced(texts)), link)
+    layout.put(replaced(layout.in_place(layout.read("live") or ["bootstrap.kubeconfig"])))
+    processes.systemctl("daemon-reload")
+    files.remove(KUBECONFIG)
 
 
 def remove() -> None:
@@ -166,7 +201,8 @@ def _activate(name: str) -> dict[str, str]:
         processes.systemctl("reset-failed", "containerd.service", check=False)
         if run.program(["systemctl", "restart", "containerd.service"]).returncode:
             raise FormulaError(f"containerd does not start. Its log: {' '.join(_runtime_log())}")
-    if "bootstrap.kubeconfig" in changed:  # a kubelet keeps the server that it once took from there
+    # A kubelet keeps the server that it once took from there.
+    if "bootstrap.kubeconfig" in changed or nodes.server_of(files.text(KUBECONFIG)) != layout.server():
         files.remove(KUBECONFIG)
     processes.systemctl("enable", "--force", *(f"{unit}.service" for unit in layout.units(texts)))
     _restart(layout.units(texts))
@@ -179,12 +215,19 @@ def _runtime_log() -> list[str]:
 
 
 def _restart(units: Sequence[str]) -> None:
-    """With new CAs, the kubelet needs a new client certificate. It stops first, or it could write the old one again."""
+    """Restart units. New CAs or a new name need a new client certificate, which a running kubelet could write back."""
     processes.systemctl("stop", *(f"{unit}.service" for unit in units))
-    if layout.has_new_authorities():
+    if layout.has_new_authorities() or _is_renamed():
         files.remove(CLIENT_CERTIFICATE)
     processes.start(*units)
     files.write(layout.TRUST, layout.trust())
+
+
+def _is_renamed() -> bool:
+    with suppress(FormulaError, ValueError, IndexError):
+        used, issued = (pem.certificates(files.text(path))[0] for path in (CLIENT_CERTIFICATE, layout.place("kubelet.crt")))
+        return {*used.subject} != {*issued.subject}
+    return False
 
 
 def _withdraw(texts: Mapping[str, str], names: Sequence[str]) -> None:

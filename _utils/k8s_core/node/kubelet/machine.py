@@ -10,13 +10,14 @@ from typing import cast
 
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import net, nodes
+from k8s_core.model.config import election
 from k8s_core.model.config.types import Download
 from k8s_core.model.job import Job
 from k8s_core.model.nodes import KUBELET, PROXY, Machine, Question, Runtime
 from k8s_core.node.generation import binaries, disk, store
-from k8s_core.node.kubelet import layout
+from k8s_core.node.kubelet import layout, vitals
 from k8s_core.node.probe import installer
-from k8s_core.system import files, https, pillar, processes, run
+from k8s_core.system import files, https, observations, pillar, processes, run
 
 CGROUP_V2 = "/sys/fs/cgroup/cgroup.controllers"
 # What runtime.sls sets up.
@@ -28,6 +29,7 @@ OWN_FLAGS = ("bootstrap-kubeconfig", "config", "kubeconfig", "hostname-override"
 RTF_ADDRCONF = 0x40000
 
 
+@observations.once()
 def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]) -> Machine:
     """``downloads`` is by architecture. No pillar is compiled, so a survey of many nodes costs the master little."""
     live, links, own = layout.read("live"), disk.links(layout.HOME), runtime(question["socket"])
@@ -37,6 +39,7 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
     installed = bool(live) or layout.has_kubelet_files()
     foreign = "" if installed else processes.of_unit(KUBELET).unit
     credentials = {} if layout.has_new_authorities() else layout.in_place(nodes.CREDENTIALS)
+    server, texts = nodes.server_of(files.text(layout.KUBECONFIG)) or layout.server(), layout.in_place(live)
     return {
         "test": job.forbids_changes,
         "arch": arch,
@@ -47,6 +50,12 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "advertised": _advertised() if question["ipv6"] else [],
         "runtime": own,
         "server_error": question["server"] and _server_error(question["server"]),
+        "server": server,
+        "is_server_gone": bool(server and question["server"] not in ("", server) and _server_error(server)),
+        "boot_id": vitals.boot_id(),
+        "problems": {check: error for check, error in vitals.checks().items() if error} if installed else {},
+        "container_settings": nodes.container_settings(live, True),
+        "tolerated": _tolerated(),
         "untrusted": _untrusted(own, downloads.get(arch, [])),
         "foreign": foreign,
         "foreign_settings": _foreign_settings() if foreign else {},
@@ -56,11 +65,21 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "releases": [manifest["release"] for manifest in manifests if manifest],
         "installed": installed,
         "unfinished": links["live"] != links["good"],
-        "files": nodes.fingerprints(layout.in_place(live), True),
+        "files": nodes.fingerprints(texts, True),
         "stopped": [unit for unit in units if not _runs(unit, manifests[0].get("directory"))],
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
     }
+
+
+def _tolerated() -> list[str]:
+    """Return what a restarted kubelet would put up with. The cgroup version cannot have changed under one that runs."""
+    pid = processes.of_unit(KUBELET).pid
+    command = files.text(layout.place(f"{KUBELET}.service")) + files.text(f"/proc/{pid}/cmdline")
+    return [
+        *nodes.tolerated(election.parsed(files.text(layout.place("kubelet.yaml"))), command),
+        *(["failCgroupV1"] if pid else []),
+    ]
 
 
 def _untrusted(own: Runtime, downloads: list[Download]) -> str:

@@ -1,4 +1,4 @@
-"""The gate of a kubelet. It asks the API as the node, so it also ends, and rolls back, without the master."""
+"""The first part of the gate: the kubelet runs and reports. The node asks the API itself, so this needs no master."""
 
 import json
 import time
@@ -9,7 +9,7 @@ from k8s_core.errors import FormulaError
 from k8s_core.model import clock, net, nodes
 from k8s_core.node.clients import apiserver
 from k8s_core.node.kubelet import layout
-from k8s_core.system import files, https, observations, processes
+from k8s_core.system import https, observations, processes
 
 WINDOW_S = 5  # in which a kubelet posts its first status, and a kube-proxy with a bad configuration exits
 MAX_RESTARTS = 3  # kube-proxy may exit once, while the kubelet writes its kubeconfig
@@ -23,7 +23,7 @@ def wait(name: str, units: Sequence[str], release: str, expected: Expectation, t
     while True:
         running = {unit: processes.of_unit(unit) for unit in units}
         if crashing := [unit for unit, process in running.items() if process.restarts >= MAX_RESTARTS]:
-            return _with_log(f"{crashing[0]} keeps exiting", crashing[0])
+            return with_log(f"{crashing[0]} keeps exiting", crashing[0])
         previous, pids = pids, [process.pid for process in running.values()]
         problem = _problem(name, running, release, expected)
         if problem or pids != previous:
@@ -31,11 +31,11 @@ def wait(name: str, units: Sequence[str], release: str, expected: Expectation, t
         elif time.monotonic() - since >= WINDOW_S:
             return ""
         if problem and time.monotonic() > deadline or time.monotonic() > deadline + 2 * WINDOW_S:
-            return _with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", nodes.KUBELET)
+            return with_log(f"not ready after {timeout_s:g} s: {problem or 'a unit keeps restarting'}", nodes.KUBELET)
         observations.pause(0.5)
 
 
-def _with_log(text: str, unit: str) -> str:
+def with_log(text: str, unit: str) -> str:
     line = processes.complaint(unit, time.monotonic() - processes.RECENT_S) or processes.last_error(unit)
     return f"{text.rstrip('.')}. Its log: {line}" if line else text
 
@@ -60,7 +60,7 @@ def _problem(name: str, running: Mapping[str, processes.Process], release: str, 
 
 
 def _get(path: str) -> dict[str, Any]:
-    host, port = net.place("".join(nodes.SERVER.findall(files.text(layout.place("bootstrap.kubeconfig")))[:1]))
+    host, port = net.place(layout.server())
     pair = layout.place("kubelet.crt"), layout.place("kubelet.key")
     response = https.request(str(host), port or 443, path, layout.place("ca.crt"), pair)
     if error := apiserver.error_of(response):

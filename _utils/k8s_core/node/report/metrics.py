@@ -8,16 +8,20 @@ from salt.exceptions import CommandExecutionError
 
 from k8s_core.errors import ConfigError, suppress
 from k8s_core.model import tasks
+from k8s_core.model.config import workers
 from k8s_core.model.config.schema import API
 from k8s_core.model.config.types import Component, Components, NodeConfig
 from k8s_core.model.formats import prometheus
 from k8s_core.model.job import Job
+from k8s_core.model.nodes import KUBELET, STARTUP_TAINT
 from k8s_core.node.backup import records, scheduled
+from k8s_core.node.cluster import nodes, workloads
 from k8s_core.node.generation import difference, disk, store
+from k8s_core.node.kubelet import layout, vitals
 from k8s_core.node.probe import space, vip
 from k8s_core.node.report import health
-from k8s_core.system import observations, pillar
-from k8s_core.system.pki import expiry
+from k8s_core.system import observations, pillar, processes
+from k8s_core.system.pki import expiry, issue
 
 PREFIX = "kubernetes_controller"
 DAY_S = 24 * 3600
@@ -36,6 +40,11 @@ HELP = {
     "task_due_timestamp_seconds": "When a scheduled task is overdue, unless it succeeds before.",
     "task_failed": "Whether the last run of a scheduled task failed or timed out.",
     "asked_timestamp_seconds": "When these metrics were collected.",
+    "node_ready": "Whether a Node is Ready and initialized; 0 for a declared node that is not registered.",
+    "node_sandbox_failing": "Whether pods on a node cannot get a sandbox.",
+    "node_healthy": "Whether a check of a node's own programs passed; k8s_rollout.status says why it did not.",
+    "node_certificate_expiry_timestamp_seconds": "When the certificate that a kubelet serves with expires.",
+    "node_asked_timestamp_seconds": "When a node collected its own metrics.",
 }
 
 
@@ -78,12 +87,40 @@ def _collected(job: Job) -> Iterable[Metric]:
     if cfg["components"]:
         with suppress(CommandExecutionError, OSError):  # the check "last backup" reports it
             yield from _of_tasks(cfg)
+    if API in cfg["components"]:
+        with suppress(CommandExecutionError, OSError):  # the check of the API server reports it
+            yield from _of_nodes(cfg)
     yield from _of_generations(cfg["components"])
     for component, files in expiry.expiry(cfg["components"]).items():
         for file, facts in files.items():
             days = expiry.days_left(facts)
             if days is not None:
                 yield Metric("certificate_remaining_seconds", {"component": component, "file": file}, days * DAY_S)
+
+
+def _of_nodes(cfg: NodeConfig) -> Iterable[Metric]:
+    api = cfg["components"][API]
+    objects = nodes.listed(api, probe=True)
+    for name in dict.fromkeys([*workers.declared(cfg), *objects]):
+        node = objects.get(name)
+        yield Metric("node_ready", {"node": name}, bool(node and node["ready"] and STARTUP_TAINT not in node["taints"]))
+    failing = workloads.without_sandbox(api) if objects else {}
+    for name in objects:
+        yield Metric("node_sandbox_failing", {"node": name}, name in failing)
+
+
+def of_kubelet(job: Job) -> Iterable[Metric]:
+    """Yield what a node knows of itself. The expiry is a timestamp, so its alert also fires after the minion has stopped."""
+    if not layout.has_kubelet_files() and not processes.of_unit(KUBELET).unit:
+        return
+    labels, links = {"node": job.minion}, disk.links(layout.HOME)
+    for check, error in vitals.checks().items():
+        yield Metric("node_healthy", {**labels, "check": check}, not error)
+    yield Metric("node_healthy", {**labels, "check": "last change"}, links["live"] == links["good"])
+    with suppress(CommandExecutionError, OSError, ValueError):  # another installer's kubelet has no such file
+        expires = issue.read_certificate(layout.place("kubelet.crt")).not_valid_after_utc
+        yield Metric("node_certificate_expiry_timestamp_seconds", labels, expires.timestamp())
+    yield Metric("node_asked_timestamp_seconds", labels, round(time.time()))
 
 
 def _of_tasks(cfg: NodeConfig) -> Iterable[Metric]:

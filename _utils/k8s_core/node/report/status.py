@@ -18,7 +18,7 @@ from k8s_core.model.job import Job
 from k8s_core.model.status import Diagnosis, EtcdStatus
 from k8s_core.node.backup import scheduled
 from k8s_core.node.clients import etcdctl
-from k8s_core.node.cluster import nodes
+from k8s_core.node.cluster import nodes, workloads
 from k8s_core.node.etcd import hold
 from k8s_core.node.generation import adoption, disk
 from k8s_core.node.probe import checks, triage
@@ -46,11 +46,12 @@ def diagnose(job: Job, timeout_s: float | None) -> Diagnosis:
 
 
 def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
-    components, started, pool = cfg["components"], time.monotonic(), concurrent.futures.ThreadPoolExecutor(2)
+    components, started, pool = cfg["components"], time.monotonic(), concurrent.futures.ThreadPoolExecutor(3)
     checking = pool.submit(contextvars.copy_context().run, health.run, cfg, timeout_s, (timeout_s or math.inf) / 2)
     listing = (
         pool.submit(contextvars.copy_context().run, nodes.listed, components[API], probe=True) if API in components else None
     )
+    sandboxes = pool.submit(contextvars.copy_context().run, workloads.without_sandbox, components[API]) if listing else None
     pool.shutdown(wait=False)
     report: Diagnosis = {
         "drift": {name: reason for name, component in components.items() if (reason := decision.drift(component))},
@@ -69,6 +70,8 @@ def _report(cfg: NodeConfig, timeout_s: float | None) -> Diagnosis:
         if listing:
             objects = listing.result(timeout_s and max(timeout_s - (time.monotonic() - started), 0))
             report["nodes"] = {name: {**node, "labels": {}} for name, node in objects.items()}
+        if sandboxes:
+            report["sandboxes"] = sandboxes.result(timeout_s and max(timeout_s - (time.monotonic() - started), 0))
     # The master reports the unfinished adoption, with its next command.
     previous = [
         name for name, component in components.items() if adoption.pending(component) and not disk.is_installed(component)

@@ -1,17 +1,20 @@
-"""A controller's part of the support archive. It is redacted here: a job's return passes the event bus and the job cache."""
+"""A machine's part of the support archive. It is redacted here: a job's return passes the event bus and the job cache."""
 
-from collections.abc import Mapping
+import glob
+import os
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 import salt.utils.yaml
 
-from k8s_core.model import masking
+from k8s_core.model import masking, node_files, nodes
 from k8s_core.model.config import normalise
 from k8s_core.model.config.schema import ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.job import Job
 from k8s_core.node.generation import disk
-from k8s_core.system import pillar, rendering, run, versions
+from k8s_core.node.kubelet import layout
+from k8s_core.system import files, pillar, rendering, run, versions
 
 UNITS = (*ORDER, "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", "salt-minion")
 LINES, LINE_CHARS = 1000, 2000
@@ -27,8 +30,24 @@ def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
     if rendering.ERRORS in present or not present.get(PILLAR):
         return report | {"missing": ["journals: its pillar is missing or does not render, so its secrets cannot be masked"]}
     defaults = salt.utils.yaml.safe_load(job.functions["cp.get_file_str"](pillar.DEFAULTS, saltenv=pillar.saltenv(job)) or "{}")
-    secrets, journals = masking.secrets(normalise.form(present[PILLAR]), TABLE.completed(defaults), present), {}
-    for unit in UNITS:
+    return _with_journals(report, UNITS, masking.secrets(normalise.form(present[PILLAR]), TABLE.completed(defaults), present))
+
+
+def of_kubelet() -> dict[str, Any]:
+    """Collect the journals of a node with a kubelet. A generation that was rolled back may be quoted there, too."""
+    generations = [layout.in_place([nodes.RUNTIME_CONFIG, "kubelet.yaml", "kubelet.service"])]
+    for directory in glob.glob(f"{layout.HOME}/generations/*"):
+        generations.append({name: files.text(f"{directory}/{name}") for name in os.listdir(directory) if name != nodes.MANIFEST})
+    secrets = sorted({secret for texts in generations for secret in node_files.secrets(texts)}, key=len, reverse=True)
+    releases = {**versions.of_machine(), nodes.KUBELET: layout.manifest(layout.read("live")).get("release")}
+    return _with_journals(
+        {"versions": releases, "journals": {}, "missing": []}, (nodes.KUBELET, nodes.PROXY, "containerd"), secrets
+    )
+
+
+def _with_journals(report: dict[str, Any], units: Sequence[str], secrets: Sequence[str]) -> dict[str, Any]:
+    journals = {}
+    for unit in units:
         command = ["journalctl", "--no-pager", "--quiet", "--utc", "-o", "short-iso", "-n", str(LINES), "-u", f"{unit}.service"]
         try:
             if text := run.output(run.program(command, timeout_s=JOURNAL_S)):

@@ -1,0 +1,65 @@
+"""How the declared nodes differ from their declaration: pure functions."""
+
+from typing import NamedTuple
+
+from k8s_core.model import nodes
+from k8s_core.model.config.releases import minor
+from k8s_core.model.inventory import Inventory, Node, Target
+from k8s_core.model.nodes import Machine
+
+
+class Change(NamedTuple):
+    node: Node
+    target: Target
+    reasons: list[str]  # the names of files, or words
+    release: str = ""  # that runs now
+    is_new: bool = False
+    drains: bool = False
+
+    @property
+    def name(self) -> str:
+        return self.node.name
+
+    @property
+    def process(self) -> str:
+        reasons = [*self.reasons, "after a drain"] if self.drains else self.reasons
+        return f"{'start' if self.is_new else 'restart'} ({', '.join(reasons)})"
+
+
+def due(inventory: Inventory) -> list[Change]:
+    """Return the restarts and starts that are due. In a test run, a machine without modules and without a Node is new."""
+    changes = []
+    for node in inventory:
+        if node.target and node.machine:
+            changes.append(_change(node, node.target, node.machine, not inventory.listing_error))
+        elif node.target and node.is_unsynced and not (node.api and node.api["release"]):
+            changes.append(Change(node, node.target, ["new node"], is_new=True))
+    return [change for change in changes if change.reasons]
+
+
+def _change(node: Node, target: Target, machine: Machine, is_listed: bool) -> Change:
+    if machine["foreign"] and node.api:
+        return Change(node, target, ["adopted"], node.api["release"], drains=minor(node.api["release"]) != minor(target.release))
+    if not machine["installed"]:
+        return Change(node, target, ["new node"], is_new=True)
+    # The Node may still have the release of a kubelet that has just been replaced or rolled back.
+    releases = machine["releases"] or [*filter(None, [node.api and node.api["release"]])]
+    wanted, present = target.fingerprints(machine), machine["files"]
+    differing = [name for name in sorted({*wanted, *present}) if wanted.get(name) != present.get(name)]
+    if {*releases} - {target.release}:  # it is in these files
+        differing = ["release", *(name for name in differing if name != nodes.MANIFEST and not name.endswith(".service"))]
+    elif len(differing) > 1:
+        differing = [name for name in differing if name != nodes.MANIFEST]
+    reasons = (differing if present else ["set up by hand"]) or _repairs(node, machine, is_listed)
+    drains = any(minor(release) != minor(target.release) for release in releases)
+    if present and differing:
+        drains |= machine["container_settings"] != nodes.container_settings(target.texts, machine["runtime"]["managed"])
+    return Change(node, target, reasons, next(iter(releases), ""), drains=drains)
+
+
+def _repairs(node: Node, machine: Machine, is_listed: bool) -> list[str]:
+    if units := machine["stopped"] or [unit for unit in machine["problems"] if unit == nodes.KUBELET]:
+        return [f"{unit} does not run as installed" for unit in units]
+    if machine["unfinished"]:
+        return ["an earlier change has not passed its gate"]
+    return ["its Node is missing"] if is_listed and not node.api else []  # a kubelet registers only when it starts

@@ -1,0 +1,174 @@
+"""Bring nodes what connects them to the cluster: certificate, CAs and the API's URL. Their other files stay as they are."""
+
+from collections.abc import Iterable, Iterator, Mapping
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.nodes import endpoint, inventory, jobs, preflight, registration
+from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.roll import Roll
+from k8s_core.master.nodes.wording import by_reason, some
+from k8s_core.master.pki import workers as shares
+from k8s_core.model import nodes
+from k8s_core.model.inventory import Kind, Node
+from k8s_core.model.nodes import Machine, Update
+from k8s_core.model.operation import ROTATIONS
+from k8s_core.model.request import Workflow
+from k8s_core.model.result import Result
+from k8s_core.system import pillar
+
+RESCUES = (Workflow.RESTORE, Workflow.EVICT)
+
+
+@dataclass
+class Renewal(Action):
+    """A new certificate from the same CA. The kubelet reloads it."""
+
+    servers: Mapping[str, str] = field(default_factory=dict)  # at which nodes are to register again
+    name = "renewal"
+    affects_pods = False
+
+    def title(self, batch: Batch) -> str:
+        return f"Update the credentials of {some(task.name for task in batch)}"
+
+    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
+        pki, members = run.config["pki"], [task.node for task in batch]
+        expected = {node.name: shares.credentials(pki, node.name) for node in members}
+        servers = {name: self.servers[name] for name in expected if name in self.servers}
+        pillar.forget(run.transport.opts, expected)
+        responses = jobs.call(
+            run, members, jobs.change_s(run), "renew", expected, run.config["worker"]["ready_timeout_s"], servers
+        )
+        for node in (node for node in members if responses[node.name] is True):
+            inventory.confirm(run, node, servers.get(node.name, node.notes["server"]), expected[node.name])
+            run.stranded.pop(node.name, None)
+            if node.name in servers and node.kind is Kind.MANUAL:
+                shares.set_server(pki, node.name, servers[node.name])
+        errors = {name: "" if response is True else error_of(response) for name, response in responses.items()}
+        run.stranded |= {name: error for name, error in errors.items() if name in run.stranded}
+        return {name: outcome(error) for name, error in errors.items()}
+
+    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
+        names = [task.name for task in batch if run.test or not outcomes[task.name]["error"]]
+        if not names:
+            return Result("See the warning.")
+        urls = some(sorted({self.servers[name] for name in names if name in self.servers}))
+        message = (
+            f"{some(names)} {'would get' if run.test else 'got'} {f'a new connection to {urls}' if urls else 'new credentials'}."
+        )
+        return Result(message, run.changed, dict.fromkeys(names, "credentials"))
+
+
+class Restart(Renewal):
+    """Other CAs or another server, for which kubelet and kube-proxy restart. There is no way back to a former CA."""
+
+    name = "change of credentials"
+    affects_pods = True
+
+    def errors(self, run: Run, task: Task) -> Iterator[str]:
+        if machine := task.node.machine:
+            yield from preflight.restart_errors(machine, machine["tolerated"])
+            if self.servers.get(task.name, machine["server"]) != machine["server"] and machine["server_error"] and not run.test:
+                yield f"cannot reach the API at {self.servers[task.name]}: {machine['server_error'].rstrip('.')}."
+
+
+class Reconnection(Restart):
+    """The same for nodes that are cut off."""
+
+    name = "reconnection"
+
+    def finish(self, run: Run, batch: Batch) -> Iterable[Step]:
+        return () if run.test else registration.admit([task.node for task in batch if not task.node.api], is_required=False)
+
+
+def outdated(run: Run, node: Node) -> set[str]:
+    """Return the credentials that differ from those which a node last confirmed."""
+    pki, confirmed = run.config["pki"], node.notes["credentials"]
+    planned = {name for name in nodes.CREDENTIALS if f"{shares.share(pki, node.name)}/{name}" in run.planned_paths}
+    return planned | {name for name, digest in shares.credentials(pki, node.name).items() if confirmed.get(name) != digest}
+
+
+def installed(run: Run) -> list[Node]:
+    """Return the nodes to which the master can bring credentials."""
+    return [node for node in run.nodes if node.has_files and node.machine and node.machine["installed"]]
+
+
+class Due(NamedTuple):
+    renewals: Roll
+    reconnections: Roll
+    restarts: Roll
+
+
+def due(run: Run, is_deploy: bool) -> Due:
+    """Sort the nodes by what they need. A deploy registers missing Nodes by an update instead."""
+    request, is_listed = run.request, not run.nodes.listing_error
+    is_stolen, is_rescue = bool(request.evict) or not request.overlap, request.workflow in RESCUES
+    renewals, reconnections, restarts, servers = [], [], [], {}
+    for node in installed(run):
+        assert node.machine
+        is_missing, names = is_listed and not node.api, outdated(run, node)
+        registers = is_missing and request.workflow is Workflow.RESTORE and not node.is_broken
+        if is_missing and (node.kind is Kind.LEAVING or (is_deploy and node.target)):
+            continue
+        moves = endpoint.must_move(run, node) if is_rescue else bool(is_deploy and node.target and _has_lost_server(node.machine))
+        if moves or registers:
+            servers[node.name] = inventory.server(run, node) if moves else node.machine["server"]
+        is_suspect = Restart.name in node.trials
+        if node.name not in servers and names.isdisjoint(nodes.AUTHORITIES):
+            renewals += [Task(node, is_in_service=node.reports, is_optional=not node.reports)] if names else []
+        elif is_stolen or node.name in servers or (is_listed and not node.reports and not is_suspect):
+            reconnections.append(Task(node, is_in_service=False, is_optional=True))
+        else:
+            restarts.append(Task(node, is_optional=node.is_broken and not is_suspect))
+    is_by_hand = is_deploy and not request.scheduled
+    return Due(
+        Roll(Renewal(), renewals, is_required=False),
+        Roll(Reconnection(servers), reconnections, is_required=False, at_once=is_stolen),
+        Roll(Restart(), restarts, is_required=not is_stolen and (is_by_hand or request.workflow in ROTATIONS)),
+    )
+
+
+def _has_lost_server(machine: Machine) -> bool:
+    return machine["is_server_gone"] and not machine["server_error"]
+
+
+def reconnect(run: Run, roll: Roll) -> Iterator[Step]:
+    """Yield the steps for nodes that are cut off. Each running kubelet counts as stranded until it is back."""
+    errors = dict(roll.errors(run))
+    run.stranded |= {task.name: errors.get(task.name, "it is cut off") for task in roll.tasks if not task.node.is_broken}
+    return roll.steps(run)
+
+
+@dataclass(frozen=True)
+class CheckCredentials(Step):
+    """Fails if a rotation would cut off a running kubelet. A node that is down catches up in a later rollout."""
+
+    title: str = "Check that the nodes can get new credentials"
+    drops: bool = True  # this run is to drop the former CA
+    is_final: bool = False  # that is the next step
+    part = "nodes"
+
+    def execute(self, run: Run) -> Result:
+        if error := run.nodes.listing_error:
+            if self.is_final:
+                raise FormulaError(f"{error}\nThe Nodes cannot be listed, so both CAs are still trusted. Run this again.")
+            # A resumed rotation may be what starts the API again.
+            return Result("Not known.", warnings=[f"The Nodes cannot be listed yet, and are checked later: {error}"])
+        members = [node for node in installed(run) if node.reports and (not node.is_broken or Restart.name in node.trials)]
+        if self.is_final:
+            errors = [(node.name, "It has not confirmed its new credentials.") for node in members if outdated(run, node)]
+        else:
+            errors = Roll(Restart(), [Task(node) for node in members]).errors(run)
+        if self.drops:
+            errors += [
+                (node.name, node.error)
+                for node in run.nodes.of(Kind.DECLARED, Kind.LEAVING)
+                if node.error and node.reports and node.has_files
+            ]
+        if errors:
+            state = "Both CAs are still trusted." if self.is_final else "Nothing was changed."
+            advice = f"Its kubelet runs, and would be cut off. {state} Fix that, and run this again."
+            raise FormulaError("\n".join([*by_reason(errors), advice]))
+        return Result("Passed.")

@@ -1,0 +1,224 @@
+"""
+The gate of a node: observe it before a disturbance, and wait afterwards until it does the same again.
+
+The baseline is stored as a trial until the node has passed. So a second run cannot take the damage for how it always was.
+"""
+
+import time
+from collections.abc import Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import cast
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.nodes import drain, inventory, jobs
+from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.model import node_gate, nodes, operation
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.inventory import Node
+from k8s_core.model.node_gate import LOGS, NEW_POD, Baseline, Observation
+from k8s_core.model.nodes import KUBELET, Vitals
+from k8s_core.model.result import Result
+
+TEST_POD_S = 30  # the least time that a test pod gets to start, and all that it gets for a baseline
+CHUNK = 10  # nodes whose pods fit into one response
+
+
+def is_ignored(run: Run) -> bool:
+    return "node-gate" in run.config["rollout"]["ignore"]
+
+
+def vitals(run: Run, members: Sequence[Node]) -> dict[str, Vitals]:
+    """Ask the machines. One that does not respond has an error for its kubelet, and no boot id."""
+    run.transport.silent -= {node.minion for node in members}  # a patch may have restarted the minion
+    return {
+        name: cast(Vitals, response)
+        if nodes.has_type(response, Vitals)
+        else {"boot_id": "", "checks": {KUBELET: error_of(response)}, "sandbox_image": "", "pod_ranges": []}
+        for name, response in jobs.call(run, members, jobs.QUESTION_S, "health").items()
+    }
+
+
+def observe(
+    run: Run, reports: Mapping[str, Vitals], testing: Collection[str], timeout_s: float, baselines: Mapping[str, Baseline]
+) -> dict[str, Observation]:
+    """Add the API's view to the reports of machines, and update the inventory. Nodes in ``testing`` get a test pod."""
+    names, observations = [*reports], dict[str, Observation]()
+    timeout_s = min(max(timeout_s, TEST_POD_S), run.config["worker"]["ready_timeout_s"])
+    for chunk in (names[start : start + CHUNK] for start in range(0, len(names), CHUNK)):
+        images = {name: reports[name]["sandbox_image"] for name in chunk if name in testing}
+        owners = {name: [*baselines[name]["workloads"]] for name in chunk if name in baselines}
+        observations |= jobs.ask(run, "observe", chunk, images, owners, timeout_s)
+    for name, observation in observations.items():
+        node, report = run.nodes[name], reports[name]
+        node.api, observation["checks"] = observation["node"], report["checks"] | observation["checks"]
+        if node.machine:
+            node.machine["problems"] = {check: error for check, error in report["checks"].items() if error}
+        if report["boot_id"] != node.api["boot_id"] and not report["checks"].get(KUBELET):
+            observation["checks"][KUBELET] = "its kubelet has not reported since the boot"
+    return observations
+
+
+def open_trials(run: Run, action: str, changes: Mapping[str, str], with_pod: bool) -> list[tuple[str, str]]:
+    """Store the baselines of the nodes that are about to get ``changes``. Returns what will stay unchecked on each."""
+    reports = vitals(run, [run.nodes[name] for name in changes])
+    if errors := {name: report["checks"].get(KUBELET, "") for name, report in reports.items() if not report["boot_id"]}:
+        raise FormulaError("\n".join([*by_reason(errors), "It was not changed. Run this again."]))
+    testing = [
+        name for name, report in reports.items() if with_pod and not any(map(report["checks"].get, (KUBELET, node_gate.RUNTIME)))
+    ]
+    unchecked = []
+    for name, observation in observe(run, reports, testing, TEST_POD_S, {}).items():
+        node, baseline = run.nodes[name], node_gate.baseline(observation)
+        earlier = node.notes["trials"].get(action)
+        if earlier and (earlier["has_begun"] or operation.is_fresh(earlier["observed"], time.time())):
+            baseline = node_gate.merged(
+                earlier["baseline"], baseline, earlier["has_begun"] and earlier["change"] == changes[name]
+            )
+        unchecked += [(name, text) for text in node_gate.unchecked(baseline, observation) if with_pod]
+        node.notes["trials"][action] = {
+            "baseline": baseline if with_pod else baseline | {"pods": {}},
+            "observed": time.time(),
+            "change": changes[name],
+            "has_begun": action in node.trials,
+            "is_drained": action in node.trials and node.trials[action]["is_drained"],
+            "error": "",
+        }
+        inventory.save(run, node)
+    return unchecked
+
+
+def begin_trials(run: Run, action: str, members: Iterable[Node], drained: Collection[str] = ()) -> None:
+    for node in members:
+        if trial := node.notes["trials"].get(action):
+            trial |= {"has_begun": True, "is_drained": trial["is_drained"] or node.name in drained}
+            inventory.save(run, node)
+
+
+def close_trials(run: Run, action: str, members: Iterable[Node]) -> None:
+    for node in members:
+        if node.notes["trials"].pop(action, None):
+            inventory.save(run, node)
+
+
+def fail_trials(run: Run, action: str, errors: Mapping[str, str]) -> None:
+    for name, error in errors.items():
+        if trial := run.nodes[name].trials.get(action):
+            trial["error"] = error
+            inventory.save(run, run.nodes[name])
+
+
+@dataclass
+class Verdict:
+    losses: dict[str, str] = field(default_factory=dict)  # by check
+    killed: list[str] = field(default_factory=list)  # keys of pods, for which no wait can help
+    has_started_pod: bool = False
+    skips: int = 0  # how often the test pod could not be tried
+
+    @property
+    def error(self) -> str:
+        """The first cause, and the pods that were lost."""
+        texts = [*[*self.losses.values()][:1], self.losses.get(node_gate.PODS, "")]
+        return "; ".join(dict.fromkeys(text.rstrip(".") for text in texts if text))
+
+
+def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_stop: bool = True) -> dict[str, Verdict]:
+    """Wait until the nodes that are on trial work as before, and return a verdict on each."""
+    pending = [node for node in members if action in node.trials]
+    verdicts, began = {node.name: Verdict() for node in pending}, time.monotonic()
+    deadline, explained = began + (0 if is_ignored(run) else timeout_s), began
+    while pending:
+        _judge(run, action, pending, verdicts, deadline - time.monotonic())
+        pending = [node for node in pending for own in [verdicts[node.name]] if (own.losses or own.skips == 1) and not own.killed]
+        if time.monotonic() >= deadline:
+            pending = [node for node in pending if not verdicts[node.name].losses]
+        if pending:
+            if may_stop:
+                run.stop_if_requested()
+            if time.monotonic() - explained > drain.REPEAT_S and (error := verdicts[pending[0].name].error):
+                explained = time.monotonic()
+                run.say(f"Waiting for {pending[0].name}: {error}")
+            time.sleep(drain.POLL_S)
+    for name, verdict in verdicts.items():
+        if verdict.losses and is_ignored(run):
+            run.warnings.append(f"{name}: {verdict.error}. That is ignored, as requested.")
+            verdict.losses = {}
+    return verdicts
+
+
+def _judge(run: Run, action: str, members: Sequence[Node], verdicts: Mapping[str, Verdict], timeout_s: float) -> None:
+    baselines, reports = {node.name: node.trials[action]["baseline"] for node in members}, vitals(run, members)
+    testing = [
+        name
+        for name, before in baselines.items()
+        if NEW_POD in before["checks"]
+        and not verdicts[name].has_started_pod
+        and not any(map(reports[name]["checks"].get, before["checks"]))
+    ]
+    try:
+        observations, missing = observe(run, reports, testing, timeout_s, baselines), "its Node is gone"
+    except FormulaError as exc:
+        observations, missing = {}, f"it cannot be checked ({exc})"
+    for node in members:
+        verdict, before = verdicts[node.name], baselines[node.name]
+        if not (after := observations.get(node.name)):
+            verdict.losses = {node_gate.READY: missing}
+            continue
+        if verdict.has_started_pod:
+            after["checks"][LOGS] = ""
+        verdict.losses = node_gate.losses(before, after, node.trials[action]["is_drained"])
+        verdict.killed = node_gate.killed(before, after) if node_gate.PODS in verdict.losses else []
+        verdict.has_started_pod |= after["checks"].get(NEW_POD) == "" and LOGS not in verdict.losses
+        verdict.skips = verdict.skips + 1 if NEW_POD in after["skipped"] and not verdict.losses else 0
+        if verdict.skips > 1:
+            run.warnings.append(f"{node.name}: not checked: {NEW_POD} ({after['skipped'][NEW_POD].rstrip('.')}).")
+        if not verdict.losses and (names := node_gate.restarted(before, after)):
+            run.warnings.append(f"{node.name}: the containers of {some(names)} were restarted.")
+
+
+def forget_killed(run: Run, action: str, verdicts: Mapping[str, Verdict]) -> None:
+    """Take the pods that can never return out of the baselines, once their loss has been acted on."""
+    for name, verdict in verdicts.items():
+        for key in verdict.killed:
+            del run.nodes[name].trials[action]["baseline"]["pods"][key]
+
+
+@dataclass(frozen=True)
+class AwaitWorkloads(Step):
+    """Waits until the workloads that had pods on drained nodes are as ready as before."""
+
+    action: str
+    members: Sequence[Node]
+    part, activity, changes_nodes = "drain", "report the workloads", True
+
+    def execute(self, run: Run) -> Result:
+        timeout_s, trials = (
+            run.config["worker"]["drain_timeout_s"],
+            [node.notes["trials"].get(self.action) for node in self.members],
+        )
+        # The gate judges the pod of a DaemonSet on this node. Those on other nodes are not this node's concern.
+        before = {
+            key: own
+            for trial in trials
+            if trial
+            for key, own in trial["baseline"]["workloads"].items()
+            if "/DaemonSet/" not in key
+        }
+        if not before or is_ignored(run):
+            return Result("Nothing to wait for.")
+        names, lines = some(node.name for node in self.members), list[str]()
+
+        def shortfalls() -> list[str]:
+            lines[:] = node_gate.shortfalls(before, jobs.ask(run, "readiness", [*before])).values()
+            return [f"{names}: {line}." for line in lines]
+
+        advice = (
+            f"The evicted pods were not replaced within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s), so no other node is "
+            f"drained. Fix that, and run this again. {override(run, 'node-gate')}\n"
+            "  Next: kubectl get pods --all-namespaces -o wide"
+        )
+        try:
+            drain.wait_until(run, shortfalls, time.monotonic() + timeout_s, advice)
+        finally:
+            fail_trials(run, self.action, {node.name: some(lines) for node in self.members if lines})
+        return Result("They are as ready as before.")

@@ -1,0 +1,59 @@
+"""Jobs on nodes, each with a time limit, and requests to the API through whichever controller responds."""
+
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.controllers import survey
+from k8s_core.master.controllers.steps import Apply
+from k8s_core.master.engine.step import Run, error_of
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.inventory import Node
+from k8s_core.model.nodes import NodeObject
+from k8s_core.model.result import Result
+
+CHUNK = 50  # nodes in a job whose arguments have something for each: Salt repeats them in every response
+QUESTION_S = 60  # for a job that only reads
+
+
+def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
+    """Return the response of the first controller that has one to this function of ``k8s_node``. Raises FormulaError."""
+    errors = {}
+    for node in run.config["controllers"]:
+        if node not in run.cluster.unsynced:
+            response = run.transport.call([node], f"k8s_node.{function}", *arguments).get(node)
+            if isinstance(response, dict):
+                return response
+            errors[node] = [error_of(response)]
+    raise FormulaError("\n".join(survey.grouped(errors)))
+
+
+def listed(run: Run, names: Sequence[str] | None = None) -> dict[str, NodeObject]:
+    return ask(run, "listed", names and list(names))
+
+
+def change_s(run: Run) -> float:
+    """Return how long a node may take for a change and its rollback."""
+    return 2 * run.config["worker"]["ready_timeout_s"] + 120
+
+
+def call(run: Run, members: Sequence[Node], limit_s: float, function: str, *arguments: Any, **keywords: Any) -> dict[str, Any]:
+    """Call a function of ``k8s_node`` on nodes, and return their responses by name; None for one that does not respond."""
+    with run.transport.limited(limit_s):
+        responses = run.transport.call([node.minion for node in members], f"k8s_node.{function}", *arguments, **keywords)
+    return {node.name: responses.get(node.minion) for node in members}
+
+
+@dataclass(frozen=True)
+class ApplyOnNodes(Apply):
+    """A state run that cannot hold the run lock for ever, as a worker with a hung package manager would."""
+
+    def execute(self, run: Run) -> Result:
+        limit_s, began = run.config["worker"]["install_timeout_s"], time.monotonic()
+        with run.transport.limited(limit_s):
+            result = super().execute(run)
+        if not result.passed and time.monotonic() - began > limit_s:
+            run.warnings.append(f"The state run took more than {limit_s:g} s ({PILLAR}:worker:install_timeout_s), and may go on.")
+        return result

@@ -1,0 +1,160 @@
+"""Give Nodes their labels and taints, and let pods onto a newly registered one once it has started a test pod."""
+
+import collections
+import time
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from k8s_core.master.engine.step import Run, Step
+from k8s_core.master.nodes import drain, gate, jobs
+from k8s_core.master.nodes.action import Action, Batch
+from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.master.pki import workers as shares
+from k8s_core.model import net, node_gate, nodes
+from k8s_core.model.inventory import Node
+from k8s_core.model.node_gate import SANDBOX, Observation
+from k8s_core.model.request import command
+from k8s_core.model.result import Outcome, Result
+
+UNTESTED = "no test pod has run there yet"
+CLEARINGS, CLEARING_S = 3, 5  # a pod network may set the former range up again until its own pod has restarted
+
+
+def is_unmarked(run: Run, node: Node) -> bool:
+    if not (node.target and node.api and node.machine) or node.is_uninitialized:
+        return False
+    marks = node.target.node.marks
+    return not nodes.has_marks(node.api, marks) or shares.marks(run.config["pki"], node.name) != marks
+
+
+def _mark(run: Run, members: Sequence[Node], obstacles: Mapping[str, str]) -> None:
+    pki, marks = run.config["pki"], {node.name: node.target.node.marks for node in members if node.target}
+    jobs.ask(run, "mark", {name: (declared, shares.marks(pki, name)) for name, declared in marks.items()}, dict(obstacles))
+    for name, declared in marks.items():
+        shares.note_marks(pki, name, declared)
+        if entry := run.nodes[name].api:
+            taints = {*entry["taints"], *declared["taints"], nodes.STARTUP_TAINT}
+            entry["taints"] = sorted(taints if name in obstacles else taints - {nodes.STARTUP_TAINT})
+
+
+@dataclass(frozen=True)
+class MarkNodes(Step):
+    title: str = "Set the labels and taints"
+    members: Sequence[Node] = ()
+    part = "nodes"
+
+    def execute(self, run: Run) -> Result:
+        if not run.test:
+            _mark(run, self.members, {})
+        marks = {node.name: node.target.node.marks for node in self.members if node.target}
+        return Result(f"{some(marks)} {'would get' if run.test else 'got'} the declared labels and taints.", run.changed, marks)
+
+
+class Tainting(Action):
+    """A taint that would delete running pods is set after a drain."""
+
+    name, affects_pods = "tainting", False
+
+    def disturb(self, run: Run, batch: Batch) -> Iterable[Step]:
+        return [MarkNodes(members=[task.node for task in batch])]
+
+
+def admit(members: Sequence[Node], is_required: bool = True) -> Iterator[Step]:
+    if declared := [node for node in members if node.target]:
+        yield Admit(f"Let pods onto {some(node.name for node in declared)}", declared, is_required)
+
+
+@dataclass(frozen=True)
+class Admit(Step):
+    """Removes the taint with which a kubelet registers. A node that is Ready and starts no pod keeps it, with the reason."""
+
+    members: Sequence[Node]
+    is_required: bool
+    part, activity, changes_nodes = "nodes", "start a test pod", True
+
+    def execute(self, run: Run) -> Result:
+        names = [node.name for node in self.members]
+        if run.test:
+            return Result(f"{some(names)} would be tried with a test pod.", Outcome.PLANNED, dict.fromkeys(names, "initialized"))
+        objects = jobs.listed(run, names)
+        for node in self.members:
+            node.api = objects.get(node.name)
+        members, obstacles = [node for node in self.members if node.api], dict[str, str]()
+        if any(node.is_ready for node in run.nodes):
+            _mark(
+                run, members, {node.name: UNTESTED for node in members if node.is_uninitialized}
+            )  # DaemonSets may select by label
+            obstacles = self._wait(run, members)
+        else:
+            obstacles = {
+                node.name: node.api["message"] for node in members if node.api and not nodes.lacks_only_network(node.api)
+            }
+        if gate.is_ignored(run):
+            run.warnings += by_reason({name: f"{error}. That is ignored, as requested." for name, error in obstacles.items()})
+            obstacles = {}
+        _mark(run, members, obstacles)
+        if waiting := [node.name for node in members if node.api and nodes.lacks_only_network(node.api)]:
+            run.warnings.append(f"{some(waiting)}: NotReady until a pod network runs there. See docs/workers.md.")
+        if not obstacles:
+            return Result(f"{some(names)} got the declared labels and taints.", changes=dict.fromkeys(names, "initialized"))
+        advice = f"It keeps the taint {nodes.UNINITIALIZED}, and takes no pods. Fix that first. {override(run, 'node-gate')}"
+        text = "\n".join(
+            [*(f"{line.rstrip('.')}." for line in by_reason(obstacles)), advice, f"  Next: {command(run.request, 'deploy')}"]
+        )
+        if self.is_required:
+            return Result(text, Outcome.FAILED)
+        run.stranded |= obstacles
+        return Result("See the warning.", warnings=[text], pending=f"has left {some(obstacles)} tainted")
+
+    def _wait(self, run: Run, members: Sequence[Node]) -> dict[str, str]:
+        """Return why nodes cannot run pods. One that only lacks a pod network takes none anyway, so that is no obstacle."""
+        deadline, clearings = time.monotonic() + run.config["worker"]["ready_timeout_s"], collections.Counter[str]()
+        obstacles = dict[str, str]()
+        while members:
+            reports = gate.vitals(run, members)
+            testing = [
+                name
+                for name, report in reports.items()
+                if not _stale(run.nodes[name], report["pod_ranges"]) or clearings[name] >= CLEARINGS
+            ]
+            observations = gate.observe(run, reports, testing, deadline - time.monotonic(), {})
+            obstacles = {name: _obstacle(observation) for name, observation in observations.items()}
+            for name, report in gate.vitals(run, members).items():  # the test pod itself may have got a former address
+                if (ranges := _stale(run.nodes[name], report["pod_ranges"])) and clearings[name] < CLEARINGS:
+                    _clear_network(run, run.nodes[name], ranges)
+                    clearings[name] += 1
+                    obstacles[name] = f"its pod network still uses {', '.join(ranges)}, which is not the range of its Node"
+                elif name not in testing:
+                    obstacles[name] = UNTESTED
+            for name, observation in observations.items():
+                if not obstacles[name]:
+                    run.warnings += [f"{name}: not checked: {text}." for text in _gaps(observation)]
+            members = [node for node in members if obstacles.get(node.name)]
+            if not members or time.monotonic() > deadline:
+                break
+            run.stop_if_requested()
+            time.sleep(CLEARING_S if any(clearings.values()) else drain.POLL_S)
+        return {node.name: obstacles[node.name] for node in members if not (node.api and nodes.lacks_only_network(node.api))}
+
+
+def _obstacle(observation: Observation) -> str:
+    checks = (nodes.KUBELET, node_gate.RUNTIME, node_gate.READY, nodes.PROXY, SANDBOX)
+    return next(filter(None, map(observation["checks"].get, checks)), "")
+
+
+def _gaps(observation: Observation) -> Iterator[str]:
+    return node_gate.unchecked(node_gate.baseline(observation), observation | {"pods": {}})
+
+
+def _stale(node: Node, used: Sequence[str]) -> list[str]:
+    """Return the ranges that a machine has kept from a former Node."""
+    assigned = node.api["pod_ranges"] if node.api and node.is_uninitialized else []
+    families = {":" in text for text in assigned}
+    return [text for text in used if (":" in text) in families and not net.is_within(text, assigned)]
+
+
+def _clear_network(run: Run, node: Node, ranges: Sequence[str]) -> None:
+    run.say(f"{node.name} has another pod range now. Deleting its bridge for {', '.join(ranges)}, and the pods that use it.")
+    if deleted := jobs.ask(run, "delete_stale_pods", node.name, [*ranges])["deleted"]:
+        run.warnings.append(f"{node.name}: deleted {some(deleted)}, which used the pod network of its former Node.")
+    jobs.call(run, [node], jobs.QUESTION_S, "clear_network", [*ranges])

@@ -1,0 +1,148 @@
+"""The removal of nodes that the pillar no longer declares."""
+
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from k8s_core.master.engine.step import Report, Run, Step
+from k8s_core.master.nodes import drain, inventory, jobs
+from k8s_core.master.nodes.action import Action, Batch, Task
+from k8s_core.master.nodes.roll import Errors, Roll
+from k8s_core.master.nodes.wording import some
+from k8s_core.master.pki import workers as shares
+from k8s_core.master.state import node_notes
+from k8s_core.model import messages
+from k8s_core.model.config import workers
+from k8s_core.model.config.schema import PILLAR
+from k8s_core.model.inventory import Kind, Node
+from k8s_core.model.request import command
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import pillar
+
+TITLE = "Remove the nodes that are no longer declared"
+
+
+def _undeclared(run: Run) -> list[str]:
+    return [node.name for node in run.nodes.of(Kind.LEAVING)]
+
+
+def confirmed(run: Run) -> list[Node]:
+    """Return the nodes whose removal the operator has confirmed."""
+    request = run.request
+    if request.scheduled or not (request.remove or request.confirm):
+        return []
+    return [node for node in run.nodes.of(Kind.LEAVING) if not request.remove or node.name in request.remove]
+
+
+def argument_errors(run: Run) -> Iterator[str]:
+    """Yield why the operator's confirmation does not fit the pillar."""
+    config, leaving, declared = run.config, [node.name for node in confirmed(run)], workers.declared(run.config)
+    for name in run.request.remove:
+        if name in declared:
+            yield f"remove: {name} is still declared. Take it out of the pillar first."
+        elif name not in leaving and not shares.was_removed(config["pki"], name):  # the command must be safe to repeat
+            yield f"remove: {name} is not a node that rollouts manage{messages.nearest(name, _undeclared(run))}."
+    controllers = {*config["controllers"], *run.cluster.state.get("nodes", ())}
+    loses_all_workers = declared.keys() <= controllers and not controllers.issuperset(leaving)
+    if leaving and not run.request.remove and (loses_all_workers or not declared):
+        yield (
+            f"{PILLAR}:workers declares no worker, so confirm=True would remove all of them: {some(leaving)}. Check that the "
+            f"pillar renders as you intend. Nothing was changed.\n  To remove them: {_command(run, leaving)}"
+        )
+
+
+def _command(run: Run, names: list[str]) -> str:
+    return command(run.request, "deploy", remove=",".join(names))
+
+
+def renamed(run: Run) -> dict[str, Node]:
+    """Return the declared nodes that are a leaving node's machine under another minion ID, by the former name."""
+    unregistered = [node for node in run.nodes if not node.api and node.machine and node.machine["installed"]]
+    return {
+        former.name: node
+        for former in run.nodes.of(Kind.LEAVING)
+        for node in unregistered
+        if former.error and former.api and node.target and node.target.node.address in former.api["addresses"]
+    }
+
+
+def rename_errors(run: Run) -> Errors:
+    """Return an error for each renamed machine whose former Node is to stay. Under a new name, a kubelet drops all its pods."""
+    leaving = {node.name for node in confirmed(run)}
+    return [
+        (
+            node.name,
+            f"is the machine of the Node {name}, which has to be drained and removed first.\n  Next: {_command(run, [name])}",
+        )
+        for name, node in renamed(run).items()
+        if name not in leaving
+    ]
+
+
+def roll(run: Run, members: Sequence[Node]) -> Roll:
+    successors = {name: node.minion for name, node in renamed(run).items()}
+    tasks = [Task(node, not node.error or node.name in successors, is_in_service=not node.error) for node in members]
+    return Roll(Removal(successors), tasks)
+
+
+@dataclass
+class Removal(Action):
+    successors: Mapping[str, str]  # the new minion IDs of renamed machines
+    name = "removal"
+    affects_pods = False
+    removes = is_sequential = True
+
+    def errors(self, run: Run, task: Task) -> Iterator[str]:
+        if task.node.error and task.node.reports and task.name not in self.successors:
+            yield f"{task.node.error} Its kubelet runs, and would register again. Start the minion, or switch the machine off."
+
+    def disturb(self, run: Run, batch: Batch) -> Iterable[Step]:
+        return [RemoveNode(f"Remove {task.name}", task.node, self.successors.get(task.name, "")) for task in batch]
+
+
+@dataclass(frozen=True)
+class RemoveNode(Step):
+    """Removes the kubelet and its Node. The master's files go last, so an interrupted removal is found again."""
+
+    node: Node
+    successor: str
+    part, changes_nodes = "nodes", True
+
+    def execute(self, run: Run) -> Result:
+        node, name = self.node, self.node.name
+        if run.test:
+            del run.nodes.nodes[name]
+            return Result(f"{name} would be drained and removed.", Outcome.PLANNED, {name: "removed"})
+        cordoned = [other for step in run.undo if isinstance(step, drain.Uncordon) for other in step.names]
+        drain.keep_cordoned(run, but=[other for other in cordoned if other != name])
+        if self.successor or not node.error:
+            with run.transport.limited(jobs.change_s(run)):
+                run.call(self.successor or node.minion, "k8s_node.remove", bool)
+        jobs.ask(run, "delete", name)
+        node.notes = node_notes.empty()
+        inventory.save(run, node)
+        shares.withdraw(run.config["pki"], name)
+        pillar.forget(run.transport.opts, [name])
+        del run.nodes.nodes[name]
+        advice = "Reboot it to clear the mounts and network of its pods."
+        if self.successor:
+            advice = f"Its machine is {self.successor} now."
+        elif node.error:
+            advice = "Its kubelet is still installed, and would register again. Do not start that machine as it is."
+        return Result(
+            f"{name} was removed.", changes={name: "removed"}, warnings=[f"{name} is removed from the cluster. {advice}"]
+        )
+
+
+def steps(run: Run) -> Iterator[Step]:
+    """Remove the confirmed nodes, and name the others."""
+    members = confirmed(run)
+    leaving = [node.name for node in members]
+    yield from roll(run, members).steps(run)
+    if staying := [name for name in _undeclared(run) if name not in leaving]:
+        message = f"{some(staying)}: no longer declared.\n  To drain and remove: {_command(run, staying)}"
+        if run.test:
+            yield Report(TITLE, Result(message, Outcome.PLANNED, dict.fromkeys(staying, "no longer declared")))
+        else:
+            yield Report(TITLE, Result("See the warning.", warnings=[message], pending=f"has not removed {some(staying)}"))
+    if leaving and not run.test:
+        yield Report(TITLE, Result(summary=f"Removed {some(leaving)}."))

@@ -1,0 +1,357 @@
+"""
+The one way in which nodes are disturbed, whether by a change, new credentials, a patch, a reboot or their removal.
+
+All nodes pass a preflight. Then the first one goes alone, and the others in batches: baseline, drain, action, gate, and a wait
+for the evicted workloads. The first node that loses something stops the roll, also in later runs.
+"""
+
+import collections
+import functools
+import time
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
+from k8s_core.master.nodes import drain, gate, jobs
+from k8s_core.master.nodes.action import Action, Batch, Task
+from k8s_core.master.nodes.wording import by_reason, override, some
+from k8s_core.model import node_gate
+from k8s_core.model.inventory import Kind, Node
+from k8s_core.model.nodes import Update
+from k8s_core.model.request import command
+from k8s_core.model.result import Outcome, Result
+
+PREFLIGHT = "Run the preflight of the nodes"
+FORBIDDEN = "Salt's setting `test: True` allows no change there. Remove it, or add test=False to this command."
+MAX_CANARIES = 3  # nodes that go alone while none of them could be tried with a test pod
+JOURNAL = "salt {} cmd.run 'journalctl -n 50 -u kubelet -u kube-proxy -u containerd'"
+Errors = list[tuple[str, str]]  # node and reason
+
+
+def refuse(errors: Errors, ending: str = "No kubelet was changed.") -> Step:
+    return refusal(PREFLIGHT, "\n".join([*by_reason(errors), ending]))
+
+
+@dataclass
+class Roll:
+    action: Action
+    tasks: Sequence[Task]
+    is_required: bool = True  # False: the command has another purpose, so what cannot be rolled is left out with a warning
+    at_once: bool = False  # only for nodes that run no pod yet, or whose keys were stolen
+    batch_size: int = 0  # instead of ``worker:batch_size``
+    canaries: int = MAX_CANARIES  # how many more nodes go alone
+    unchecked: Errors = field(default_factory=list)
+
+    def steps(self, run: Run) -> Iterator[Step]:
+        suspects = self._suspects(run)
+        if not self.is_required and suspects:
+            if self.tasks:
+                waiting, failed = some(task.name for task in self.tasks), some(node.name for node in suspects)
+                text = f"{waiting}: left out, as the last {self.action.name} of {failed} has not passed its gate."
+                yield warning(PREFLIGHT, f"{text} Next: `{command(run.request, 'status')}`")
+            return
+        errors, optional = self.errors(run), {task.name for task in self.tasks if task.is_optional or not self.is_required}
+        if fatal := [error for error in errors if error[0] not in optional]:
+            yield refuse(fatal)
+            return
+        if errors:
+            yield warning(PREFLIGHT, *(f"{line} Its {self.action.name} was left out." for line in by_reason(errors)))
+        refused, due = {name for name, _ in errors}, {task.name for task in self.tasks}
+        if unverified := [node for node in suspects if node.name not in due and node.api and node.minion and not node.error]:
+            yield from recheck(run, self.action.name, unverified, self.action.timeout_s(run))
+        queue = collections.deque(sorted((task for task in self.tasks if task.name not in refused), key=self._position))
+        yield from self._remaining(queue)
+
+    def errors(self, run: Run) -> Errors:
+        """Run the preflight."""
+        errors = [(task.name, error) for task in self.tasks for error in self.action.errors(run, task)]
+        if not (run.test or run.request.overrule_test):
+            errors += [(task.name, FORBIDDEN) for task in self.tasks if task.node.machine and task.node.machine["test"]]
+        if run.nodes.listing_error and not (run.request.is_preview or self.at_once):
+            return [*errors, *((task.name, f"its Node cannot be read: {run.nodes.listing_error}") for task in self.tasks)]
+        if any(task.is_in_service for task in self.tasks) and not gate.is_ignored(run):
+            advice = f"Bring it back, or remove it from the pillar. {override(run, 'node-gate')}"
+            errors += [
+                (node.name, f"has not responded since it got this change. {advice}") for node in self._suspects(run) if node.error
+            ]
+        if draining := [task.node for task in self.tasks if task.drains]:
+            recovering = {node.name for node in run.nodes if self._is_recovering(node)}
+            errors += [
+                (node.name, error)
+                for node in draining
+                if (error := drain.last_worker_error(run, node, self._leaving, recovering))
+            ]
+        return [*errors, *drain.obstacles(run, draining).items()]
+
+    def _suspects(self, run: Run) -> list[Node]:
+        """Return the nodes that have got this change and have not passed the gate with it."""
+        name = self.action.name
+        members = [node for node in run.nodes if name in node.trials and not (node.kind is Kind.LEAVING and node.error)]
+        return [node for node in members if node.trials[name]["change"] == self.action.change(node) and not self.at_once]
+
+    def _is_recovering(self, node: Node) -> bool:
+        return not node.error and (
+            self.action.name in node.trials or (node.works and node.cordon == "formula" and not node.trials)
+        )
+
+    @functools.cached_property
+    def _leaving(self) -> set[str]:
+        return {task.name for task in self.tasks} if self.action.removes else set()
+
+    def _position(self, task: Task) -> tuple[bool, ...]:
+        """Sort the node at which an earlier run has stopped first, and one that does not work, and so proves nothing, last."""
+        node = task.node
+        if self.action.is_sequential:
+            return (self.action.name not in node.trials,)
+        has_failed = bool(self.action.can_roll_back and node.machine and node.machine["failures"])
+        was_begun = self.action.name in node.trials or has_failed or (node.cordon == "formula" and not node.trials)
+        is_controller = bool(node.target and node.target.node.is_controller)
+        return (
+            not was_begun,
+            not (node.works and task.is_in_service),
+            is_controller,
+            bool(node.machine and node.machine["problems"]),
+        )
+
+    def _remaining(self, queue: collections.deque[Task]) -> Iterator[Step]:
+        if queue:
+            yield Plan(f"Continue the {self.action.name} with {queue[0].name}", functools.partial(self._next_batch, queue))
+        else:
+            yield Plan("Name what the gate has not checked", self._report_unchecked)
+
+    def _take(self, run: Run, queue: collections.deque[Task]) -> list[Task]:
+        """Take the next batch. It has no second node beside a controller, and leaves a node for the pods that it evicts."""
+        size = 1 if self.canaries or self.action.is_sequential else self.batch_size or run.config["worker"]["batch_size"]
+        batch = [queue.popleft()]
+        while queue and len(batch) < (jobs.CHUNK if self.at_once else size):
+            larger = [*batch, queue[0]]
+            names = {task.name for task in larger}
+            if any(task.is_in_service and task.node.minion in run.config["controllers"] for task in larger):
+                break
+            if any(task.drains and task.node.works and not any(drain.spares(run, task.node, names)) for task in larger):
+                break
+            batch.append(queue.popleft())
+        return batch
+
+    def _next_batch(self, queue: collections.deque[Task], run: Run) -> Iterator[Step]:
+        action = self.action
+        if queue[0].drains and not run.test:
+            drain.refresh_spares(run, queue[0].node, self._leaving)
+        batch = self._take(run, queue)
+        if steps := action.skip(run, batch):
+            yield from steps
+        else:
+            members = [task.node for task in batch if task.is_in_service and task.node.api and not run.test]
+            if members:
+                yield RecordBaseline(f"Check what works on {some(node.name for node in members)}", self, members)
+            if steps := [*action.prepare(run, batch)]:
+                yield from (*self._begin(members), *steps)
+            waiting = [task.name for task in queue] if action.removes else []
+            yield Plan(
+                f"Do the {action.name} of {some(task.name for task in batch)}",
+                functools.partial(self._disturb, batch, members, waiting),
+            )
+        yield from self._remaining(queue)
+
+    def _disturb(self, batch: Batch, members: Sequence[Node], waiting: Sequence[str], run: Run) -> Iterator[Step]:
+        action, draining = self.action, [node for node in self.action.draining(run, batch) if node.api]
+        names = [node.name for node in draining]
+        if errors := [
+            (node.name, error)
+            for node in draining
+            if not run.test and (error := drain.last_worker_error(run, node, self._leaving))
+        ]:
+            yield refuse(errors, "It was not drained.")
+            return
+        alone = [node.name for node in draining if not any(drain.spares(run, node, self._leaving))]
+        if names and not run.test:
+            yield drain.Drain(f"Drain {some(names)}", names, waiting)
+        if action.removes:
+            if members and not alone:
+                yield gate.AwaitWorkloads(f"Wait for the workloads of {some(names)}", action.name, members)
+            yield from action.disturb(run, batch)
+            return
+        yield from self._begin(members, () if "drain" in run.config["rollout"]["ignore"] else names)
+        yield from action.disturb(run, batch)
+        if members or action.title(batch):
+            yield PassGate(
+                action.title(batch) or f"Check that {some(node.name for node in members)} works as before", self, batch, alone
+            )
+        yield from _release(action.name, members)
+        yield from action.finish(run, batch)
+
+    def _begin(self, members: Sequence[Node], drained: Collection[str] = ()) -> Iterator[Step]:
+        if members:
+            yield Bookkeeping("Record the trial", lambda run: gate.begin_trials(run, self.action.name, members, drained))
+
+    def _report_unchecked(self, run: Run) -> Iterator[Step]:
+        if lines := by_reason((name, f"not checked: {text}.") for name, text in self.unchecked):
+            yield warning("Name what the gate has not checked", "\n".join(lines))
+
+
+def recheck(run: Run, action: str, members: Sequence[Node], timeout_s: float, is_required: bool = True) -> Iterator[Step]:
+    """Yield the steps that end the trials which an earlier run has left."""
+    names = some(node.name for node in members)
+    title = f"Check that {names} works as before its {action}"
+    if run.test:
+        yield Report(title, Result(f"{names} would be checked after its {action}.", Outcome.PLANNED, {names: "checked"}))
+    else:
+        yield Recheck(title, action, members, timeout_s, is_required)
+        yield from _release(action, members, is_required)
+
+
+def recheck_all(run: Run) -> Iterator[Step]:
+    """End the trials of all nodes that work again, whichever command has begun them."""
+    groups: dict[str, list[Node]] = {}
+    for node in (node for node in run.nodes if node.api and node.minion and not node.error):
+        for action in node.trials:
+            groups.setdefault(action, []).append(node)
+    for action, members in groups.items():
+        yield from recheck(run, action, members, min(gate.TEST_POD_S, run.config["worker"]["ready_timeout_s"]), is_required=False)
+
+
+def _release(action: str, members: Sequence[Node], waits: bool = True) -> Iterator[Step]:
+    """Return the nodes that have passed to service, and wait for the pods that they have evicted."""
+
+    def expand(run: Run) -> Iterator[Step]:
+        passed = [node for node in members if action in node.trials and not node.trials[action]["error"]]
+        if names := [node.name for node in passed if node.cordon == "formula" and len(node.trials) == 1]:
+            yield drain.uncordon(names)
+        if drained := [node for node in passed if node.trials[action]["is_drained"] and waits]:
+            yield gate.AwaitWorkloads(f"Wait for the workloads of {some(node.name for node in drained)}", action, drained)
+        yield Bookkeeping("Record the end of the trial", lambda run: gate.close_trials(run, action, passed))
+
+    if members:
+        yield Plan(f"Return {some(node.name for node in members)} to service", expand)
+
+
+def _halt(run: Run, errors: Mapping[str, str], can_override: bool) -> str:
+    minion = run.nodes[next(iter(errors))].minion
+    following = f"salt {minion} test.ping" if minion in run.transport.silent else JOURNAL.format(minion)
+    advice = f"No other node is changed. {override(run, 'node-gate') if can_override else ''}".rstrip()
+    return "\n".join([*by_reason(errors), advice, f"  Next: {following}"])
+
+
+@dataclass(frozen=True)
+class Bookkeeping(Step):
+    write: Callable[[Run], None]
+    part, listed = "nodes", False
+
+    def execute(self, run: Run) -> Result:
+        self.write(run)
+        return Result()
+
+
+@dataclass(frozen=True)
+class RecordBaseline(Step):
+    roll: Roll
+    members: Sequence[Node]
+    part, activity = "nodes", "start a test pod"
+
+    def execute(self, run: Run) -> Result:
+        action = self.roll.action
+        unchecked = gate.open_trials(
+            run, action.name, {node.name: action.change(node) for node in self.members}, action.affects_pods
+        )
+        self.roll.unchecked += unchecked
+        return Result("; ".join(by_reason((name, f"not checked: {text}") for name, text in unchecked)) or "Recorded.")
+
+
+@dataclass(frozen=True)
+class PassGate(Step):
+    """Applies an action, waits until the nodes work as before, and rolls back those that do not."""
+
+    roll: Roll
+    batch: Batch
+    alone: Sequence[str] = ()  # drained nodes whose pods have nowhere else to go
+    part, activity, changes_nodes = "nodes", "work as before", True
+
+    def execute(self, run: Run) -> Result:
+        roll, action, began = self.roll, self.roll.action, time.monotonic()
+        if run.test:
+            roll.canaries = 0
+            return action.report(run, self.batch, {})
+        outcomes = action.apply(run, self.batch)
+        applied = [task.node for task in self.batch if not outcomes[task.name]["error"] and task.is_in_service]
+        drain.keep_cordoned(run)
+        if names := [node.name for node in applied if node.name in self.alone]:  # its DaemonSets may need an evicted pod
+            with suppress(FormulaError):  # the gate still has to decide
+                drain.uncordon(names).execute(run)
+        verdicts = gate.wait(run, action.name, applied, action.timeout_s(run), may_stop=not action.can_roll_back)
+        outcomes |= action.conclude(run, {name: verdict.error for name, verdict in verdicts.items()})
+        gate.forget_killed(run, action.name, verdicts)
+        errors = self._recover(run, outcomes, verdicts)
+        is_proven = not (action.affects_pods and verdicts) or any(verdict.has_started_pod for verdict in verdicts.values())
+        roll.canaries = 0 if is_proven and not errors else max(roll.canaries - 1, 0)
+        result = action.report(
+            run, self.batch, {name: own | {"seconds": time.monotonic() - began} for name, own in outcomes.items()}
+        )
+        if not (fatal := {task.name: errors[task.name] for task in self.batch if task.name in errors and self._halts(task)}):
+            if errors:
+                gate.close_trials(run, action.name, map(run.nodes.__getitem__, errors))
+                return replace(
+                    result, warnings=by_reason(errors), pending=f"has not completed the {action.name} of {some(errors)}"
+                )
+            return result
+        sound = [task.node for task in self.batch if not any(trial["error"] for trial in task.node.trials.values())]
+        gate.close_trials(run, action.name, sound)
+        drain.keep_cordoned(run, but=[node.name for node in sound if node.cordon == "formula"])
+        return replace(
+            result, message=_halt(run, fatal, any(verdict.losses for verdict in verdicts.values())), outcome=Outcome.FAILED
+        )
+
+    def _halts(self, task: Task) -> bool:
+        """Tell whether a node's failure stops the roll. A file that could not be delivered has harmed nothing."""
+        return not task.is_optional and (self.roll.action.affects_pods or self.roll.action.name in task.node.trials)
+
+    def _recover(self, run: Run, outcomes: dict[str, Update], verdicts: Mapping[str, gate.Verdict]) -> dict[str, str]:
+        """Find out which of the failed nodes work again, and cordon those that run no pods. Returns the error of each."""
+        action, errors = (
+            self.roll.action,
+            {name: f"{own['error'].rstrip('.')}." for name, own in outcomes.items() if own["error"]},
+        )
+        gate.fail_trials(run, action.name, errors)
+        rolled_back = [run.nodes[name] for name in errors if outcomes[name]["result"] == "old serving"]
+        unjudged = [run.nodes[name] for name in errors if name not in verdicts and outcomes[name]["result"] != "old serving"]
+        later = gate.wait(run, action.name, rolled_back, action.timeout_s(run), may_stop=False)
+        later |= gate.wait(run, action.name, unjudged, 0, may_stop=False)
+        for node in rolled_back:
+            error = later.get(node.name, gate.Verdict()).error
+            errors[node.name] += f" It was rolled back, but {error}." if error else " It was rolled back."
+        gate.forget_killed(run, action.name, later)
+        gate.fail_trials(run, action.name, errors)
+        # Without a rollback, a node may still have the change, so it keeps its trial.
+        recovered = [*rolled_back, *(() if action.can_roll_back else unjudged)]
+        gate.close_trials(run, action.name, [node for node in recovered if node.name in later and not later[node.name].losses])
+        if unfit := [
+            name
+            for name, own in {**verdicts, **later}.items()
+            if own.losses.keys() - {node_gate.LOGS, node_gate.PODS} and action.affects_pods
+        ]:
+            with suppress(FormulaError):
+                jobs.ask(run, "cordon", unfit)
+                errors |= {name: f"{errors[name]} It stays cordoned." for name in unfit}
+        return errors
+
+
+@dataclass(frozen=True)
+class Recheck(Step):
+    """Runs the gate that an earlier run has not passed."""
+
+    action: str
+    members: Sequence[Node]
+    timeout_s: float
+    is_required: bool
+    part, activity, changes_nodes = "nodes", "work as before", True
+
+    def execute(self, run: Run) -> Result:
+        verdicts = gate.wait(run, self.action, self.members, self.timeout_s)
+        gate.forget_killed(run, self.action, verdicts)
+        gate.fail_trials(run, self.action, {name: verdict.error for name, verdict in verdicts.items()})
+        if not (errors := {name: f"since its {self.action}, {own.error}." for name, own in verdicts.items() if own.error}):
+            return Result("It works as before.", changes=dict.fromkeys(verdicts, "checked"))
+        if self.is_required:
+            return Result(_halt(run, errors, can_override=True), Outcome.FAILED)
+        text = "\n".join([*by_reason(errors), f"Fix that, and run this again. {override(run, 'node-gate')}"])
+        return Result("See the warning.", warnings=[text], pending=f"has not brought {some(errors)} back")

@@ -1,0 +1,203 @@
+"""Install kubelets, and bring them to their declared release and files."""
+
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Any, cast
+
+from k8s_core.errors import FormulaError
+from k8s_core.master.controllers.certificates import PkiStep
+from k8s_core.master.engine.step import Plan, Run, Step, error_of
+from k8s_core.master.nodes import inventory, jobs, preflight, registration
+from k8s_core.master.nodes.action import Action, Batch, Task, outcome
+from k8s_core.master.nodes.changes import Change
+from k8s_core.master.nodes.wording import by_reason, some
+from k8s_core.master.pki import material
+from k8s_core.master.pki import workers as shares
+from k8s_core.model import displacement, node_files, node_gate, nodes
+from k8s_core.model.config import downloads
+from k8s_core.model.displacement import Limits
+from k8s_core.model.inventory import Node
+from k8s_core.model.nodes import Update
+from k8s_core.model.result import Outcome, Result
+from k8s_core.system import mirror, pillar
+
+
+@dataclass
+class KubeletUpdate(Action):
+    """Each node restarts with its new files. It rolls back by itself if its kubelet does not return, or else when told to."""
+
+    changes: Mapping[str, Change]
+    servers: Collection[str] | None = None  # that exist already, while the control plane has yet to change; None for all
+    is_required: bool = True
+    live_texts: Mapping[str, Any] = field(default_factory=dict)  # in a test run, the responses to ``k8s_node.texts``
+    name = inventory.UPDATE
+    can_roll_back = True
+
+    def tasks(self, run: Run) -> list[Task]:
+        """Return a task for each change. With nobody watching, a node that is broken already fails no run."""
+        tasks = []
+        for change in self.changes.values():
+            node = change.node
+            is_optional = run.request.scheduled and (node.is_broken or not node.reports) and self.name not in node.trials
+            tasks.append(Task(node, change.drains, bool(node.api) and not change.is_new, is_optional or not self.is_required))
+        return tasks
+
+    def change(self, node: Node) -> str:
+        return node.target.digest if node.target else self.name
+
+    def errors(self, run: Run, task: Task) -> Iterator[str]:
+        node, target, machine = task.node, task.node.target, task.node.machine
+        if not (target and machine):
+            return
+        api_serves = self.servers is None or target.question["server"] in self.servers
+        yield from preflight.errors(run.config, target, machine, api_serves, bool(node.api))
+        for row in downloads.of_nodes(run.config, machine["arch"], target.release) if machine["downloads"] else ():
+            if row["name"] in machine["downloads"] and (error := row["unsupported"] or mirror.untrusted(row)):
+                yield error
+        if run.request.scheduled and (failure := target.failure(machine)):
+            yield f"this change was rolled back before, and only a run by hand tries it again: {failure}"
+
+    def title(self, batch: Batch) -> str:
+        return f"{'Start' if self.changes[batch[0].name].is_new else 'Update'} the kubelet on {some(task.name for task in batch)}"
+
+    def apply(self, run: Run, batch: Batch) -> dict[str, Update]:
+        members = [task.node for task in batch]
+        expected = {
+            node.name: node.target.fingerprints(node.machine) | shares.credentials(run.config["pki"], node.name)
+            for node in members
+            if node.target and node.machine
+        }
+        trials = [task.name for task in batch if task.is_in_service and self.name in task.node.trials]
+        pillar.forget(run.transport.opts, expected)
+        return _call(run, members, "update", expected, trials=trials)
+
+    def conclude(self, run: Run, errors: Mapping[str, str]) -> dict[str, Update]:
+        outcomes = _call(run, [run.nodes[name] for name in errors], "conclude", dict(errors))
+        # A worker is not trusted to overrule the gate.
+        return outcomes | {name: outcome(error) for name, error in errors.items() if error and not outcomes[name]["error"]}
+
+    def report(self, run: Run, batch: Batch, outcomes: Mapping[str, Update]) -> Result:
+        changes = [self.changes[task.name] for task in batch]
+        if run.test:
+            rows = [_row(change) | {"result": f"would {change.process}", "changes": self._lines(change)} for change in changes]
+            return Result("Would change.", Outcome.PLANNED, rows=rows)
+        for change in changes:
+            if error := outcomes[change.name]["error"]:
+                run.stranded[change.name] = error
+            else:
+                run.stranded.pop(change.name, None)
+                inventory.confirm(
+                    run, change.node, change.target.question["server"], shares.credentials(run.config["pki"], change.name)
+                )
+        rows = [
+            _row(change) | {"result": outcomes[change.name]["result"], "seconds": outcomes[change.name]["seconds"]}
+            for change in changes
+        ]
+        return Result("See the warning." if any(own["error"] for own in outcomes.values()) else "ready", rows=rows)
+
+    def finish(self, run: Run, batch: Batch) -> Iterator[Step]:
+        def admit(run: Run) -> Iterator[Step]:
+            members = [task.node for task in batch if not task.is_in_service and task.name not in run.stranded]
+            return registration.admit(members, self.is_required)
+
+        if not run.test and not all(task.is_in_service for task in batch):
+            yield Plan("Let pods onto the new nodes", admit)
+
+    def _lines(self, change: Change) -> dict[str, Any]:
+        live, declared = self.live_texts.get(change.name, {}), change.target.texts
+        lines: dict[str, Any] = (
+            {"release": {"old": change.release, "new": change.target.release}} if "release" in change.reasons else {}
+        )
+        if live and nodes.has_type(live, dict[str, str]):
+            names = [name for name in change.reasons if name in live or name in declared]
+            lines["files"] = {name: node_files.difference(name, live.get(name), declared.get(name)) for name in names}
+        return lines
+
+
+class Installation(KubeletUpdate):
+    """The first start of a kubelet, which no failed update of another node holds up."""
+
+    name = "installation"
+
+
+def _call(run: Run, members: Sequence[Node], function: str, argument: Mapping[str, Any], **keywords: Any) -> dict[str, Update]:
+    """Call ``update`` or ``conclude``. Nodes that were Ready have to be so again; the others may lack a pod network."""
+    config, name = run.config, KubeletUpdate.name
+    ready = [node.name for node in members if name in node.trials and node_gate.READY in node.trials[name]["baseline"]["checks"]]
+    keep = {"generations": config["rollout"]["keep_generations"], "releases": config["rollout"]["keep_releases"]}
+    responses = jobs.call(
+        run, members, jobs.change_s(run), function, argument, config["worker"]["ready_timeout_s"], ready, keep, **keywords
+    )
+    return {name: cast(Update, own) if nodes.has_type(own, Update) else outcome(error_of(own)) for name, own in responses.items()}
+
+
+def _row(change: Change) -> dict[str, Any]:
+    releases = {"from": {"release": change.release} if change.release else None, "to": {"release": change.target.release}}
+    return {"node": change.name, "component": nodes.KUBELET, "process": change.process, **releases}
+
+
+def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
+    """Return by node why its new kubelet settings would push running pods out."""
+    relevant = {"kubelet.yaml", "kubelet.service", "adopted", "set up by hand"}
+    due = [change for change in changes if change.node.reports and not change.drains and relevant & {*change.reasons}]
+    limits = {change.name: Limits(settings=displacement.settings(change.target.texts)) for change in due}
+    return jobs.ask(run, "displaced", limits) if limits else {}
+
+
+def displaced_by_taints(run: Run) -> dict[str, str]:
+    """Return by node why its new taints would delete running pods."""
+    limits = {}
+    for node in run.nodes:
+        new = {*node.target.node.marks["taints"]} - {*node.api["taints"]} if node.target and node.api and node.machine else ()
+        if (taints := sorted(taint for taint in new if taint.endswith(":NoExecute"))) and not node.is_uninitialized:
+            limits[node.name] = Limits(taints=taints)
+    return jobs.ask(run, "displaced", limits) if limits else {}
+
+
+@dataclass(frozen=True)
+class RollBackUnverified(Step):
+    """Rolls back the changes of which this master has no baseline, so that it can take one."""
+
+    members: Sequence[Node]
+    part, activity, changes_nodes = "nodes", "roll back", True
+
+    def execute(self, run: Run) -> Result:
+        outcomes = _call(run, self.members, "conclude", {node.name: "its change was interrupted" for node in self.members})
+        errors = {name: own["error"] for name, own in outcomes.items() if own["result"] != "old serving"}
+        return Result("Rolled back.", changes=dict.fromkeys(outcomes, "rolled back"), warnings=by_reason(errors))
+
+
+@dataclass(frozen=True)
+class IssueNodeFiles(PkiStep):
+    """Writes each node's files on the master. The node installs them when its turn has come."""
+
+    title: str = "Issue the files of the nodes"
+    members: Sequence[Node] = ()
+    listed = False
+
+    def execute(self, run: Run) -> Result:
+        pki, texts, addresses = run.config["pki"], dict[str, str](), {}
+        for node in self.members:
+            assert node.target
+            # The manifest comes first: with it, the SLS `worker` leaves a node alone.
+            texts |= {
+                f"{shares.share(pki, node.name)}/{name}": node.target.texts[name] for name in (nodes.MANIFEST, *node.target.texts)
+            }
+            addresses[node.name], node.has_files = node.target.node.address, True
+        changes = material.for_nodes(pki, addresses, texts)
+        pillar.forget(run.transport.opts, addresses if changes else ())
+        return Result(changes={"files": len(changes)} if changes else {})
+
+
+@dataclass(frozen=True)
+class FetchBinaries(Step):
+    members: Sequence[Node]
+    part, activity, changes_nodes = "nodes", "download", True
+
+    def execute(self, run: Run) -> Result:
+        rows = inventory.downloads_of(run)
+        responses = jobs.call(run, self.members, run.config["worker"]["install_timeout_s"], "fetch", rows)
+        if errors := {name: error_of(response) for name, response in responses.items() if response is not True}:
+            raise FormulaError("\n".join([*by_reason(errors), "No kubelet was changed."]))
+        used = [row for arch in {node.machine["arch"] for node in self.members if node.machine} for row in rows[arch]]
+        return Result("Their checksums are right.", warnings=downloads.unverified(used, run.config["release"]))

@@ -1,0 +1,38 @@
+"""What the master remembers of each node: one file in nodes.d, beside the run lock."""
+
+import json
+import os
+from typing import cast
+
+from k8s_core.model import nodes
+from k8s_core.model.inventory import Notes
+from k8s_core.system import files
+
+DIRECTORY = "nodes.d"
+
+
+def empty() -> Notes:
+    return {"server": "", "credentials": {}, "trials": {}}
+
+
+def exist(record_dir: str) -> bool:
+    directory = os.path.join(record_dir, DIRECTORY)
+    return os.path.isdir(directory) and bool(os.listdir(directory))
+
+
+def load(record_dir: str, name: str) -> Notes:
+    stored = files.load(_path(record_dir, name))
+    return cast(Notes, stored) if nodes.has_type(stored, Notes) else empty()
+
+
+def save(record_dir: str, name: str, notes: Notes) -> None:
+    """Write a node's notes, or remove them if they are empty. Raises OSError."""
+    if notes == empty():
+        files.remove(_path(record_dir, name))
+    else:
+        os.makedirs(os.path.join(record_dir, DIRECTORY), mode=0o700, exist_ok=True)
+        files.write(_path(record_dir, name), json.dumps(notes) + "\n")
+
+
+def _path(record_dir: str, name: str) -> str:
+    return os.path.join(record_dir, DIRECTORY, name)

@@ -1,0 +1,109 @@
+"""Which running pods a kubelet setting or a taint would push off their node."""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, TypedDict
+
+from k8s_core.model import drain, messages, nodes
+from k8s_core.model.config import election
+
+FLAGS = {
+    "maxPods": "max-pods",
+    "podsPerCore": "pods-per-core",
+    "kubeReserved": "kube-reserved",
+    "systemReserved": "system-reserved",
+    "reservedSystemCPUs": "reserved-cpus",
+    "evictionHard": "eviction-hard",
+}
+SIGNALS = {"memory": "memory.available", "ephemeral-storage": "nodefs.available"}
+DEFAULT_EVICTION, DEFAULT_PODS = {"memory.available": "100Mi", "nodefs.available": "10%"}, 110
+QUANTITY = re.compile(r"(\d*\.?\d+(?:[eE][+-]?\d+)?)([a-zA-Z%]*)")
+SUFFIXES = {"": 1, "m": 1e-3, "k": 1e3, "M": 1e6, "G": 1e9, "T": 1e12, "Ki": 2**10, "Mi": 2**20, "Gi": 2**30, "Ti": 2**40}
+
+
+class Limits(TypedDict, total=False):
+    """What a node is about to get."""
+
+    settings: dict[str, Any]  # of FLAGS; missing if they stay as they are
+    taints: list[str]  # new ones, with the effect NoExecute
+
+
+def settings(texts: Mapping[str, str]) -> dict[str, Any]:
+    """Return the settings in a node's files that decide its capacity. A flag of the unit replaces that of kubelet.yaml."""
+    document = election.parsed(texts["kubelet.yaml"])
+    result = {key: document[key] for key in FLAGS if key in document} if isinstance(document, Mapping) else {}
+    for key, flag in FLAGS.items():
+        for value in re.findall(rf"--{flag}[= ][\"']?([^\s\"']+)", texts["kubelet.service"]):
+            result[key] = dict(re.findall(r"([^,=<]+)[=<]([^,]+)", value.replace("%%", "%"))) or value
+    return result
+
+
+def quantity(value: object, whole: float = 0) -> float:
+    """Parse a quantity, or a percentage of ``whole``. An invalid one counts as 0, and is left to the kubelet."""
+    match = QUANTITY.fullmatch(str(value))
+    return float(match[1]) * {**SUFFIXES, "%": whole / 100}.get(match[2], 0) if match else 0
+
+
+def allocatable(capacity: Mapping[str, str], declared: Mapping[str, Any]) -> dict[str, float]:
+    """Return what a kubelet with these settings offers to pods."""
+
+    def entry(key: str, name: str, default: Mapping[str, str] | None = None) -> object:
+        table = declared.get(key, default)
+        return table.get(name) if isinstance(table, Mapping) else None
+
+    result, cores = {}, quantity(capacity.get("cpu"))
+    for resource in ("cpu", *SIGNALS):
+        total, threshold = quantity(capacity.get(resource)), entry("evictionHard", SIGNALS.get(resource, ""), DEFAULT_EVICTION)
+        reserved = quantity(entry("kubeReserved", resource)) + quantity(entry("systemReserved", resource))
+        result[resource] = max(total - reserved - (0 if threshold == "100%" else quantity(threshold, total)), 0)  # 100% is off
+    if ranges := re.findall(r"(\d+)(?:-(\d+))?", str(declared.get("reservedSystemCPUs", ""))):
+        result["cpu"] = max(cores - sum(int(last or first) - int(first) + 1 for first, last in ranges), 0)
+    pods = quantity(declared.get("maxPods")) or DEFAULT_PODS
+    return result | {"pods": min(pods, cores * quantity(declared.get("podsPerCore")) or pods)}
+
+
+def shrinking(node: Mapping[str, Any], limits: Limits) -> dict[str, float]:
+    """Return the new amounts of the resources of which a Node would offer less."""
+    status = node.get("status", {})
+    amounts = allocatable(status.get("capacity", {}), limits["settings"]) if "settings" in limits else {}
+    return {name: amount for name, amount in amounts.items() if amount < quantity(status.get("allocatable", {}).get(name))}
+
+
+def reasons(node: Mapping[str, Any], pods: Sequence[drain.Pod], limits: Limits) -> Iterator[str]:
+    """Yield why running pods would have to leave."""
+    pods = [pod for pod in pods if not drain.has_ended(pod) and not pod["metadata"].get("deletionTimestamp")]
+    for resource, amount in shrinking(node, limits).items():
+        requested = len(pods) if resource == "pods" else sum(_requested(pod["spec"], resource) for pod in pods)
+        if round(requested, 3) > round(amount, 3):
+            yield f"the kubelet would have room for {_amount(amount, resource)}, but its pods need {_amount(requested, resource)}"
+    for text in limits.get("taints", ()):
+        if names := [
+            drain.name_of(pod) for pod in pods if not drain.stays(pod) and not _tolerates(pod, nodes.taint_object(text))
+        ]:
+            yield f"the taint {text} would delete {messages.some(names, drain.MAX_PODS)}"
+
+
+def _amount(value: float, resource: str) -> str:
+    return f"{value / 2**20:.0f} MiB of {resource}" if resource in SIGNALS else f"{value:g} {resource}"
+
+
+def _requested(spec: Mapping[str, Any], resource: str) -> float:
+    def request(part: Mapping[str, Any]) -> float:
+        return quantity(part.get("resources", {}).get("requests", {}).get(resource))
+
+    sidecars = peak = 0.0
+    for container in spec.get("initContainers", ()):
+        peak = max(peak, sidecars + request(container))
+        sidecars += request(container) if container.get("restartPolicy") == "Always" else 0
+    containers = max(peak, sidecars + sum(map(request, spec["containers"])))
+    return (request(spec) or containers) + quantity(spec.get("overhead", {}).get(resource))
+
+
+def _tolerates(pod: drain.Pod, taint: Mapping[str, str]) -> bool:
+    return any(
+        toleration.get("key", taint["key"]) == taint["key"]
+        and toleration.get("effect", taint["effect"]) == taint["effect"]
+        and (toleration.get("operator") == "Exists" or toleration.get("value", "") == taint["value"])
+        and "tolerationSeconds" not in toleration
+        for toleration in pod["spec"].get("tolerations", ())
+    )

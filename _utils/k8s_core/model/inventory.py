@@ -1,0 +1,148 @@
+"""The inventory: every machine with a kubelet, as the pillar, the master's files, the API and the machine itself know it."""
+
+import enum
+import functools
+import json
+from collections.abc import Collection, Iterator
+from dataclasses import dataclass, field
+from typing import TypedDict, cast
+
+from k8s_core.model import node_gate, nodes
+from k8s_core.model.config import workers
+from k8s_core.model.config.types import Config
+from k8s_core.model.node_gate import Baseline
+from k8s_core.model.nodes import Machine, NodeObject, Question
+
+
+class Kind(str, enum.Enum):
+    """Who manages a node. The values are in the JSON of ``k8s_rollout.status``."""
+
+    DECLARED = "declared"  # in the pillar
+    LEAVING = "leaving"  # a rollout has set it up, and the pillar no longer declares it
+    MANUAL = "manual"  # it has the files of ``k8s_rollout.worker``
+    FOREIGN = "foreign"  # only the API knows it
+
+
+class Trial(TypedDict):
+    """A disturbance of a node that has not passed the gate yet. It outlasts the run, and so does its baseline."""
+
+    baseline: Baseline
+    observed: float
+    change: str  # identifies what the node got
+    has_begun: bool  # False: the node was at most drained
+    is_drained: bool
+    error: str
+
+
+class Notes(TypedDict):
+    """What the master remembers of a node."""
+
+    server: str  # as the node last confirmed it
+    credentials: dict[str, str]  # likewise, their fingerprints
+    trials: dict[str, Trial]  # by the name of the action
+
+
+@dataclass(frozen=True)
+class Target:
+    """What a declared node is to run."""
+
+    config: Config = field(repr=False)
+    node: workers.Node
+    release: str
+
+    @functools.cached_property
+    def texts(self) -> dict[str, str]:
+        return workers.generation(self.config, self.node, self.release)
+
+    @property
+    def question(self) -> Question:
+        return cast(Question, json.loads(self.texts[nodes.MANIFEST]))
+
+    @property
+    def digest(self) -> str:
+        return nodes.generation(nodes.fingerprints(self.texts, True))
+
+    def fingerprints(self, machine: Machine) -> dict[str, str]:
+        return nodes.fingerprints(self.texts, machine["runtime"]["managed"])
+
+    def failure(self, machine: Machine) -> str:
+        """Return why a machine has rolled these files back; "" if it has not."""
+        return machine["failures"].get(nodes.generation(self.fingerprints(machine)), "") if machine["failures"] else ""
+
+
+@dataclass
+class Node:
+    name: str  # of its Node
+    kind: Kind
+    notes: Notes
+    minion: str = ""  # "" if Salt does not reach the machine
+    has_files: bool = False  # on the master
+    target: Target | None = None
+    api: NodeObject | None = None
+    machine: Machine | None = None
+    error: str = ""  # why it could not be surveyed
+    is_unsynced: bool = False  # it lacks this version of the formula, which a test run does not send
+
+    @property
+    def is_ready(self) -> bool:
+        return bool(self.api and self.api["ready"])
+
+    @property
+    def reports(self) -> bool:
+        return bool(self.api and self.api["reports"])
+
+    @property
+    def cordon(self) -> str:
+        return self.api["cordon"] if self.api else ""
+
+    @property
+    def is_uninitialized(self) -> bool:
+        return bool(self.api and nodes.STARTUP_TAINT in self.api["taints"])
+
+    @property
+    def is_broken(self) -> bool:
+        """Whether its kubelet or container runtime is known to be down. Its Node may be Ready all the same."""
+        return bool(self.machine and self.machine["problems"].keys() & {nodes.KUBELET, node_gate.RUNTIME})
+
+    @property
+    def works(self) -> bool:
+        return self.is_ready and not self.is_broken and not self.is_uninitialized
+
+    @property
+    def trials(self) -> dict[str, Trial]:
+        """The disturbances that it has got, and that have not passed the gate."""
+        return {action: trial for action, trial in self.notes["trials"].items() if trial["has_begun"]}
+
+    @property
+    def dedication(self) -> set[str]:
+        """The taints that reserve it for some pods."""
+        transient = ("node.kubernetes.io/", nodes.UNINITIALIZED)
+        taints = self.api["taints"] if self.api else []
+        return {taint for taint in taints if not taint.startswith(transient) and not taint.endswith(":PreferNoSchedule")}
+
+
+@dataclass
+class Inventory:
+    nodes: dict[str, Node] = field(default_factory=dict)
+    listing_error: str = "the API was not asked"  # "" once the Nodes are listed
+
+    def __iter__(self) -> Iterator[Node]:
+        return iter(self.nodes.values())
+
+    def __getitem__(self, name: str) -> Node:
+        return self.nodes[name]
+
+    def of(self, *kinds: Kind) -> list[Node]:
+        return [node for node in self if node.kind in kinds]
+
+    def peers(self, node: Node, excluded: Collection[str] = ()) -> Iterator[Node]:
+        """Yield the other nodes whose taints allow the pods of a node."""
+        for other in self:
+            if (
+                other is not node
+                and other.name not in excluded
+                and other.api
+                and other.api["release"]
+                and other.dedication <= node.dedication
+            ):
+                yield other

@@ -1,0 +1,62 @@
+"""A node's files as they may be shown. Any of them can have a password, so only what is known to be harmless stays."""
+
+import difflib
+import re
+from collections.abc import Mapping
+
+import yaml
+
+from k8s_core.model import masking, nodes
+from k8s_core.model.config import election
+
+HIDDEN, NOT_SHOWN = "(not shown)", "changed (may be secret, not shown)"
+TOML_PAIR = re.compile(r' *"?([\w.-]+)"? += +(.*)')
+TOML_TABLE = re.compile(r' *\[["\']?[a-z_]+["\']?(\..*)?\]')
+PUBLIC_TOML_KEY = re.compile(
+    r"sandbox(_image)?|endpoint|snapshotter|root|state|level|BinaryName|\w*runtime\w*|\w+_(dirs?|path|file)"
+)
+PRIVATE_UNIT_OPTION = re.compile(r"^ *(Environment|SetCredential\w*|Exec(?!Start *=)\w+) *=(?:.*\\\n)*.*", re.M)
+
+
+def public(name: str, text: str) -> str:
+    """Return the text of a file without what may be secret."""
+    if name in ("kubelet.yaml", "kube-proxy.yaml") and isinstance(document := election.parsed(text), dict):
+        text = yaml.safe_dump(
+            {
+                key: HIDDEN if key.lower().startswith("staticpodurl") else value
+                for key, value in document.items()
+                if isinstance(key, str)
+            },
+            sort_keys=False,
+        )
+    elif name == nodes.RUNTIME_CONFIG:
+        text = "\n".join(filter(None, map(_toml_line, text.splitlines())))
+    elif name in (f"{nodes.KUBELET}.service", f"{nodes.PROXY}.service"):
+        text = re.sub(r"(?m)^ *#.*\n|(?<=--manifest-url).*", "", PRIVATE_UNIT_OPTION.sub(rf"\1={HIDDEN}", text))
+    else:
+        text = "\n".join(f"server: {server}" for server in nodes.SERVER.findall(text))
+    return str(masking.redact(text, ()))
+
+
+def _toml_line(line: str) -> str:
+    if not (pair := TOML_PAIR.fullmatch(line)):
+        return line.strip() if TOML_TABLE.fullmatch(line) else ""
+    key, value = pair[1], pair[2].partition(" #")[0]
+    is_plain = re.fullmatch(r"true|false|-?\d+", value) and not re.search(f"{masking.SENSITIVE}|auth|user", key, re.I)
+    return f"{key} = {value if is_plain or (PUBLIC_TOML_KEY.fullmatch(key) and '{' not in value) else HIDDEN}"
+
+
+def difference(name: str, live: str | None, declared: str | None) -> str:
+    """Describe the change of a file. ``live`` is public already, and None stands for a file that does not exist."""
+    if live is None or declared is None:
+        return "added" if live is None else "removed"
+    context = int(name in ("kubelet.yaml", nodes.RUNTIME_CONFIG))  # in the others, it would differ from node to node
+    lines = difflib.unified_diff(
+        live.splitlines(), public(name, declared).splitlines(), "live", "declared", lineterm="", n=context
+    )
+    return "\n".join(lines) or NOT_SHOWN
+
+
+def secrets(texts: Mapping[str, str]) -> list[str]:
+    """Return the words that must be masked in the logs of a node with these files."""
+    return masking.secrets({"files": dict(texts)}, {"public": [public(name, text) for name, text in texts.items()]}, {})

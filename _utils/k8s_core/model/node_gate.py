@@ -1,0 +1,191 @@
+"""Whether a node does what it did before a change: what is observed, and how two observations are compared."""
+
+from collections.abc import Iterator, Mapping
+from typing import Any, TypedDict
+
+from k8s_core.model import clock, drain, messages
+from k8s_core.model.nodes import KUBELET, PROXY, NodeObject
+
+RUNTIME, READY, PRESSURE, SANDBOX, NEW_POD, LOGS = "container runtime", "Ready", "pressure", "sandbox", "new pod", "logs"
+CHECKS = (KUBELET, RUNTIME, READY, PROXY, PRESSURE, SANDBOX, NEW_POD, LOGS)  # causes come before their symptoms
+OF_TEST_POD = (SANDBOX, NEW_POD)
+PODS = "pods"  # the key of a loss of running pods
+CRASH_LOOP_S = 600  # after which a kubelet forgets a container's crashes
+MAX_PODS = 5  # in a message
+
+
+class Pod(TypedDict):
+    name: str  # NAMESPACE/NAME
+    workload: str  # NAMESPACE/KIND/NAME of its controller; "" without one
+    stays: bool  # during a drain
+    containers: list[str]  # their IDs
+    error: str  # why it is not ready
+    is_crashing: bool  # although it may be ready just now
+    is_killed: bool  # by its kubelet, and for good
+
+
+class Workload(TypedDict):
+    ready: int
+    desired: int
+    generation: int
+
+
+class Observation(TypedDict):
+    node: NodeObject
+    checks: dict[str, str]  # an error, or "" for a pass
+    skipped: dict[str, str]  # why a check could not run
+    pods: dict[str, Pod]  # without those that are being deleted, or have ended by themselves
+    workloads: dict[str, Workload]
+
+
+class Baseline(TypedDict):
+    """What worked on a node before it was disturbed."""
+
+    boot_id: str
+    checks: list[str]
+    pods: dict[str, Pod]
+    workloads: dict[str, Workload]
+
+
+def expecting(*checks: str) -> Baseline:
+    """Return the baseline of a node that nobody observed before."""
+    return {"boot_id": "", "checks": [*checks], "pods": {}, "workloads": {}}
+
+
+def pod_key(pod: drain.Pod) -> str:
+    """Return what identifies a pod. The object of a static pod can be created again while the pod runs on."""
+    return drain.name_of(pod) if drain.MIRROR in pod["metadata"].get("annotations", {}) else str(pod["metadata"]["uid"])
+
+
+def is_ready(pod: drain.Pod) -> bool:
+    return condition(pod, "Ready").get("status") == "True"
+
+
+def condition(pod: drain.Pod, kind: str) -> Mapping[str, str]:
+    return next((entry for entry in pod.get("status", {}).get("conditions") or () if entry["type"] == kind), {})
+
+
+def why_not_ready(pod: drain.Pod) -> str:
+    status = pod.get("status", {})
+    states = [state for container in status.get("containerStatuses") or () for state in container["state"].values()]
+    cause: Mapping[str, str] = next((state for state in (status, *states) if state.get("reason")), {})
+    return ": ".join(filter(None, [cause.get("reason"), cause.get("message", "")[:300]])) or "not ready"
+
+
+def summarize(pod: drain.Pod, now: float) -> Pod | None:
+    """Return what the gate needs of a pod; None if its end is not the node's doing."""
+    status = pod.get("status", {})
+    is_killed = status.get("phase") == "Failed" and status.get("reason") not in (None, "DeadlineExceeded")
+    is_ending = drain.has_ended(pod) or condition(pod, "Ready").get("reason") == "PodCompleted"
+    if drain.is_test_pod(pod) or (not is_killed and (is_ending or pod["metadata"].get("deletionTimestamp"))):
+        return None
+    containers = status.get("containerStatuses") or ()
+    return {
+        "name": drain.name_of(pod),
+        "workload": workload_of(pod),
+        "stays": drain.stays(pod),
+        "containers": [container.get("containerID", "")[-12:] for container in containers],
+        "error": "" if is_ready(pod) and not is_killed else why_not_ready(pod),
+        "is_crashing": any(_has_crashed(container.get("lastState", {}).get("terminated"), now) for container in containers),
+        "is_killed": is_killed,
+    }
+
+
+def workload_of(pod: drain.Pod) -> str:
+    owners = [
+        owner for owner in pod["metadata"].get("ownerReferences", ()) if owner.get("controller") and owner["kind"] != "Node"
+    ]
+    return f"{pod['metadata']['namespace']}/{owners[0]['kind']}/{owners[0]['name']}" if owners else ""
+
+
+def _has_crashed(last: Mapping[str, Any] | None, now: float) -> bool:
+    """Tell whether a container's last run was short and recent. A run that a reboot has ended has the reason Unknown."""
+    if not last or last.get("reason") == "Unknown" or not (last.get("startedAt") and last.get("finishedAt")):
+        return False
+    ended = clock.epoch(last["finishedAt"])
+    return max(now - ended, ended - clock.epoch(last["startedAt"])) < CRASH_LOOP_S
+
+
+def baseline(observation: Observation) -> Baseline:
+    """Return what works. The pods of a kubelet that does not report have a stale status, so they are left out."""
+    pods = observation["pods"] if observation["node"]["reports"] and not observation["checks"].get(KUBELET) else {}
+    working = {key: pod for key, pod in pods.items() if not (pod["error"] or pod["is_crashing"])}
+    owners = {pod["workload"] for pod in working.values()}
+    return {
+        "boot_id": observation["node"]["boot_id"],
+        "checks": [check for check, error in observation["checks"].items() if not error],
+        "pods": working,
+        "workloads": {name: workload for name, workload in observation["workloads"].items() if name in owners},
+    }
+
+
+def merged(earlier: Baseline, present: Baseline, is_same_change: bool) -> Baseline:
+    """Return the baseline of a second attempt. What the first attempt has broken must not count as broken before."""
+    pods = {key: pod for key, pod in earlier["pods"].items() if is_same_change or pod["stays"]}
+    return {
+        "boot_id": present["boot_id"],
+        "checks": [check for check in CHECKS if check in (*earlier["checks"], *present["checks"])],
+        "pods": pods | present["pods"],
+        "workloads": present["workloads"] | earlier["workloads"],
+    }
+
+
+def unchecked(before: Baseline, observation: Observation) -> Iterator[str]:
+    """Yield what the gate will not check, and why."""
+    reasons = observation["checks"] | observation["skipped"]
+    for check in (KUBELET, RUNTIME, PROXY, NEW_POD, LOGS):
+        if reasons.get(check) and check not in before["checks"]:
+            yield f"{check} ({reasons[check].rstrip('.')})"
+    if names := [pod["name"] for key, pod in observation["pods"].items() if key not in before["pods"] and not pod["is_killed"]]:
+        yield f"pod {messages.some(names, MAX_PODS)} (not working before)"
+
+
+def killed(before: Baseline, after: Observation) -> list[str]:
+    """Return the keys of the running pods that the kubelet has ended. That is expected only of a shutdown."""
+    if before["boot_id"] != after["node"]["boot_id"]:
+        return []
+    return [key for key, pod in after["pods"].items() if pod["is_killed"] and key in before["pods"]]
+
+
+def restarted(before: Baseline, after: Observation) -> list[str]:
+    """Return the names of the pods that have other containers, although the node was not rebooted."""
+    pods = before["pods"] if before["boot_id"] == after["node"]["boot_id"] else {}
+    return [pod["name"] for key, pod in after["pods"].items() if key in pods and pod["containers"] != pods[key]["containers"]]
+
+
+def losses(before: Baseline, after: Observation, is_drained: bool) -> dict[str, str]:
+    """Return what worked before and does not work now, by check."""
+    errors = {check: after["checks"][check] for check in CHECKS if check in before["checks"] and after["checks"].get(check)}
+    if pods := [f"{name} ({reason.rstrip('.')})" for name, reason in _lost_pods(before, after, is_drained)]:
+        errors[PODS] = f"these pods no longer work: {messages.some(pods, MAX_PODS)}"
+    return errors
+
+
+def _lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterator[tuple[str, str]]:
+    is_rebooted, short = before["boot_id"] != after["node"]["boot_id"], shortfalls(before["workloads"], after["workloads"])
+    for key, former in before["pods"].items():
+        pod, name, workload = after["pods"].get(key), former["name"], former["workload"]
+        if is_drained and not former["stays"]:
+            continue
+        if pod and not (pod["is_killed"] and is_rebooted):
+            if pod["error"] or (is_rebooted and pod["containers"] == former["containers"]):
+                yield name, pod["error"] or "not started since the reboot"
+        elif former["stays"] and not workload:
+            yield name, "the static pod is gone"
+        elif workload in short and _is_steady(before["workloads"][workload], after["workloads"][workload]):
+            yield name, f"it is gone, and {short[workload]}"  # a DaemonSet or StatefulSet deletes a killed pod at once
+
+
+def _is_steady(before: Workload, after: Workload) -> bool:
+    """Tell whether a workload has no rollout of its own that would explain a deleted pod."""
+    return before["ready"] >= before["desired"] and before["generation"] == after["generation"] and after["generation"] > 0
+
+
+def shortfalls(before: Mapping[str, Workload], after: Mapping[str, Workload]) -> dict[str, str]:
+    """Describe the workloads that are less ready than before. One that was scaled down or deleted needs fewer pods."""
+    result = {}
+    for key in sorted(before.keys() & after.keys()):
+        namespace, kind, name = key.split("/")
+        if after[key]["ready"] < (needed := min(before[key]["ready"], after[key]["desired"])):
+            result[key] = f"{kind} {namespace}/{name} has {after[key]['ready']} of {needed} pods ready"
+    return result

@@ -1,0 +1,160 @@
+"""Observe nodes through the API for their gate: start a test pod on each, read its log, and list the other pods."""
+
+import time
+from collections.abc import Collection, Mapping, Sequence
+
+from k8s_core.errors import FormulaError, suppress
+from k8s_core.model import displacement, drain, node_gate, nodes
+from k8s_core.model.config.types import Instance
+from k8s_core.model.node_gate import LOGS, NEW_POD, OF_TEST_POD, PRESSURE, READY, SANDBOX, Observation
+from k8s_core.node.clients.apiserver import ApiError, Client, Object
+from k8s_core.node.cluster import workloads
+from k8s_core.node.cluster.nodes import NODES, TRIES, pods_on
+from k8s_core.system import observations
+
+NAMESPACE = "/api/v1/namespaces/kube-system"  # which most webhooks and policies exempt
+PAUSE_USER = 65535
+FULL = "the node has no room for another pod"
+LOG_TRIES = 3  # a kubelet that has just started may refuse the first request
+
+
+class _Skipped(FormulaError):
+    """The test pod cannot be tried."""
+
+
+def observe(
+    api: Instance, names: Sequence[str], images: Mapping[str, str], owners: Mapping[str, Sequence[str]], timeout_s: float
+) -> dict[str, Observation]:
+    """
+    Return an observation of each of these Nodes that exists. Raises FormulaError.
+
+    Nodes in ``images`` get a test pod, which has ``timeout_s`` to start. ``owners`` has further workloads to report, by node.
+    """
+    results = observations.parallel(
+        lambda name: _observe(api, name, images.get(name), owners.get(name, ()), timeout_s), names, len(names)
+    )
+    return {name: result for name, result in results.items() if result}
+
+
+def manifest(node: Object, image: str, timeout_s: float) -> Object:
+    """Return the test pod. It passes the Pod Security level ``restricted``, and ends by itself if nobody deletes it."""
+    name = node["metadata"]["name"]
+    owner = {"apiVersion": "v1", "kind": "Node", "name": name, "uid": node["metadata"]["uid"], "controller": True}
+    security = {
+        "runAsNonRoot": True,
+        "runAsUser": PAUSE_USER,
+        "allowPrivilegeEscalation": False,
+        "readOnlyRootFilesystem": True,
+        "capabilities": {"drop": ["ALL"]},
+        "seccompProfile": {"type": "RuntimeDefault"},
+    }
+    return {
+        "apiVersion": "v1",
+        "kind": "Pod",
+        "metadata": {"generateName": "kubernetes-controller-test-", "labels": {drain.TEST_POD: ""}, "ownerReferences": [owner]},
+        "spec": {
+            "nodeName": name,
+            "tolerations": [{"operator": "Exists"}],
+            "restartPolicy": "Never",
+            "activeDeadlineSeconds": int(timeout_s) + 60,
+            "terminationGracePeriodSeconds": 0,
+            "automountServiceAccountToken": False,
+            "enableServiceLinks": False,
+            "containers": [{"name": "test", "image": image, "imagePullPolicy": "IfNotPresent", "securityContext": security}],
+        },
+    }
+
+
+def _observe(api: Instance, name: str, image: str | None, owners: Collection[str], timeout_s: float) -> Observation | None:
+    checks, skipped = dict[str, str](), dict[str, str]()
+    with Client(api, TRIES) as client:
+        if not (node := client.find(f"{NODES}/{name}")):
+            return None
+        try:
+            if image is not None:
+                checks = _try_pod(client, node, image or _pause_image(node), timeout_s)
+        except _Skipped as exc:
+            skipped = dict.fromkeys(OF_TEST_POD, str(exc))
+        finally:
+            pods = _delete_test_pods(client, name)
+        first, summary = nodes.summarize(node), nodes.summarize(client.call(f"{NODES}/{name}"))
+        if LOGS not in checks and summary["reports"]:
+            checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
+    checks.setdefault(LOGS, "its kubelet does not report")
+    summary = summary if first["ready"] else first  # a Node that became Ready just now has had no test pod
+    checks[READY] = "" if summary["ready"] else f"its Node is NotReady: {summary['message']}"
+    checks[PRESSURE] = f"its Node has {', '.join(summary['pressure'])}" if summary["pressure"] else ""
+    summaries = {node_gate.pod_key(pod): facts for pod in pods if (facts := node_gate.summarize(pod, time.time()))}
+    keys = {*owners, *(pod["workload"] for pod in summaries.values())} - {""}
+    return {"node": summary, "checks": checks, "skipped": skipped, "pods": summaries, "workloads": workloads.readiness(api, keys)}
+
+
+def _pause_image(node: Object) -> str:
+    names = [name for image in node["status"].get("images") or () for name in image.get("names") or ()]
+    return next((name for name in names if "/pause:" in name), "")
+
+
+def _delete_test_pods(client: Client, name: str) -> list[Object]:
+    """Delete a node's test pods, also those of a job that was killed. Returns the other pods."""
+    pods = pods_on(client, name)
+    for pod in filter(drain.is_test_pod, pods):
+        client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}?gracePeriodSeconds=0", method="DELETE")
+    return [pod for pod in pods if not drain.is_test_pod(pod)]
+
+
+def _try_pod(client: Client, node: Object, image: str, timeout_s: float) -> dict[str, str]:
+    pod, deadline = _create(client, node, image, timeout_s), time.monotonic() + timeout_s
+    while not _runs(pod) and not drain.has_ended(pod) and time.monotonic() < deadline:
+        observations.pause(0.25)
+        if not (present := client.find(f"{NAMESPACE}/pods/{pod['metadata']['name']}")):
+            return dict.fromkeys(OF_TEST_POD, "something has deleted the test pod")
+        pod = present
+    if _runs(pod):
+        return {SANDBOX: "", NEW_POD: "", LOGS: _log_error(client, node["metadata"]["name"], pod)}
+    if pod["status"].get("reason", "").startswith("OutOf"):
+        raise _Skipped(FULL)
+    reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not taken it"
+    with suppress(ApiError):
+        for event in client.items(f"{NAMESPACE}/events", f"involvedObject.uid={pod['metadata']['uid']},type=Warning"):
+            reason = reason if event.get("reason") == "MissingClusterDNS" else event.get("message", reason)[:400]
+    error = f"a new pod does not start: {reason}"
+    return {SANDBOX: "" if pod["status"].get("podIP") else error, NEW_POD: error}
+
+
+def _create(client: Client, node: Object, image: str, timeout_s: float) -> Object:
+    summary = nodes.summarize(node)
+    if not summary["ready"]:
+        raise _Skipped("there is no pod network yet" if nodes.lacks_only_network(summary) else "its Node is NotReady")
+    if not image:
+        raise _Skipped("the sandbox image of its container runtime is not known")
+    count = sum(not drain.has_ended(pod) for pod in _delete_test_pods(client, node["metadata"]["name"]))
+    if count >= displacement.quantity(node["status"].get("allocatable", {}).get("pods")):
+        raise _Skipped(FULL)
+    try:
+        return client.call(f"{NAMESPACE}/pods", "POST", manifest(node, image, timeout_s))
+    except ApiError as exc:
+        if not exc.status:
+            raise
+        raise _Skipped(f"the API refuses the test pod: {exc.reason.split(' is forbidden: ')[-1][:300]}") from exc
+
+
+def _runs(pod: Object) -> bool:
+    return pod["status"].get("phase") == "Running" and bool(pod["status"].get("podIP"))
+
+
+def _log_error(client: Client, name: str, pod: Object | None) -> str:
+    """Return why a log cannot be read. Without a pod, another request takes the same way to the kubelet."""
+    path = f"{NODES}/{name}/proxy/healthz/ping"
+    if pod:
+        place, container = pod["metadata"], pod["spec"]["containers"][0]["name"]
+        path = f"/api/v1/namespaces/{place['namespace']}/pods/{place['name']}/log?container={container}&tailLines=0"
+    for attempt in range(LOG_TRIES):
+        observations.pause(attempt)
+        try:
+            client.send(path, probe=True, accept="*/*")
+            return ""
+        except ApiError as exc:
+            error = exc
+            if not exc.status:
+                break
+    return f"logs cannot be read: {error.reason[:300]}"

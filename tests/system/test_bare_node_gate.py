@@ -1,0 +1,214 @@
+"""Promises 30 and 31 on nodes that stay Ready: a bad change reaches one of them, and the status says what does not work."""
+
+import json
+import re
+import shlex
+
+import pytest
+import webhook
+from kclab import worker
+from signals import signalled
+from variants import NO_SHUTDOWN_DELAY, UNREHEARSED, merge, variant
+
+WORKERS = ["worker-1", "worker-2"]
+BAD_IMAGE = {"worker": {"containerd": {"plugins": {"io.containerd.grpc.v1.cri": {"sandbox_image": "lab.local/busybox:typo"}}}}}
+UNINITIALIZED = "kubernetes-controller/uninitialized"
+
+
+@pytest.fixture(scope="module")
+def cluster(bare_shared):
+    lab = bare_shared.lab
+    lab.boot_with_mirror(workers=2)
+    worker.declare(lab)
+    limits = {"worker": {"ready_timeout_s": 30, "drain_timeout_s": 60}}
+    cluster = variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, controllers=1)
+    run(cluster, "deploy")
+    worker.connect(lab)
+    cluster.service = webhook.serve(cluster.kubectl)[0]
+    yield cluster
+    lab.pillar(None)
+    lab.boot(workers=0)
+
+
+@pytest.fixture(autouse=True)
+def usual_pillar(cluster):
+    cluster.pillar()
+
+
+def run(cluster, command, *arguments, status=0):
+    """Return the output in one line."""
+    result = cluster.orchestrate(*arguments, sls=[f"k8s_rollout.{command}"])
+    assert result.returncode == status, result.stdout[-3000:] + result.stderr[-2000:]
+    return " ".join(result.stdout.split())
+
+
+def problems(cluster):
+    output = cluster.orchestrate("timeout_s=40", "--out=json", sls=["k8s_rollout.status"]).stdout
+    document = json.JSONDecoder().raw_decode(output, output.index("{\n"))[0]
+    return {(node, problem["cause"]) for problem in document["problems"] for node in problem["nodes"]}
+
+
+def shell(cluster, name, script):
+    return cluster.lab.node(name).exec(["sh", "-ec", script]).stdout.strip()
+
+
+def started(cluster, name="worker-2"):
+    return shell(cluster, name, "systemctl show --value -p InvocationID kubelet")
+
+
+def kubelet(**settings):
+    return {"worker": {"files": {"kubelet.yaml": settings}}}
+
+
+def spec(cluster, name):
+    return json.loads(cluster.kubectl("get", "node", name, "-o", "jsonpath={.spec}").stdout)
+
+
+def assert_runs_a_pod(cluster, name):
+    overrides = json.dumps({"spec": {"nodeSelector": {"kubernetes.io/hostname": name}, "terminationGracePeriodSeconds": 0}})
+    cluster.kubectl("run", "probe", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
+    try:
+        cluster.kubectl("wait", "--for=condition=Ready", "pod/probe", "--timeout=60s")
+        request = ["exec", "probe", "--", "timeout", "5", "wget", "-qO-", f"http://{cluster.service}/"]
+        cluster.wait_for("the Service", lambda: cluster.kubectl(*request, check=False).stdout == "ok", 60)
+    finally:
+        cluster.kubectl("delete", "pod", "probe")
+
+
+def write_patch(cluster, script):
+    cluster.lab.master.write("/srv/salt/patch.sls", "#!yaml\n" + json.dumps({"patch": {"cmd.run": [{"name": script}]}}))
+
+
+def test_test_pod_is_restricted_and_a_policy_against_it_blocks_nothing(cluster):
+    cluster.kubectl("label", "namespace", "kube-system", "pod-security.kubernetes.io/enforce=restricted")
+    try:
+        cluster.pillar(kubelet(maxPods=50))
+        assert "+ maxPods: 50" in run(cluster, "plan", status=2)
+        assert "not checked" not in run(cluster, "deploy")
+        assert cluster.kubectl("get", "pods", "-A", "-l", "kubernetes-controller/test-pod", "-o", "name").stdout == ""
+        cluster.kubectl("create", "quota", "-n", "kube-system", "none", "--hard=pods=0")
+        cluster.pillar()
+        assert "worker-1, worker-2: not checked: new pod (the API refuses the test pod: exceeded quota" in run(cluster, "deploy")
+    finally:
+        cluster.kubectl("delete", "quota", "-n", "kube-system", "--all")
+        cluster.kubectl("label", "namespace", "kube-system", "pod-security.kubernetes.io/enforce-")
+    assert problems(cluster) == set()
+
+
+def test_idle_kube_proxy_is_rolled_back(cluster):
+    before, kubeconfig = started(cluster), shell(cluster, "worker-1", "cat /etc/kubernetes/bootstrap.kubeconfig")
+    settings = {"clientConnection": {"kubeconfig": "/etc/kubernetes/proxy.kubeconfig"}}
+    cluster.pillar({"worker": {"files": {"proxy.kubeconfig": kubeconfig.replace("6443", "6444"), "kube-proxy.yaml": settings}}})
+    assert re.search(r"worker-1: kube-proxy has .* It was rolled back\.", run(cluster, "deploy", status=1))
+    assert (started(cluster), problems(cluster)) == (before, {("worker-1", "NodeChangeRolledBack")})
+
+
+def test_killed_run_does_not_take_its_damage_for_the_baseline(cluster):
+    before = started(cluster)
+    cluster.pillar(BAD_IMAGE)
+    signalled(cluster, ["k8s_rollout.deploy"], after="kubelet on worker-1: after", signal="KILL")
+    overrides = json.dumps({"spec": {"nodeName": "worker-1", "terminationGracePeriodSeconds": 0}})
+    cluster.kubectl("run", "stuck", f"--image={worker.POD_IMAGE}", f"--overrides={overrides}")
+    try:
+        expected = {("worker-1", "NodeChangeUnverified"), ("worker-1", "PodSandboxFailing")}
+        cluster.wait_for("the status", lambda: problems(cluster) == expected, 60)
+        assert (
+            'node_sandbox_failing{node="worker-1"} 1' in cluster.salt("k8s_health.metrics", target="controller-1")["controller-1"]
+        )
+        assert "It was rolled back. No other node" in run(cluster, "deploy", status=1)
+    finally:
+        cluster.kubectl("delete", "pod", "stuck")
+    assert started(cluster) == before
+
+
+def test_settings_and_taints_that_push_pods_out_are_refused(cluster):
+    before, taint = started(cluster, "worker-1"), {"address": "10.8.0.202", "taints": ["a=b:NoExecute"]}
+    cluster.pillar(merge(kubelet(maxPods=1), {"workers": {"worker-2": taint}}))
+    output = run(cluster, "deploy", status=1)
+    assert "would have room for 1 pods, but its pods need 2" in output and "a=b:NoExecute would delete default/web-" in output
+    assert started(cluster, "worker-1") == before
+
+
+def test_status_metrics_and_support_see_behind_a_ready_node(cluster):
+    shell(cluster, "worker-1", "echo damaged >/var/lib/kubelet/cpu_manager_state; systemctl restart kubelet")
+    shell(cluster, "worker-2", "nft flush ruleset")
+    try:
+        expected = {("worker-1", "KubeletFailing"), ("worker-2", "KubeProxyFailing")}
+        cluster.wait_for("the status", lambda: problems(cluster) == expected, 40)
+        assert 'check="kube-proxy"} 0' in cluster.salt("k8s_node.metrics", target="worker-2")["worker-2"]
+        archive = re.search(r"Wrote (\S+)\. ", run(cluster, "support"))[1]
+        assert "checkpoint" in shell(cluster, "salt-master", f"tar -xOf {archive} --wildcards '*/worker-1/kubelet.log'")
+        assert "worker-2: is the last worker that can run its pods: worker-1 does not work" in run(cluster, "reboot", status=1)
+    finally:
+        shell(cluster, "worker-1", "rm /var/lib/kubelet/cpu_manager_state; systemctl reset-failed; systemctl restart kubelet")
+        shell(cluster, "worker-2", "systemctl restart kube-proxy")
+    cluster.wait_for("the status", lambda: not problems(cluster), 60)
+
+
+def test_bad_patch_reaches_one_node(cluster):
+    write_patch(cluster, "systemctl stop containerd")
+    arguments = [",".join(WORKERS), "sls=patch", "if_required=True", "confirm=True"]
+    for _ in range(2):
+        assert "worker-1: " in run(cluster, "reboot", *arguments, status=1).partition("FAILED")[2]
+        assert (shell(cluster, "worker-2", "systemctl is-active containerd"), spec(cluster, "worker-1")["unschedulable"]) == (
+            "active",
+            True,
+        )
+    write_patch(cluster, "systemctl start containerd")
+    assert "No reboot is required on worker-1, worker-2" in run(cluster, "reboot", *arguments)
+    assert problems(cluster) == set()
+
+
+def test_reboot_stops_at_a_node_that_runs_no_pod(cluster):
+    before, arguments = started(cluster), [",".join(WORKERS), "confirm=True"]
+    shell(cluster, "worker-1", "sed -i s/busybox:1/busybox:typo/ /etc/containerd/config.toml")  # read at the next boot
+    assert "kube-system/pod-network" in run(cluster, "reboot", *arguments, "timeout_s=60", status=1)
+    assert (started(cluster), webhook.service_error(cluster.lab.workers[1], cluster.service)) == (before, "")
+    run(cluster, "deploy")
+    assert "Rebooted worker-2" in run(cluster, "reboot", *arguments)
+    assert cluster.kubectl("get", "deployment", "web", "-o", "jsonpath={.status.readyReplicas}").stdout == "2"
+    assert problems(cluster) == set()
+
+
+def test_deleted_node_runs_pods_in_its_new_range(cluster):
+    former = spec(cluster, "worker-2")["podCIDR"]
+    cluster.kubectl("delete", "node", "worker-2")
+    assert "has another pod range now" in run(cluster, "deploy")
+    assert spec(cluster, "worker-2")["podCIDR"] != former
+    assert_runs_a_pod(cluster, "worker-2")
+
+
+def test_node_that_is_declared_again_stays_tainted_until_it_runs_pods(cluster):
+    cluster.pillar({"workers": {"worker-2": None}})
+    run(cluster, "deploy", "remove=worker-2")
+    cluster.pillar(BAD_IMAGE)
+    assert f"It keeps the taint {UNINITIALIZED}" in run(cluster, "deploy", status=1)
+    assert UNINITIALIZED in str(spec(cluster, "worker-2")["taints"]) and ("worker-2", "NodeUninitialized") in problems(cluster)
+    cluster.pillar()
+    run(cluster, "deploy")
+    assert_runs_a_pod(cluster, "worker-2")
+
+
+def test_rotation_stops_at_the_first_kubelet_that_does_not_return(cluster):
+    before = started(cluster)
+    for name in WORKERS:
+        shell(cluster, name, "echo damaged >/var/lib/kubelet/cpu_manager_state")
+    try:
+        assert "worker-1: kubelet keeps exiting" in run(cluster, "rotate_ca", "signer", "until=trust", status=1)
+        assert started(cluster) == before
+    finally:
+        for name in WORKERS:
+            shell(cluster, name, "rm /var/lib/kubelet/cpu_manager_state")
+    run(cluster, "rotate_ca", "signer", "until=trust")
+    assert problems(cluster) == set()
+
+
+def test_restore_on_another_machine_brings_the_workers_along(cluster):
+    backup = re.search(r"Wrote (/\S+\.tar) ", run(cluster, "backup"))[1]
+    cluster.lab.nodes[0].kill()
+    moved = variant(cluster, UNREHEARSED, NO_SHUTDOWN_DELAY, controllers=2)
+    moved.pillar({"controllers": {"controller-1": None}})
+    command = re.search(r"To restore: \S+ \S+ (\S+ confirm=\w+)", run(moved, "restore", backup))[1]
+    assert "worker-2 got a new connection to https://10.8.0.102:6443" in run(moved, "restore", *shlex.split(command))
+    assert_runs_a_pod(cluster, "worker-1")
+    assert "Update the kubelet" not in run(moved, "deploy")
