@@ -22,6 +22,7 @@ def cluster(bare_shared):
     worker.declare(lab)
     limits = {"worker": {"ready_timeout_s": 30, "drain_timeout_s": 60}}
     cluster = variant(bare_shared, UNREHEARSED, NO_SHUTDOWN_DELAY, limits, controllers=1)
+    lab.nodes[2].kill()
     run(cluster, "deploy")
     worker.connect(lab)
     cluster.service = webhook.serve(cluster.kubectl)[0]
@@ -189,6 +190,20 @@ def test_node_that_is_declared_again_stays_tainted_until_it_runs_pods(cluster):
     assert_runs_a_pod(cluster, "worker-2")
 
 
+def test_renamed_worker_runs_pods(cluster):
+    for former, name in (("worker-2", "two.example.com"), ("two.example.com", "worker-2")):
+        shell(
+            cluster, "worker-2", f"grep -rl '^id: ' /etc/salt | xargs sed -i 's/^id: .*/id: {name}/'; systemctl stop salt-minion"
+        )
+        shell(cluster, "salt-master", f"cd /etc/salt/pki/master/minions; mv {former} {name}")
+        shell(cluster, "worker-2", "systemctl start salt-minion")
+        cluster.wait_for("the minion", lambda name=name: not cluster.lab.salt(name, "test.ping", check=False).returncode, 90)
+        cluster.pillar({"workers": {former: None, name: "10.8.0.202"}})
+        assert f"Next: salt-run k8s_rollout.deploy remove={former}" in run(cluster, "deploy", status=1)
+        assert f"Its machine is {name} now" in run(cluster, "deploy", f"remove={former}")
+        assert_runs_a_pod(cluster, name)
+
+
 def test_rotation_stops_at_the_first_kubelet_that_does_not_return(cluster):
     before = started(cluster)
     for name in WORKERS:
@@ -206,9 +221,8 @@ def test_rotation_stops_at_the_first_kubelet_that_does_not_return(cluster):
 def test_restore_on_another_machine_brings_the_workers_along(cluster):
     backup = re.search(r"Wrote (/\S+\.tar) ", run(cluster, "backup"))[1]
     cluster.lab.nodes[0].kill()
-    moved = variant(cluster, UNREHEARSED, NO_SHUTDOWN_DELAY, controllers=2)
-    moved.pillar({"controllers": {"controller-1": None}})
-    command = re.search(r"To restore: \S+ \S+ (\S+ confirm=\w+)", run(moved, "restore", backup))[1]
-    assert "worker-2 got a new connection to https://10.8.0.102:6443" in run(moved, "restore", *shlex.split(command))
+    cluster.pillar({"controllers": {"controller-1": None, "controller-2": "10.8.0.102"}})
+    command = re.search(r"To restore: \S+ \S+ (\S+ confirm=\w+)", run(cluster, "restore", backup))[1]
+    assert "worker-2 got a new connection to https://10.8.0.102:6443" in run(cluster, "restore", *shlex.split(command))
     assert_runs_a_pod(cluster, "worker-1")
-    assert "Update the kubelet" not in run(moved, "deploy")
+    assert "Update the kubelet" not in run(cluster, "deploy")
