@@ -43,7 +43,7 @@ MISTAKES = {  # in the pillar, which every rollout refuses
     "no way back from an adoption": {"worker": {"on_controllers": True}},
 }
 # These steps only check, or only change the master. If one fails, that is a refusal.
-CHECKS = ("Report", "CheckUpgrade", "CheckConfirmation", "CheckReachable", "IssueCertificates", "ReplaceKeys")
+CHECKS = ("Report", "CheckUpgrade", "CheckConfirmation", "IssueCertificates", "ReplaceKeys")
 
 
 @contextlib.contextmanager
@@ -353,7 +353,7 @@ class Operator(RuleBasedStateMachine):
             "drill": {"source": source},
             "extract": {"source": source, "selection": Selection(("default",)), "path": f"{self.root}/{next(self.names)}"},
             "kubeconfig": {"user": User("alice"), "path": f"{self.root}/{next(self.names)}"},
-            "worker": {"worker": Worker("w1", address("w1")), "test": True},
+            "worker": {"worker": Worker("w9", address("w9")), "test": True},
             "abandon": {"confirm": True},
             "restore": {"source": source, "test": True},
             "evict": {"evict": cluster.nodes[0], "test": True},
@@ -502,10 +502,10 @@ def healthy(directory):
     return cluster
 
 
-def search(cluster, number, examples, steps):
+def search(cluster, number, examples, steps, machine=Operator):
     """Raises AssertionError for the first sequence that breaks a promise, with what its commands printed."""
 
-    class Run(Operator):
+    class Run(machine):
         original = cluster
 
         def teardown(self):

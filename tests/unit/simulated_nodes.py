@@ -1,131 +1,344 @@
-"""Kubelets and their Nodes in the simulated cluster. They do what they are told, and prove nothing about real ones."""
+"""
+Kubelets, their Nodes and their pods in the simulated cluster. They prove nothing about real ones.
 
+A kubelet reports only to a server that exists, and only while each side trusts the other's CA. A word of HARMS in one of its
+files, or as the name of a patch, breaks the node in a way that leaves it Ready.
+"""
+
+import functools
 import json
 from dataclasses import dataclass, field
 
-from k8s_core.model import drain, nodes
+from k8s_core.model import drain, net, node_files, node_gate, nodes
 from k8s_core.model.config import workers
 from k8s_core.model.config.releases import minor
+from k8s_core.model.config.schema import API
+from k8s_core.model.pki import pem
+
+HARMS = ("no-sandbox", "idle-proxy", "no-logs", "kills-pods")
+WORKLOAD, REPLICAS = "shop/ReplicaSet/web", 9
+BLANK = nodes.summarize({"metadata": {}})
+public_keys = functools.cache(pem.public_keys)
 
 
 @dataclass
 class Kubelet:
     """A machine's part, and its Node."""
 
-    files: dict = field(default_factory=dict)  # fingerprints
-    credentials: dict = field(default_factory=dict)
+    live: dict = field(default_factory=dict)  # the texts of a generation
+    good: dict = field(default_factory=dict)
+    credentials: dict = field(default_factory=dict)  # fingerprints
     release: str = ""
+    server: str = ""  # "": there is no kubelet
+    trusts: tuple = ()  # the keys of the CAs with which it started
+    issuers: tuple = ()  # those that signed its certificates
+    started: float = 0
     facts: dict = field(default_factory=dict)  # that differ from those of a sound machine
     prepared: bool = False
     fails: bool = False  # its next changes
+    is_fragile: bool = False  # it will not survive a restart
+    is_crashing: bool = False
+    damage: str = ""  # one of HARMS, by a patch
+    latent: str = ""  # likewise, from the next boot on
     failures: dict = field(default_factory=dict)
     restarts: int = 0
     marks: dict | None = None  # None: it has no Node
+    annotations: dict = field(default_factory=dict)
+    pod_range: int = 0  # of its Node
+    bridge: int = 0  # the range that its machine has set up
     cordon: str = ""
     has_pods: bool = True
     has_unmanaged_pod: bool = False
+    is_full: bool = False
+    test_pods: int = 0
     blockers: list = field(default_factory=list)
+    unmount_s: float = 0
+    mounted_until: float = 0
+
+    @property
+    def files(self):
+        return nodes.fingerprints(self.live, True)
+
+    @property
+    def harms(self):
+        harms = {harm for harm in HARMS if harm == self.damage or any(harm in text for text in self.live.values())}
+        return harms | ({"no-sandbox"} if self.bridge not in (0, self.pod_range) else set())
 
 
-def handlers(cluster, address):
-    def kubelet(name):
-        return cluster.machines[name].kubelet
+class Nodes:
+    """The functions of ``k8s_node``, each with the minion first, and what tests do to kubelets."""
 
-    def survey(name, code, question, servers, downloads, **_):
-        own = kubelet(name)
+    def __init__(self, cluster, address):
+        self.cluster, self.address = cluster, address
+
+    def kubelet(self, name):
+        return self.cluster.machines[name].kubelet
+
+    def _server(self, url):
+        """Return the generation of an API server at this URL. An endpoint leads to any."""
+        cluster, host = self.cluster, net.host(url)
+        names = cluster.nodes if host == cluster.config["endpoint"]["host"] else [f"c{str(host).rpartition('.')[2]}"]
+        machines = [cluster.machines[name] for name in names if name in cluster.machines and name not in cluster.rejected]
+        return next((machine.live[API] for machine in machines if machine.is_on and API in machine.live), None)
+
+    def reports(self, name):
+        own = self.kubelet(name)
+        if not (self.cluster.machines[name].is_on and own.server and (server := self._server(own.server))):
+            return False
+        serving, signer = (public_keys(server.files[file]) for file in ("kubernetes-ca.crt", "signer-ca.crt"))
+        return bool({*own.trusts} & {*serving}) and {*own.issuers} <= {*serving, *signer}
+
+    def works(self, name):
+        own = self.kubelet(name)
+        is_open = own.marks is not None and nodes.STARTUP_TAINT not in own.marks["taints"]
+        return is_open and self.reports(name) and not (own.harms or own.is_crashing)
+
+    def _share(self, name):
+        return {path.name: path.read_text() for path in (self.cluster.directory / f"hosts/{name}/{nodes.SHARE}").iterdir()}
+
+    def _signing_key(self, authority):
+        return public_keys((self.cluster.directory / f"authorities/{authority}-ca.crt").read_text())[0]
+
+    def _restart(self, name, trusts=None):
+        own = self.kubelet(name)
+        own.restarts, own.started, own.is_crashing = own.restarts + 1, self.cluster.now() + 1, own.is_fragile
+        if trusts:
+            own.trusts, own.issuers = tuple(trusts), (self._signing_key("kubernetes"), self._signing_key("signer"))
+        if own.marks is None and self.reports(name):
+            own.marks, own.cordon = {"labels": {}, "taints": [nodes.STARTUP_TAINT] if own.live else []}, ""
+            own.pod_range += bool(own.live)
+            own.bridge = own.bridge or own.pod_range
+        return "kubelet keeps exiting" if own.is_crashing else "" if self.reports(name) else "cannot read its Node"
+
+    def _activate(self, name, texts):
+        own = self.kubelet(name)
+        own.live, own.server = texts, nodes.server_of(texts["bootstrap.kubeconfig"])
+        own.release = json.loads(texts[nodes.MANIFEST])["release"]
+        return self._restart(name, public_keys(self._share(name)["ca.crt"]))
+
+    # -- the operator
+
+    def copy_files(self, name):
+        """Do what `k8s_rollout.worker` and a rotation print for a manual worker."""
+        own, share = self.kubelet(name), self._share(name)
+        own.credentials = nodes.fingerprints({file: share[file] for file in nodes.CREDENTIALS}, True)
+        own.server, own.release = nodes.server_of(share["bootstrap.kubeconfig"]), own.release or self.cluster.config["release"]
+        self._restart(name, public_keys(share["ca.crt"]))
+
+    def join_foreign(self, name):
+        own = self.kubelet(name)
+        own.server, own.release = workers.server(self.cluster.config, name), own.release or self.cluster.config["release"]
+        self._restart(name, [self._signing_key("kubernetes")])
+
+    def run_script(self, name):
+        script = (self.cluster.directory / f"foreign/{name}.sh").read_text()
+        if not self._restart(name, [self._signing_key("kubernetes")]):
+            self.kubelet(name).annotations["authorities"] = script.partition(f'{nodes.CONFIRMED_AUTHORITIES}": "')[2].split('"')[
+                0
+            ]
+
+    def patch(self, name, sls):
+        own, (_, moment, harm) = self.kubelet(name), [*sls.split("."), "", ""][:3]
+        if harm in HARMS:
+            setattr(own, "latent" if moment == "boot" else "damage", harm)
+
+    def boot(self, name):
+        own = self.kubelet(name)
+        if own.marks is not None and self.reports(name) and not own.is_crashing:
+            self._require_drained(name, "was rebooted")
+        own.damage, own.is_crashing = own.damage or own.latent, own.is_fragile
+
+    def _require_drained(self, name, event):
+        if self.kubelet(name).has_pods or self.unreleased(None, [name]):
+            self.cluster.violations.append(f"{name} {event} with pods or volumes on it")
+
+    # -- on a node
+
+    def survey(self, name, code, question, servers, downloads, **_):
+        own, wanted, health = self.kubelet(name), servers.get(name, question["server"]), self.health(name)
         return {
-            **{"test": False, "arch": "amd64", "is_debian": True, "addresses": [address(name)], "swap": [], "cgroup_v1": False},
-            **{"server_error": "", "advertised": [], "foreign": "", "downloads": [], "unfinished": False, "stopped": []},
-            **{"foreign_settings": {}, "static_pods": [], "untrusted": ""},
+            **{"test": False, "arch": "amd64", "is_debian": True, "addresses": [self.address(name)], "swap": []},
+            **{"cgroup_v1": False, "server_error": "", "advertised": [], "downloads": [], "stopped": [], "tolerated": []},
+            **{"foreign_settings": {}, "static_pods": [], "untrusted": "", "server": own.server},
+            "foreign": "kubelet.service" if own.server and not own.credentials else "",
+            "is_server_gone": bool(own.server and wanted not in ("", own.server) and not self._server(own.server)),
+            "problems": {check: error for check, error in health["checks"].items() if error and own.server},
+            "container_settings": nodes.container_settings(own.live, True),
             "runtime": {"managed": True, "version": "1.6.20" * own.prepared, "error": ""},
             "unprepared": [] if own.prepared else ["containerd"],
-            "releases": [own.release] * bool(own.release),
-            "installed": bool(own.files),
-            "files": dict(own.files),
+            "releases": [json.loads(texts[nodes.MANIFEST])["release"] for texts in (own.live, own.good) if texts],
+            "installed": bool(own.credentials),
+            "unfinished": own.live != own.good,
+            "files": own.files,
             "credentials": dict(own.credentials),
             "failures": dict(own.failures),
             **own.facts,
         }
 
-    def update(name, expected, *_, **__):
-        own, files = kubelet(name), {file: digest for file, digest in expected[name].items() if file not in nodes.CREDENTIALS}
-        release = json.loads((cluster.directory / f"hosts/{name}/kubernetes_worker/node.json").read_text())["release"]
-        if own.release and minor(own.release) != minor(release) and own.has_pods:
-            cluster.violations.append(f"{name} changed its minor release with pods on it")
-        servers = [machine.live["kube-apiserver"].release for machine in cluster.machines.values() if machine.live]
-        if minor(release) > min(map(minor, servers)):
-            cluster.violations.append(f"{name} is newer than an API server")
-        own.restarts += 1
-        if own.fails:
-            own.failures[nodes.generation(files)] = "kubelet keeps exiting"
-            return {"result": "old serving", "error": "kubelet keeps exiting", "seconds": 1}
-        own.files, own.release, own.failures = files, release, {}
-        own.marks = own.marks or {"labels": {}, "taints": [nodes.STARTUP_TAINT]}
-        own.credentials = {file: expected[name][file] for file in nodes.CREDENTIALS}
-        return {"result": "new serving", "error": "", "seconds": 1}
-
-    def node_object(name):
-        own, is_up = kubelet(name), cluster.machines[name].is_on and bool(kubelet(name).files)
+    def health(self, name):
+        own = self.kubelet(name)
+        checks = {
+            nodes.KUBELET: "kubelet keeps exiting" if own.is_crashing else "",
+            nodes.PROXY: "kube-proxy has written no rules" if "idle-proxy" in own.harms else "",
+        }
+        ranges = [f"10.200.{own.bridge}.1/24"] if own.bridge else []
         return {
-            **{"ready": is_up, "reports": is_up, "message": "" if is_up else "Kubelet stopped posting node status."},
-            **{"release": own.release, "boot_id": str(cluster.machines[name].boots), "addresses": [address(name)]},
-            **{"cordon": own.cordon, **own.marks},
+            "boot_id": str(self.cluster.machines[name].boots),
+            "checks": checks,
+            "sandbox_image": "pause",
+            "pod_ranges": ranges,
         }
 
-    def listed(_, names=None):
-        return {name: node_object(name) for name in names or cluster.machines if kubelet(name).marks is not None}
+    def texts(self, name):
+        return {file: node_files.public(file, text) for file, text in self.kubelet(name).live.items()}
 
-    def mark(_, marks):
-        for name, (declared, _) in marks.items():
-            kubelet(name).marks = declared
-        return {}
+    def journals(self, name):
+        return {"versions": {}, "journals": {"kubelet": "started\n"}, "missing": []}
 
-    def evict(_, names, force, uids):
-        if not force and (blockers := unmanaged(_, names)):
-            return blockers
-        if others := [
-            name for name in workers.declared(cluster.config) if kubelet(name).cordon == "formula" and name not in names
-        ]:
-            cluster.violations.append(f"{names} were drained while {others} were still cordoned")
-        for own in map(kubelet, names):
-            own.cordon, own.has_pods = own.cordon or "formula", bool(own.blockers)
-        return {name: kubelet(name).blockers for name in names if kubelet(name).blockers}
+    def update(self, name, expected, timeout_s, ready, keep, trials):
+        own, share = self.kubelet(name), self._share(name)
+        assert nodes.fingerprints({file: share[file] for file in expected[name]}, True) == expected[name]
+        release = json.loads(share[nodes.MANIFEST])["release"]
+        if own.server and minor(own.release) != minor(release):
+            self._require_drained(name, "changed its minor release")
+        if any(minor(release) > minor(self.cluster.machines[node].live[API].release) for node in self.cluster.nodes):
+            self.cluster.violations.append(f"{name} is newer than an API server")
+        own.credentials = {file: expected[name][file] for file in nodes.CREDENTIALS}
+        error = self._activate(name, {file: share[file] for file in expected[name] if file not in nodes.CREDENTIALS})
+        if own.fails or error or name not in trials:
+            return self.conclude(name, {name: "kubelet keeps exiting" if own.fails else error})
+        return {"result": "new serving", "error": "", "seconds": 1}
 
-    def unmanaged(_, names):
-        pod = {"pod": "default/debug", "uid": "1", "reason": drain.UNMANAGED}
-        return {name: [pod] for name in names if kubelet(name).has_unmanaged_pod}
+    def conclude(self, name, errors, *_):
+        own, result = self.kubelet(name), "not serving"
+        if not errors[name]:
+            own.good, own.failures, result = own.live, {}, "new serving"
+        elif own.good not in ({}, own.live):
+            own.failures[nodes.generation(own.files)] = errors[name]
+            result = "not serving" if self._activate(name, own.good) else "old serving"
+        return {"result": result, "error": errors[name], "seconds": 1}
 
-    def cordon(_, names):
-        for own in map(kubelet, names):
-            own.cordon = own.cordon or "formula"
-        return {}
+    def renew(self, name, expected, timeout_s, servers):
+        own = self.kubelet(name)
+        restarts = name in servers or any(own.credentials[file] != expected[name][file] for file in nodes.AUTHORITIES)
+        own.credentials, former, own.server = dict(expected[name]), own.server, servers.get(name, own.server)
+        own.live, own.good = (
+            {file: text.replace(former, own.server) for file, text in texts.items()} for texts in (own.live, own.good)
+        )
+        if error := restarts and self._restart(name, public_keys(self._share(name)["ca.crt"])):
+            own.credentials = dict.fromkeys(nodes.CREDENTIALS, "")
+        return f"ERROR: {error}" if error else True
 
-    def uncordon(_, names):
-        ours = [name for name in names if kubelet(name).cordon == "formula"]
-        for own in map(kubelet, ours):
-            own.cordon, own.has_pods = "", True
-        return {"uncordoned": ours}
+    def clear_network(self, name, ranges):
+        self.kubelet(name).bridge = self.kubelet(name).pod_range
+        return True
 
-    def reboot(name, boot_id):
-        if kubelet(name).marks is not None and kubelet(name).has_pods:
-            cluster.violations.append(f"{name} was rebooted with pods on it")
-        machine = cluster.machines[name]
+    def remove(self, name):
+        own = self.kubelet(name)
+        own.live, own.good, own.credentials, own.failures, own.server = {}, {}, {}, {}, ""
+        return True
+
+    def reboot(self, name, boot_id):
+        self.boot(name)
+        machine = self.cluster.machines[name]
         machine.boots += 1
         machine.responds = machine.is_on = machine.on_reboot == "boot"
         return True
 
-    functions = {
-        "survey": survey,
-        "update": update,
-        "renew": lambda name, expected, *_, **__: setattr(kubelet(name), "credentials", expected[name]) or True,
-        "remove": lambda name: setattr(kubelet(name), "files", {}) or True,
-        "reboot": reboot,
-        "listed": listed,
-        "mark": mark,
-        "evict": evict,
-        "unmanaged": unmanaged,
-        "cordon": cordon,
-        "uncordon": uncordon,
-        "delete": lambda _, name: setattr(kubelet(name), "marks", None) or {},
-    }
-    return {f"k8s_node.{name}": function for name, function in functions.items()}
+    # -- on a controller
+
+    def listed(self, _, names=None):
+        return {name: self._object(name) for name in names or self.cluster.machines if self.kubelet(name).marks is not None}
+
+    def _object(self, name):
+        own, is_up = self.kubelet(name), self.reports(name)
+        return {
+            **{**BLANK, "ready": is_up, "reports": is_up, "message": "" if is_up else "Kubelet stopped posting node status."},
+            **{"release": own.release, "boot_id": str(self.cluster.machines[name].boots), "addresses": [self.address(name)]},
+            **{"cordon": own.cordon, "pod_ranges": [f"10.200.{own.pod_range}.0/24"], "volumes": int(bool(own.unmount_s))},
+            **own.marks,
+            **own.annotations,
+        }
+
+    def observe(self, _, names, images, owners, timeout_s):
+        if not all(map(self.works, names)):
+            self.cluster.wait(20)
+        return {name: self._observe(name, node, name in images) for name, node in self.listed(_, names).items()}
+
+    def _observe(self, name, node, has_test_pod):
+        own, skipped, harms = self.kubelet(name), {}, self.kubelet(name).harms
+        checks = {
+            node_gate.READY: node["message"],
+            node_gate.LOGS: "logs cannot be read" if "no-logs" in harms else node["message"],
+        }
+        if has_test_pod and (own.is_full or not node["ready"]):
+            skipped = dict.fromkeys(node_gate.OF_TEST_POD, "the node has no room")
+        elif has_test_pod:
+            own.test_pods += 1
+            checks |= dict.fromkeys(node_gate.OF_TEST_POD, "a new pod does not start" if "no-sandbox" in harms else "")
+        pod = {"containers": [node["boot_id"]], "is_crashing": False, "is_killed": False, "error": "", "probe_s": 0}
+        agent = {"name": f"kube-system/agent-{name}", "workload": "kube-system/DaemonSet/agent", "stays": True}
+        pods = {"agent": pod | agent | ({"error": "CrashLoopBackOff"} if "kills-pods" in harms else {})}
+        if own.has_pods:
+            pods["web"] = pod | {"name": f"shop/web-{name}", "workload": WORKLOAD, "stays": False}
+            pods["web"] |= {"error": "OutOfcpu", "is_killed": True} if "kills-pods" in harms else {}
+        return {"node": node, "checks": checks, "skipped": skipped, "pods": pods, "workloads": self.readiness(None, ())}
+
+    def readiness(self, _, owners):
+        ready = REPLICAS - (self.cluster.now() < self.cluster.replaced_at)
+        return {WORKLOAD: {"ready": ready, "desired": REPLICAS, "generation": 1}}
+
+    def displaced(self, _, limits):
+        tight = [name for name, own in limits.items() if own.get("taints") or own.get("settings", {}).get("maxPods") == 1]
+        return {name: "its pods would not fit" for name in tight if self.kubelet(name).has_pods}
+
+    def start_times(self, _, names):
+        return {name: self.kubelet(name).started for name in names}
+
+    def mark(self, _, marks, obstacles):
+        for name, (declared, _) in marks.items():
+            own = self.kubelet(name)
+            own.marks = declared | {"taints": [*declared["taints"], *([nodes.STARTUP_TAINT] if name in obstacles else [])]}
+            own.annotations["obstacle"] = obstacles.get(name, "")
+        return {}
+
+    def evict(self, _, names, force, uids):
+        cluster = self.cluster
+        if not force and (blockers := self.unmanaged(_, names)):
+            return blockers
+        cordoned = [name for name in workers.declared(cluster.config) if self.kubelet(name).cordon == "formula"]
+        if others := [name for name in cordoned if name not in names and self.works(name) and cluster.machines[name].responds]:
+            cluster.violations.append(f"{names} were drained while {others} were still cordoned")
+        if any(self.kubelet(name).has_pods for name in names) and not uids:
+            if cluster.now() < cluster.replaced_at:
+                cluster.violations.append(f"{names} were drained before the last pods were replaced")
+            cluster.replaced_at = cluster.now() + cluster.replacement_s
+        for own in map(self.kubelet, names):
+            own.mounted_until = cluster.now() + own.unmount_s if own.has_pods else own.mounted_until
+            own.cordon, own.has_pods = own.cordon or "formula", bool(own.blockers)
+        return {name: self.kubelet(name).blockers for name in names if self.kubelet(name).blockers}
+
+    def unreleased(self, _, names):
+        return {name: ["kubernetes.io/csi/ceph^1"] for name in names if self.cluster.now() < self.kubelet(name).mounted_until}
+
+    def unmanaged(self, _, names):
+        pod = {"pod": "default/debug", "uid": "1", "reason": drain.UNMANAGED}
+        return {name: [pod] for name in names if self.kubelet(name).has_unmanaged_pod}
+
+    def cordon(self, _, names):
+        for own in map(self.kubelet, names):
+            own.cordon = own.cordon or "formula"
+        return {}
+
+    def uncordon(self, _, names):
+        ours = [name for name in names if self.kubelet(name).cordon == "formula"]
+        for own in map(self.kubelet, ours):
+            own.cordon, own.has_pods = "", True
+        return {"uncordoned": ours}
+
+    def delete_stale_pods(self, _, name, ranges):
+        return {"deleted": []}
+
+    def delete(self, _, name):
+        self.kubelet(name).marks = None
+        return {}

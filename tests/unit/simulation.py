@@ -23,7 +23,7 @@ import simulated_data
 import simulated_nodes
 import yaml
 from simulated_data import Etcd
-from simulated_nodes import Kubelet
+from simulated_nodes import Kubelet, public_keys
 
 from k8s_core import errors
 from k8s_core.master.backup import making, transfer
@@ -40,7 +40,6 @@ from k8s_core.model.config.sections import TABLE
 from k8s_core.model.encryption import configuration
 from k8s_core.model.etcd import transition
 from k8s_core.model.etcd.types import State
-from k8s_core.model.pki import pem
 from k8s_core.model.request import OVERRIDES, Request, Workflow, with_overrides
 from k8s_core.model.status import file_fingerprint
 from k8s_core.node.operations import takeover
@@ -61,11 +60,11 @@ RESPONSES = {  # that do not depend on the node, by function
     "k8s_support.collect": {"versions": {}, "journals": {}, "missing": []},
     "k8s_upgrade.usage": {"release": "1.37.2", "apis": {}, "kubelets": {}},
     "k8s_upgrade.migrate": {"migrated": ["secrets"], "rewritten": [], "warnings": [], "errors": []},
+    "k8s_adoption.purge": True,
     "k8s_reboot.problems": [],
     "k8s_reboot.settle": True,
 }
 REAL_TIME, REAL_GMTIME = time.time, time.gmtime
-public_keys = functools.cache(pem.public_keys)
 trusted_keys = functools.cache(lambda text: sorted(fingerprints.of_public_keys(text)))
 
 
@@ -95,6 +94,7 @@ class Machine:
     live: dict = field(default_factory=dict)  # generations by component
     running: set = field(default_factory=set)
     responds: bool = True
+    is_minion: bool = True
     is_on: bool = True  # its kubelet runs, whether or not its minion responds
     kubelet: Kubelet = field(default_factory=Kubelet)
     is_adopted: bool = False  # and can still be given back
@@ -162,7 +162,7 @@ class Trace:
 
     def ended(self, step, result):
         self.results.append(result)
-        if not isinstance(step, Apply):
+        if not isinstance(step, Apply) and step.part not in ("nodes", "drain"):
             self.after_master_step()
 
     def skipped(self, steps):
@@ -187,6 +187,7 @@ class Cluster:
         self.lacks_rbac, self.writes_backups, self.backups, self.offset_s = False, False, 0, 0
         self.leader, self.etcd_full, self.rejected = None, False, set()
         self.responses, self.backup_error = dict(RESPONSES), ""
+        self.replacement_s, self.replaced_at = 0, 0  # how long evicted pods take to be ready again, and when they are
         self.exposed = {}  # by machine: the keys that its pillar ever had, and those of their CAs
         self.shares, self.violations, self.jobs = {}, [], []
         self.opts, self.silent, self.alive = {"id": "master"}, set(), set()
@@ -265,8 +266,13 @@ class Cluster:
     # -- what there is
 
     @property
+    def kubelets(self):
+        return simulated_nodes.Nodes(self, address)
+
+    @property
     def salt_keys(self):
-        return {"minions": [node for node in self.machines if node not in self.rejected], "minions_rejected": [*self.rejected]}
+        minions = [node for node, machine in self.machines.items() if machine.is_minion and node not in self.rejected]
+        return {"minions": minions, "minions_rejected": [*self.rejected]}
 
     @property
     def state(self):
@@ -401,11 +407,12 @@ class Cluster:
     def _responding(self, nodes):
         return [node for node in nodes if node in self.machines and node not in self.rejected and self.machines[node].responds]
 
-    def call(self, nodes, function, *arguments, **keywords):
+    def call(self, nodes, function, *arguments, meanwhile=lambda: None, **keywords):
+        meanwhile()
         takers, victim = self._begin_job([*nodes])
         self.jobs += [function] * bool(takers)
         handlers = {
-            **simulated_nodes.handlers(self, address),
+            "k8s_adoption.finish": lambda node, *_: setattr(self.machines[node], "is_adopted", False) or [],
             "file.directory_exists": lambda node, path, **_: bool(self.machines[node].live),
             "service.status": lambda node, name, **_: name in self.machines[node].running,
             "k8s_component.start": lambda node, **_: self.boot(node) or [],
@@ -425,7 +432,9 @@ class Cluster:
             "file.is_link": lambda node, path, **_: bool(self.machines[node].live),
             "k8s_controller.report": lambda node, **_: {"kube_system": "uid", "members": self._declared_members()},
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
-        responses = {node: handlers[function](node, *arguments, **keywords) for node in takers}
+        handler = handlers.get(function) or getattr(self.kubelets, function.removeprefix("k8s_node."))
+        keywords.pop("give_up", None)
+        responses = {node: handler(node, *arguments, **keywords) for node in takers}
         return {node: response for node, response in responses.items() if node != victim}
 
     def _inspect(self, node, recipient, **_):
@@ -458,7 +467,7 @@ class Cluster:
         if self.has_quorum() and self.members.keys() != {*self.nodes}:
             findings.append(Finding(Cause.STOPPED, "The members are not the declared controllers."))
         member = {"role": "follower", "has_leader": self.has_quorum() and not fault, "size": 1, "quota": 2}
-        kubelets = {"nodes": simulated_nodes.handlers(self, address)["k8s_node.listed"](node)} if self.serving(node) else {}
+        kubelets = {"nodes": self.kubelets.listed(node), "sandboxes": {}} if self.serving(node) else {}
         kubelets["releases"] = {name: generation.release for name, generation in machine.live.items()}
         return {
             "findings": findings,
@@ -493,6 +502,7 @@ class Cluster:
         if machine.on_reboot.startswith("stay"):
             machine.running.clear()
         else:
+            self.kubelets.boot(node)
             machine.boots += 1
             machine.requires_reboot = machine.requires_reboot and False
         return True
@@ -536,6 +546,7 @@ class Cluster:
                     self._apply(takers, name.partition(".")[2], pillar)
                 for node in () if name.startswith("kubernetes_controller") else takers:
                     self.machines[node].patches += 1
+                    self.kubelets.patch(node, name)
         except Refused as exc:
             state |= {"result": False, "comment": str(exc)}
         return {node: {"state": state} if self._responding([node]) else None for node in nodes}
@@ -572,7 +583,7 @@ class Cluster:
             for change in self._member_changes() if self.members else ():
                 if change.minion in nodes:
                     self._change_member(change)
-            self.machines |= {node: Machine() for node in nodes}
+            self.machines |= {node: Machine(kubelet=self.machines[node].kubelet) for node in nodes}
         if sls in ("", "health") and not all(self.machines[node].running >= {*declared[node]} for node in nodes):
             raise Refused("not every component serves")
         if sls in ("", "health") and self.members and self.members.keys() != {*self.nodes}:

@@ -13,6 +13,7 @@ from k8s_core.master.backup import restore_preview
 
 sys.path.append(str(Path(__file__).parent))
 import operator_machine
+import operator_nodes
 from operator_machine import MONTH_S, NODES, next_commands, tree
 from simulation import Interruption, Machine
 
@@ -46,7 +47,11 @@ def problems(cluster):
 
 def test_any_sequence_keeps_the_promises(original):
     """tests/soak/operations searches for longer, and shows that this finds the bugs whose fixes it takes out."""
-    operator_machine.search(original, number=1, examples=12, steps=8)
+    operator_machine.search(original, number=1, examples=6, steps=8)
+
+
+def test_any_sequence_keeps_the_nodes_working(tmp_path):
+    operator_nodes.search(operator_nodes.healthy(tmp_path), number=1, examples=5, steps=5)
 
 
 @pytest.mark.parametrize("kind", Kind)

@@ -12,7 +12,6 @@ from simulation import Cluster, Interruption, Machine, address
 
 from k8s_core.master.backup import steps as backup
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.nodes.manual import WaitForWorkers
 from k8s_core.master.workflows import rotate
 from k8s_core.model.request import Reboot, Request, Worker, Workflow
 from k8s_core.model.result import Outcome, Result
@@ -40,8 +39,7 @@ DETAILS = {  # the fields that the table shows of a step
     "RefreshBackupKeys": ["keys_only"],
     "RejectMinion": ["minion"],
     "ReplaceKeys": ["names"],
-    "ReportCutOffWorkers": ["names"],
-    "WaitForWorkers": ["names"],
+    "AwaitNodes": ["manuals"],
     "WithdrawWorker": ["name"],
 }
 
@@ -88,10 +86,13 @@ def prepare(directory, workflow, case, authority):
     assert not founded or cluster.run("deploy").errors == []
     for name in case.get("workers", ()):
         assert cluster.run("worker", worker=Worker(name, address(name))).errors == []
-        cluster.machines |= {"w1": Machine()}
+        cluster.machines |= {name: Machine(is_minion=name == "w1")}
+        cluster.kubelets.copy_files(name)
     cluster.responses |= case.get("responses", {})
     for arguments in case.get("earlier", ()):
         assert cluster.run(workflow, **arguments).errors == []
+    for name in case.get("updated", ()):
+        cluster.kubelets.copy_files(name)
     cluster.declare(case.get("nodes", NODES), **case.get("pillar", {}))
     cluster.leader, cluster.etcd_full = case.get("leader"), case.get("etcd_full", False)
     cluster.backup_error = case.get("backup_error", "")
@@ -136,13 +137,6 @@ def test_failed_backup_only_warns(name, tmp_path, authorities):
     trace = cluster.run(workflow, **case.get("arguments", {}))
     assert (trace.outcome, [describe(step, cluster.config) for step in trace.steps]) == (Outcome.OK, flat(case["steps"]))
     assert len([warning for result in trace.results for warning in result.warnings if "disk full" in warning]) == 1
-
-
-@pytest.mark.parametrize(("stages", "names_workers"), [(["sign"], True), (["sign", "drop", "end"], False)])
-def test_rotate_ca_names_workers_again_if_it_stops_at_sign(resolve, stages, names_workers):
-    todo = rotate.Rotation(["signer"], stages, waited=True, other_workers=["w2"])
-    steps = rotate.steps(resolve(node=None), Request(Workflow.ROTATE_CA), todo)
-    assert any(isinstance(step, WaitForWorkers) for step in steps) is names_workers
 
 
 def test_rotate_ca_reports_the_status_if_no_step_is_left(resolve):

@@ -2,6 +2,7 @@
 #   founded: the controllers of that cluster ([] for none)    before: its pillar
 #   nodes, pillar: what is declared now                       workers: that have joined; w1 is a minion
 #   stopped, lost, silent, leader, etcd_full: what has happened to it
+#   updated: workers on which the operator has run the commands that those earlier ones printed
 #   backup_error: why no backup can be made
 #   earlier: commands that ran before                         responses: of the nodes, by function
 # A step is a subclass of Step, or "SLS on NODES" with what the nodes get beside their pillar. Lists may be nested.
@@ -19,6 +20,9 @@ parts:
   - &sign [AdvanceRotation sign, *rollout]
   - &drop [AdvanceRotation drop, *rollout, AdvanceRotation end]
   - &begin [Survey, health on c1 c2 c3, BackUpFirst required]
+  - &begin-with-nodes [Survey, health on c1 c2 c3, SurveyNodes, CheckCredentials, BackUpFirst required]
+  - &drop-with-nodes [CheckCredentials, AdvanceRotation drop, *rollout, ReportCutOff, AdvanceRotation end]
+  - &roll [SurveyNodes, RecordBaseline, Bookkeeping, PassGate, Bookkeeping]
   - &upgrade {release: 1.37.3, etcd: {settings: {snapshot-count: 5000}}}
   - &flag {apiserver: {settings: {v: 3}}}
   - &endpoint {endpoint: {managed: true, address: 10.8.0.100}}
@@ -139,7 +143,8 @@ deploy:
     before: *endpoint
     nodes: [c1, c2]
     steps:
-      - [*certificates, Report, rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates, Begin]
+      - [Survey, SurveyNodes, IssueCertificates, AwaitCertificates, Report]
+      - [rehearsal on c1 c2 (vacated=c3), BackUpFirst required, KeepCertificates, Begin]
       - handover on c3 (vacated=c3)
       - [apiserver on c1 (vacated=c3), apiserver on c2 (vacated=c3), clean on c3 (vacated=c3)]
       - [members on c1 (vacated=c3 remove_members), health on c1 c2 (vacated=c3 repaired), RecordCluster, WriteKubeconfig]
@@ -157,11 +162,11 @@ deploy:
     workers: [w1]
     nodes: [c2, c3]
     outcome: failed
-    steps: [Survey, Report]
+    steps: [Survey, SurveyNodes, Report]
   workers:
-    workers: [w1]
+    workers: [w1, w2]
     pillar: *flag
-    steps: [*certificates, *rehearsal, *apiservers, *health, RenewWorkers, WriteKubeconfig]
+    steps: [*certificates, SurveyNodes, *rehearsal, *apiservers, *health, WriteKubeconfig, SurveyNodes, IssueNodeFiles, RenewWorkers]
   no kubeconfig:
     pillar: {admin: {kubeconfig: ""}}
     steps: [*certificates, KeepCertificates, Report]
@@ -212,16 +217,16 @@ rotate_ca:
       - [AdvanceRotation end, RefreshBackupKeys]
   pods before drop:
     arguments: {authority: [kubernetes, etcd]}
-    steps: [*begin, *trust, *sign, CheckPods pause, *drop]
+    steps: [*begin-with-nodes, *trust, *sign, SurveyNodes, CheckPods pause, *drop-with-nodes]
   pods ignored:
     arguments: {authority: kubernetes, ignore_pods: true}
-    steps: [*begin, *trust, *sign, *drop]
+    steps: [*begin-with-nodes, *trust, *sign, SurveyNodes, *drop-with-nodes]
   until trust:
     arguments: {authority: kubernetes, until: trust}
-    steps: [*begin, *trust]
+    steps: [*begin-with-nodes, *trust]
   until sign:
     arguments: {authority: kubernetes, until: sign}
-    steps: [*begin, *trust, *sign, CheckPods]
+    steps: [*begin-with-nodes, *trust, *sign, SurveyNodes, CheckPods]
   resumed:
     earlier: [{authority: etcd, until: sign}]
     arguments: {authority: etcd}
@@ -232,28 +237,38 @@ rotate_ca:
     steps: [Report, Survey, Report]
   dry run:
     arguments: {authority: all, test: true, ignore_pods: true}
-    steps: [*begin, Begin, AdvanceRotation trust, AdvanceRotation sign, AdvanceRotation drop]
+    steps: [*begin-with-nodes, Begin, AdvanceRotation trust, AdvanceRotation sign, AdvanceRotation drop]
   unknown CA:
     arguments: {authority: [etcd, nonsense]}
     outcome: failed
     steps: [Report]
-  minion workers before drop:
+  minion workers at each stage:
     workers: [w1]
     arguments: {authority: signer}
-    steps: [*begin, *trust, *sign, worker on w1, *drop]
+    steps:
+      - [*begin-with-nodes, *trust, *roll, *sign, *roll, SurveyNodes]
+      - &drop-with-roll [CheckCredentials, AdvanceRotation drop, *rollout, *roll, ReportCutOff, AdvanceRotation end]
   waits for other workers:
     workers: [w1, w2]
     arguments: {authority: signer}
-    steps: [*begin, *trust, *sign, WaitForWorkers w2]
-  waits only once:
+    steps:
+      - [Survey, health on c1 c2 c3, SurveyNodes, CheckCredentials, Report, BackUpFirst required]
+      - [*trust, *roll, *sign, *roll, SurveyNodes, AwaitNodes w2]
+  names them again at sign:
+    workers: [w1, w2]
+    earlier: [{authority: signer}]
+    arguments: {authority: signer, until: sign}
+    steps: [Report, Survey, Begin, AdvanceRotation sign, *idle-rollout, SurveyNodes, SurveyNodes, AwaitNodes w2]
+  goes on once they have restarted:
+    updated: [w2]
     workers: [w1, w2]
     earlier: [{authority: signer}]
     arguments: {authority: signer}
-    steps: [Report, Survey, Begin, AdvanceRotation sign, *idle-rollout, worker on w1, *drop]
+    steps: [Report, Survey, Begin, AdvanceRotation sign, *idle-rollout, SurveyNodes, SurveyNodes, *drop-with-roll]
   workers do not know etcd:
     workers: [w1, w2]
     arguments: {authority: etcd}
-    steps: [*begin, *trust, *sign, *drop]
+    steps: [*begin, *trust, SurveyNodes, *sign, SurveyNodes, AdvanceRotation drop, *rollout, SurveyNodes, AdvanceRotation end]
   without overlap:
     workers: [w1, w2]
     before: *endpoint
@@ -265,8 +280,8 @@ rotate_ca:
         - [switch on c1 c2 c3 (ignore=confirmed together), StartAll, everything on c1 c2 c3 (ignore=confirmed together)]
         - [*certificates, rehearsal on c1 c2 c3 (ignore=holders), KeepCertificates]
         - [apiserver on c1 (ignore=holders), apiserver on c2 (ignore=holders), apiserver on c3 (ignore=holders)]
-        - [health on c1 c2 c3 (ignore=holders repaired), WriteKubeconfig, AdvanceRotation end]
-      - [worker on w1, ReportCutOffWorkers w2, health on c1 c2 c3]
+        - [health on c1 c2 c3 (ignore=holders repaired), WriteKubeconfig, SurveyNodes]
+      - [PassGate, ReportCutOff, AdvanceRotation end, health on c1 c2 c3]
   without overlap, unconfirmed:
     arguments: {authority: signer, overlap: false}
     outcome: unconfirmed
@@ -296,13 +311,14 @@ evict:
       - [everything on c1 c2 (ignore=confirmed together), *certificates, Report]
       - [rehearsal on c1 c2 (ignore=holders vacated=c3), KeepCertificates, apiserver on c1 (ignore=holders vacated=c3)]
       - [apiserver on c2 (ignore=holders vacated=c3), members on c1 (ignore=holders vacated=c3 remove_members)]
-      - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, WriteKubeconfig, AdvanceRotation end, ListAccess]
+      - [health on c1 c2 (ignore=holders vacated=c3 repaired), RecordCluster, WriteKubeconfig]
+      - [ReportCutOff, AdvanceRotation end, ListAccess]
   worker:
     workers: [w1, w2]
     arguments: {evict: w1, confirm: true}
     steps:
       - [Begin, RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
-      - [ReplaceKeys kubernetes signer, *replacement, ReportCutOffWorkers w2, ListAccess]
+      - [ReplaceKeys kubernetes signer, *replacement, ReportCutOff, AdvanceRotation end, ListAccess]
   again:
     workers: [w1]
     earlier: [{evict: w1, confirm: true}]
@@ -402,7 +418,7 @@ migrate:
 reboot:
   question:
     outcome: unconfirmed
-    steps: [&checked [Survey, health on c1 c2 c3, CheckRestartable], Report]
+    steps: [&checked [Survey, health on c1 c2 c3, CheckRestartable, SurveyNodes], Report]
   leader last:
     leader: c1
     arguments: {confirm: true}
@@ -429,7 +445,7 @@ reboot:
     responses: {k8s_reboot.problems: ["disk: full"]}
     arguments: {confirm: true}
     outcome: failed
-    steps: *checked
+    steps: [Survey, health on c1 c2 c3, CheckRestartable]
 
 backup:
   with a silent controller:

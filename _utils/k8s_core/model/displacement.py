@@ -26,6 +26,7 @@ class Limits(TypedDict, total=False):
 
     settings: dict[str, Any]  # of FLAGS; missing if they stay as they are
     taints: list[str]  # new ones, with the effect NoExecute
+    labels: dict[str, str | None]  # changes, None for a removal; missing if the kubelet does not restart
 
 
 def settings(texts: Mapping[str, str]) -> dict[str, Any]:
@@ -62,7 +63,7 @@ def allocatable(capacity: Mapping[str, str], declared: Mapping[str, Any]) -> dic
     return result | {"pods": min(pods, cores * quantity(declared.get("podsPerCore")) or pods)}
 
 
-def shrinking(node: Mapping[str, Any], limits: Limits) -> dict[str, float]:
+def _shrinking(node: Mapping[str, Any], limits: Limits) -> dict[str, float]:
     """Return the new amounts of the resources of which a Node would offer less."""
     status = node.get("status", {})
     amounts = allocatable(status.get("capacity", {}), limits["settings"]) if "settings" in limits else {}
@@ -72,10 +73,15 @@ def shrinking(node: Mapping[str, Any], limits: Limits) -> dict[str, float]:
 def reasons(node: Mapping[str, Any], pods: Sequence[drain.Pod], limits: Limits) -> Iterator[str]:
     """Yield why running pods would have to leave."""
     pods = [pod for pod in pods if not drain.has_ended(pod) and not pod["metadata"].get("deletionTimestamp")]
-    for resource, amount in shrinking(node, limits).items():
+    for resource, amount in _shrinking(node, limits).items():
         requested = len(pods) if resource == "pods" else sum(_requested(pod["spec"], resource) for pod in pods)
         if round(requested, 3) > round(amount, 3):
             yield f"the kubelet would have room for {_amount(amount, resource)}, but its pods need {_amount(requested, resource)}"
+    labels = node["metadata"].get("labels", {}) | limits.get("labels", {})
+    if "labels" in limits and (
+        names := [drain.name_of(pod) for pod in pods if not drain.stays(pod) and not _selects(pod, labels)]
+    ):
+        yield f"a restarted kubelet would end {messages.some(names, drain.MAX_PODS)}, which no longer fits the Node's labels"
     for text in limits.get("taints", ()):
         if names := [
             drain.name_of(pod) for pod in pods if not drain.stays(pod) and not _tolerates(pod, nodes.taint_object(text))
@@ -97,6 +103,17 @@ def _requested(spec: Mapping[str, Any], resource: str) -> float:
         sidecars += request(container) if container.get("restartPolicy") == "Always" else 0
     containers = max(peak, sidecars + sum(map(request, spec["containers"])))
     return (request(spec) or containers) + quantity(spec.get("overhead", {}).get(resource))
+
+
+def _selects(pod: drain.Pod, labels: Mapping[str, str | None]) -> bool:
+    def matches(expression: Mapping[str, Any]) -> bool:
+        value, values = labels.get(expression["key"]), expression.get("values", ())
+        results = {"In": value in values, "NotIn": value not in values, "DoesNotExist": value is None}
+        return results.get(expression["operator"], value is not None)
+
+    required = pod["spec"].get("affinity", {}).get("nodeAffinity", {}).get("requiredDuringSchedulingIgnoredDuringExecution", {})
+    terms = [term.get("matchExpressions", ()) for term in required.get("nodeSelectorTerms", [{}])]
+    return pod["spec"].get("nodeSelector", {}).items() <= labels.items() and any(all(map(matches, term)) for term in terms)
 
 
 def _tolerates(pod: drain.Pod, taint: Mapping[str, str]) -> bool:

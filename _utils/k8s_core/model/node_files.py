@@ -18,21 +18,22 @@ PUBLIC_TOML_KEY = re.compile(
 PRIVATE_UNIT_OPTION = re.compile(r"^ *(Environment|SetCredential\w*|Exec(?!Start *=)\w+) *=(?:.*\\\n)*.*", re.M)
 
 
+def is_private(setting: str) -> bool:
+    """Tell whether a setting or a flag of the kubelet may have a secret."""
+    return setting.lower().startswith(("staticpodurl", "--manifest-url"))
+
+
 def public(name: str, text: str) -> str:
     """Return the text of a file without what may be secret."""
     if name in ("kubelet.yaml", "kube-proxy.yaml") and isinstance(document := election.parsed(text), dict):
         text = yaml.safe_dump(
-            {
-                key: HIDDEN if key.lower().startswith("staticpodurl") else value
-                for key, value in document.items()
-                if isinstance(key, str)
-            },
+            {key: HIDDEN if is_private(key) else value for key, value in document.items() if isinstance(key, str)},
             sort_keys=False,
         )
     elif name == nodes.RUNTIME_CONFIG:
         text = "\n".join(filter(None, map(_toml_line, text.splitlines())))
     elif name in (f"{nodes.KUBELET}.service", f"{nodes.PROXY}.service"):
-        text = re.sub(r"(?m)^ *#.*\n|(?<=--manifest-url).*", "", PRIVATE_UNIT_OPTION.sub(rf"\1={HIDDEN}", text))
+        text = re.sub(r"(?m)^ *#.*\n|(?<=--manifest-url)(?:.*\\\n)*.*", "", PRIVATE_UNIT_OPTION.sub(rf"\1={HIDDEN}", text))
     else:
         text = "\n".join(f"server: {server}" for server in nodes.SERVER.findall(text))
     return str(masking.redact(text, ()))
@@ -42,8 +43,8 @@ def _toml_line(line: str) -> str:
     if not (pair := TOML_PAIR.fullmatch(line)):
         return line.strip() if TOML_TABLE.fullmatch(line) else ""
     key, value = pair[1], pair[2].partition(" #")[0]
-    is_plain = re.fullmatch(r"true|false|-?\d+", value) and not re.search(f"{masking.SENSITIVE}|auth|user", key, re.I)
-    return f"{key} = {value if is_plain or (PUBLIC_TOML_KEY.fullmatch(key) and '{' not in value) else HIDDEN}"
+    is_plain = re.fullmatch(r"true|false|-?\d+", value) or (PUBLIC_TOML_KEY.fullmatch(key) and not re.search(r"\{|://.*@", value))
+    return f"{key} = {value if is_plain and not re.search(f'{masking.SENSITIVE}|auth|user', key, re.I) else HIDDEN}"
 
 
 def difference(name: str, live: str | None, declared: str | None) -> str:
@@ -59,4 +60,7 @@ def difference(name: str, live: str | None, declared: str | None) -> str:
 
 def secrets(texts: Mapping[str, str]) -> list[str]:
     """Return the words that must be masked in the logs of a node with these files."""
-    return masking.secrets({"files": dict(texts)}, {"public": [public(name, text) for name, text in texts.items()]}, {})
+    shown = [public(name, text) for name, text in texts.items()]
+    keys = re.findall(r'^ *"?([\w-]+)"? =', texts.get(nodes.RUNTIME_CONFIG, ""), re.M)
+    words = masking.secrets({"files": dict(texts)}, {"public": [*shown, *keys, "containerd"]}, {})
+    return [word for word in words if not word.startswith(("/etc/", "/var/", "/run/"))]

@@ -1,5 +1,6 @@
 """Whether a node does what it did before a change: what is observed, and how two observations are compared."""
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any, TypedDict
 
@@ -10,6 +11,9 @@ RUNTIME, READY, PRESSURE, SANDBOX, NEW_POD, LOGS = "container runtime", "Ready",
 CHECKS = (KUBELET, RUNTIME, READY, PROXY, PRESSURE, SANDBOX, NEW_POD, LOGS)  # causes come before their symptoms
 OF_TEST_POD = (SANDBOX, NEW_POD)
 PODS = "pods"  # the key of a loss of running pods
+UNKNOWN = "unknown"  # the key of an observation that has failed
+FULL = "the node has no room for another pod"
+OWN_LIMIT = re.compile(r"exceeds the (total )?limit|exceeded its local ephemeral")  # in the message of an evicted pod
 CRASH_LOOP_S = 600  # after which a kubelet forgets a container's crashes
 MAX_PODS = 5  # in a message
 
@@ -22,12 +26,13 @@ class Pod(TypedDict):
     error: str  # why it is not ready
     is_crashing: bool  # although it may be ready just now
     is_killed: bool  # by its kubelet, and for good
+    probe_s: int  # how long its probes take to notice a failure
 
 
 class Workload(TypedDict):
     ready: int
     desired: int
-    generation: int
+    generation: int  # 0 if only its pods are known
 
 
 class Observation(TypedDict):
@@ -76,7 +81,9 @@ def summarize(pod: drain.Pod, now: float) -> Pod | None:
     """Return what the gate needs of a pod; None if its end is not the node's doing."""
     status = pod.get("status", {})
     is_killed = status.get("phase") == "Failed" and status.get("reason") not in (None, "DeadlineExceeded")
-    is_ending = drain.has_ended(pod) or condition(pod, "Ready").get("reason") == "PodCompleted"
+    is_killed = is_killed and not OWN_LIMIT.search(status.get("message", ""))
+    is_ending = drain.has_ended(pod) or (drain.controller_of(pod) == "Job" and not is_ready(pod))  # a sidecar may outlast its job
+    probes = [own[key] for own in pod["spec"]["containers"] for key in ("readinessProbe", "livenessProbe") if key in own]
     if drain.is_test_pod(pod) or (not is_killed and (is_ending or pod["metadata"].get("deletionTimestamp"))):
         return None
     containers = status.get("containerStatuses") or ()
@@ -88,6 +95,7 @@ def summarize(pod: drain.Pod, now: float) -> Pod | None:
         "error": "" if is_ready(pod) and not is_killed else why_not_ready(pod),
         "is_crashing": any(_has_crashed(container.get("lastState", {}).get("terminated"), now) for container in containers),
         "is_killed": is_killed,
+        "probe_s": max((probe.get("periodSeconds", 10) * probe.get("failureThreshold", 3) for probe in probes), default=0),
     }
 
 
@@ -156,6 +164,14 @@ def restarted(before: Baseline, after: Observation) -> list[str]:
 def losses(before: Baseline, after: Observation, is_drained: bool) -> dict[str, str]:
     """Return what worked before and does not work now, by check."""
     errors = {check: after["checks"][check] for check in CHECKS if check in before["checks"] and after["checks"].get(check)}
+    if (
+        PROXY in before["checks"]
+        and PROXY not in after["checks"]
+        and any(f"/{PROXY}-" in pod["name"] for pod in after["pods"].values())
+    ):
+        errors[PROXY] = "the pod of kube-proxy has not begun to serve"
+    if NEW_POD in before["checks"] and is_drained and after["node"]["cordon"] and after["skipped"].get(NEW_POD) == FULL:
+        errors[NEW_POD] = f"{FULL}, although it is drained"
     if pods := [f"{name} ({reason.rstrip('.')})" for name, reason in _lost_pods(before, after, is_drained)]:
         errors[PODS] = f"these pods no longer work: {messages.some(pods, MAX_PODS)}"
     return errors
@@ -170,10 +186,22 @@ def _lost_pods(before: Baseline, after: Observation, is_drained: bool) -> Iterat
         if pod and not (pod["is_killed"] and is_rebooted):
             if pod["error"] or (is_rebooted and pod["containers"] == former["containers"]):
                 yield name, pod["error"] or "not started since the reboot"
-        elif former["stays"] and not workload:
-            yield name, "the static pod is gone"
+        elif former["stays"]:
+            if error := _replacement_error(workload, before, after):
+                yield name, error
         elif workload in short and _is_steady(before["workloads"][workload], after["workloads"][workload]):
-            yield name, f"it is gone, and {short[workload]}"  # a DaemonSet or StatefulSet deletes a killed pod at once
+            yield name, f"it is gone, and {short[workload]}"  # a StatefulSet deletes a killed pod at once
+
+
+def _replacement_error(daemon_set: str, before: Baseline, after: Observation) -> str:
+    """Return why a node lacks the successor of a pod. A DaemonSet that was changed, or wants fewer nodes, needs none."""
+    if not daemon_set:
+        return "the static pod is gone"
+    former, present = before["workloads"].get(daemon_set), after["workloads"].get(daemon_set)
+    errors = [pod["error"] for pod in after["pods"].values() if pod["workload"] == daemon_set]
+    if not (former and present) or former["generation"] != present["generation"] or not all(errors):
+        return ""
+    return errors[0] if errors else "its DaemonSet has not replaced it" if present["desired"] >= former["desired"] else ""
 
 
 def _is_steady(before: Workload, after: Workload) -> bool:
@@ -181,11 +209,16 @@ def _is_steady(before: Workload, after: Workload) -> bool:
     return before["ready"] >= before["desired"] and before["generation"] == after["generation"] and after["generation"] > 0
 
 
-def shortfalls(before: Mapping[str, Workload], after: Mapping[str, Workload]) -> dict[str, str]:
-    """Describe the workloads that are less ready than before. One that was scaled down or deleted needs fewer pods."""
+def shortfalls(before: Mapping[str, Workload], after: Mapping[str, Workload], is_early: bool = False) -> dict[str, str]:
+    """
+    Describe the workloads that are less ready than before. One that was scaled down or deleted needs fewer pods.
+
+    Of an operator's workload, only the pods are known. While it ``is_early``, a missing one counts as yet to be created.
+    """
     result = {}
     for key in sorted(before.keys() & after.keys()):
         namespace, kind, name = key.split("/")
-        if after[key]["ready"] < (needed := min(before[key]["ready"], after[key]["desired"])):
+        desired = (before if is_early and not before[key]["generation"] else after)[key]["desired"]
+        if after[key]["ready"] < (needed := min(before[key]["ready"], desired)):
             result[key] = f"{kind} {namespace}/{name} has {after[key]['ready']} of {needed} pods ready"
     return result

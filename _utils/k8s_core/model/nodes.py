@@ -63,7 +63,6 @@ class Machine(TypedDict):
     cgroup_v1: bool
     advertised: list[str]  # interfaces that would lose their IPv6 default route when forwarding is enabled
     runtime: Runtime
-    boot_id: str
     problems: dict[str, str]  # the failed checks of ``Vitals``
     server_error: str  # why it cannot reach the server of the question
     server: str  # that its kubelet uses now

@@ -67,6 +67,20 @@ def apply(world, component, value):
     return Command(["salt", "controller-*", "state.apply", "kubernetes_controller"], change(world, component, value).verify)
 
 
+def change_workers(world, pods):
+    world.declare("worker:files:kubelet.yaml:maxPods", pods)
+
+    def verify():
+        capacities = world.lab.kubectl("get", "nodes", "-o", "jsonpath={.items[*].status.capacity.pods}").stdout.split()
+        assert capacities == [str(pods)] * len(world.lab.workers), capacities
+
+    return Command(runner("deploy"), verify)
+
+
+def reboot_worker(world, name):
+    return Command(runner("reboot", f"nodes={name}", "confirm=True"), may_stay_unfinished=False)
+
+
 def upgrade(world):
     world.declare("release", master.RELEASE)
     world.backup = None

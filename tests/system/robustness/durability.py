@@ -7,6 +7,7 @@ import stat
 
 # Where the product keeps what it needs again. etcd's data are judged by the clients' history instead.
 CONTROLLER = ("etc", "opt/kubernetes", "opt/etcd", "usr/local", "var/backups", "var/lib/kube*")
+WORKER = ("etc/kubernetes", "etc/containerd", "etc/systemd/system", "opt")
 MASTER = ("srv/kubernetes_controller", "root/.kube", "var/log/kubernetes_controller")
 # Salt's own files, logs and locks, which are written all the time, and files that are not finished yet.
 VOLATILE = re.compile(r"/etc/salt\b|\.log$|[/.]lock$|/running$|\.new\b|\.link$")
@@ -26,7 +27,8 @@ def _fingerprint(path, status):
 
 def files(node):
     """Return {path: (time of its last change, fingerprint)} of a machine that is frozen or off."""
-    tops = [top for pattern in (MASTER if node is node.lab.master else CONTROLLER) for top in node.upper.glob(pattern)]
+    patterns = MASTER if node is node.lab.master else WORKER if node.name.startswith("worker") else CONTROLLER
+    tops = [top for pattern in patterns for top in node.upper.glob(pattern)]
     statuses = {path: path.lstat() for top in tops for path in (top, *top.rglob("*")) if not VOLATILE.search(str(path))}
     return {
         f"/{path.relative_to(node.upper)}": (status.st_ctime, _fingerprint(path, status)) for path, status in statuses.items()

@@ -84,7 +84,7 @@ class Process:
         steps = []
         for line in lines:
             if match := MASTER_STEP.fullmatch(line):
-                steps.append(Step(match["name"], match["node"]))
+                steps.append(Step(match["name"], match["node"] or next(iter(re.findall(r"worker-\d", match["name"])), None)))
             elif match := NODE_STEP.fullmatch(line):
                 steps.append(Step(match["phase"], match["node"], match["component"], match["text"]))
         if lines and MASTER_STEP.fullmatch(lines[-1]):

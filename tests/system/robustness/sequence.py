@@ -8,16 +8,18 @@ from dataclasses import dataclass
 from prepare import PREVIOUS_RELEASE
 from variants import NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, merge
 
-from . import commands, faults
+from . import commands, faults, workers
 from .world import HOMES
 
 CONTROLLERS, MASTER = ("controller-1", "controller-2", "controller-3"), "salt-master"
-BUSY = "busy"  # stands for the controller that the command works on when the fault begins
+BUSY = "busy"  # stands for the machine that the command works on when the fault begins
 # For each command: its weight, and about how many seconds it takes, so that a fault can fall anywhere in it.
 COMMANDS = {
     "plan": (3, 6),
     "backup": (8, 12),
     "change": (14, 30),
+    "change_workers": (10, 45),
+    "reboot_worker": (5, 50),
     "apply": (4, 35),
     "renew": (1, 60),
     "rotate": (2, 120),
@@ -29,7 +31,7 @@ COMMANDS = {
     "replace": (2, 60),
     "upgrade": (1, 120),
 }
-MACHINES = [(BUSY,)] * 4 + [(name,) for name in CONTROLLERS] + [(MASTER,)] * 2
+MACHINES = [(BUSY,)] * 4 + [(name,) for name in (*CONTROLLERS, *workers.NAMES)] + [(MASTER,)] * 2
 FAULTS = {
     "power_cut": (5, [*MACHINES, CONTROLLERS[:2], CONTROLLERS, (*CONTROLLERS, MASTER)]),
     "unplugged": (2, MACHINES),
@@ -77,6 +79,10 @@ def _choose(rng, table):
 def _arguments(rng, command, number):
     if command in ("change", "apply"):
         return rng.choice(list(HOMES)), 100 + number
+    if command == "change_workers":
+        return (120 + number,)
+    if command == "reboot_worker":
+        return (rng.choice(workers.NAMES),)
     if command == "rotate":
         return (rng.choice(["etcd", "kubernetes", "service-account"]),)
     if command == "rotate_encryption":
@@ -111,7 +117,7 @@ def _inject(world, fault, process):
         pass
     if fault.phase:
         next((step for step in process.follow() if step.name == fault.phase), None)
-    busy = next((step.node for step in reversed(process.steps) if step.node in CONTROLLERS), CONTROLLERS[0])
+    busy = next((step.node for step in reversed(process.steps) if step.node not in (None, MASTER)), CONTROLLERS[0])
     nodes = [world.lab.node(busy if name == BUSY else name) for name in fault.machines]
     moment = (process.steps[-1] if process.steps else "its start") if process.running else "its end"
     world.log(f"    {fault.name} {[node.name for node in nodes]} at: {moment}")
@@ -124,6 +130,10 @@ def _inject(world, fault, process):
 def _execute(world, entry, is_settled):
     """Return whether the cluster is left without a problem."""
     world.declare("rollout:rehearsal:enabled", entry.rehearsed)
+    # A restore brings back old endpoints. Without the API or a worker, kube-proxy cannot follow the pods.
+    is_harmless = not entry.fault or entry.fault.name == "killed_salt" or {*entry.fault.machines} <= {MASTER}
+    world.load.is_excused = not (is_settled and is_harmless) or entry.command == "restore"
+    world.load.absent = {*entry.arguments} if entry.command == "reboot_worker" else set()
     command = getattr(commands, entry.command)(world, *entry.arguments)
     world.log(f"    $ {shlex.join(command.words)}")
     world.counts["commands"] += 1
@@ -152,7 +162,9 @@ def upgrades(entries):
 
 def run(world, entries):
     """``entries`` are pairs of a number and an entry."""
-    world.pillar = merge(NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, {"release": PREVIOUS_RELEASE} if upgrades(entries) else {})
+    world.pillar = merge(
+        NO_SHUTDOWN_DELAY, SHORT_REHEARSAL, workers.PILLAR, {"release": PREVIOUS_RELEASE} if upgrades(entries) else {}
+    )
     world.declare("rollout:rehearsal:enabled", False)
     world.finish(commands.deploy(world).words)
     world.start_clients()

@@ -15,7 +15,7 @@ from kclab import binaries, host, master
 from kclab.lab import CHECKOUT, Lab
 from prepare import PREVIOUS_RELEASE
 
-from . import durability, history
+from . import durability, history, workers
 from .clients import KEYS, Clients, Connector
 from .process import Process
 
@@ -42,7 +42,7 @@ class World:
         self.connector, self.checker = Connector(lab), history.build_checker(artifacts)
         self.clients, self.pillar, self.counts = None, {}, Counter()
         self.backup = None  # the last one that can be restored with the present pillar
-        self.losses = []
+        self.losses, self.load = [], None
 
     def log(self, text):
         line = f"{time.strftime('%T')}  {text}"
@@ -90,6 +90,9 @@ class World:
 
     def obey(self, command):
         """Run a command that the product has printed, and confirm it if it asks."""
+        if command.startswith("kubectl"):  # the lab's master has none
+            self.lab.kubectl(*shlex.split(command)[1:], check=False)
+            command = "true"
         process = self.run(shlex.split(command))
         if not process.succeeded and "confirm=True" in process.output and "confirm=True" not in command:
             process = self.run([*process.words, "confirm=True"])
@@ -104,7 +107,7 @@ class World:
             self.log(f"    {problems[0]['cause']}: {problems[0]['message'][:200]}")
             process = self.obey(problems[0]["next"])
             successes += [process] if process.succeeded else []
-            if process.words[0] == "salt":  # it only looks: what it shows may pass
+            if process.words[0] != "salt-run":  # it only looks: what it shows may pass
                 time.sleep(10)
         raise AssertionError(f"The printed commands do not solve {problems}")
 
@@ -171,11 +174,14 @@ class World:
             self.wait_for(f"{component} on {name}", partial(self.serves, self.lab.node(name), component))
 
     def wait_for_minions(self):
-        master.wait_for_minions(self.lab.master, self.lab.nodes, 600)
+        master.wait_for_minions(self.lab.master, self.lab.minions, 600)
 
     # The clients
 
     def start_clients(self):
+        if self.lab.workers:
+            self.load = workers.Load(self.lab, workers.serve(self.lab)).__enter__()
+            self.wait_for("the Service", self.load.is_whole)
         self.clients = Clients(self.lab, self.connector)
         self.clients.start()
 
@@ -193,6 +199,9 @@ class World:
         for node in self.lab.nodes:
             self.wait_for(f"reads through {node.name}", lambda node=node: self._read_all(node))
         assert not clients.errors, clients.errors[0]
+        if self.load:
+            self.wait_for("the Service", self.load.is_whole)
+            assert not self.load.errors, f"Requests to the Service failed: {self.load.errors[:5]}"
 
     def check_history(self):
         error = self.clients.history.error(self.checker, self.artifacts / "history.html")
@@ -207,11 +216,16 @@ class World:
         if self.clients:
             counts |= {f"{kind}s": self.clients.history.count(kind) for kind in ("read", "write")}
             counts["watch events"] = self.clients.watch_events
+        if self.load:
+            counts |= {
+                "requests to the Service": self.load.count,
+                "of them failed in a fault or restore": self.load.excused_failures,
+            }
         return ", ".join(f"{count} {name}" for name, count in counts.items())
 
 
 @contextlib.contextmanager
-def bare_world(name, filesystem, upgrades, keep=False):
+def bare_world(name, filesystem, upgrades, keep=False, with_workers=False):
     """Yield a new lab of three bare controllers. After a failure, its journals are in ``artifacts/NAME``."""
     host.check()
     for number in (signal.SIGINT, signal.SIGTERM):  # a background job would pass on to the commands that it ignores Ctrl-C
@@ -219,11 +233,14 @@ def bare_world(name, filesystem, upgrades, keep=False):
     lab, artifacts = Lab(name), CHECKOUT / "artifacts" / name
     shutil.rmtree(artifacts, ignore_errors=True)
     artifacts.mkdir(parents=True)
-    binaries.ensure(kubernetes=[PREVIOUS_RELEASE if upgrades else master.RELEASE])
+    releases = [PREVIOUS_RELEASE if upgrades else master.RELEASE]
+    binaries.ensure(kubernetes=releases, workers=releases if with_workers else ())
     lab.down()
     world = None
     try:
-        lab.boot_with_mirror(disk=filesystem)
+        lab.boot_with_mirror(disk=filesystem, workers=len(workers.NAMES) if with_workers else 0)
+        if with_workers:
+            workers.declare(lab)
         world = World(lab, artifacts)
         yield world
         assert not world.losses, f"Power cuts lost what was reported as done: {world.losses[0]} ({len(world.losses)} in all)"
@@ -234,6 +251,8 @@ def bare_world(name, filesystem, upgrades, keep=False):
     finally:
         if world:
             world.log(world.summary())
+            if world.load:
+                world.load.__exit__()
             if world.clients:
                 world.clients.stop()
                 (artifacts / "history.json").write_text(json.dumps(world.clients.history.events))

@@ -21,6 +21,8 @@ from k8s_core.model.nodes import KUBELET, Vitals
 from k8s_core.model.result import Result
 
 TEST_POD_S = 30  # the least time that a test pod gets to start, and all that it gets for a baseline
+MAX_WATCH_S = 60  # for which the first node is watched, so that the probes of its pods can fail
+OPERATOR_S = 60  # for an operator to create the replacement of an evicted pod
 CHUNK = 10  # nodes whose pods fit into one response
 
 
@@ -146,6 +148,22 @@ def wait(run: Run, action: str, members: Iterable[Node], timeout_s: float, may_s
     return verdicts
 
 
+def watch(run: Run, action: str, verdicts: dict[str, Verdict], began: float, timeout_s: float) -> None:
+    """Judge the nodes that have passed once more, when the probes of their pods have had the time to notice a failure."""
+    members = [run.nodes[name] for name, verdict in verdicts.items() if not verdict.losses]
+    trials = [node.trials[action] for node in members]
+    periods = [
+        pod["probe_s"]
+        for trial in trials
+        for pod in trial["baseline"]["pods"].values()
+        if pod["stays"] or not trial["is_drained"]
+    ]
+    if (seconds := began + min(max(periods, default=0), MAX_WATCH_S) - time.monotonic()) > 0 and not is_ignored(run):
+        run.say(f"Watching the pods of {some(node.name for node in members)} for {seconds:.0f} s, until their probes have run.")
+        time.sleep(seconds)
+        verdicts |= wait(run, action, members, timeout_s, may_stop=False)
+
+
 def _judge(run: Run, action: str, members: Sequence[Node], verdicts: Mapping[str, Verdict], timeout_s: float) -> None:
     baselines, reports = {node.name: node.trials[action]["baseline"] for node in members}, vitals(run, members)
     testing = [
@@ -162,7 +180,7 @@ def _judge(run: Run, action: str, members: Sequence[Node], verdicts: Mapping[str
     for node in members:
         verdict, before = verdicts[node.name], baselines[node.name]
         if not (after := observations.get(node.name)):
-            verdict.losses = {node_gate.READY: missing}
+            verdict.losses = {node_gate.UNKNOWN: missing}
             continue
         if verdict.has_started_pod:
             after["checks"][LOGS] = ""
@@ -208,8 +226,10 @@ class AwaitWorkloads(Step):
             return Result("Nothing to wait for.")
         names, lines = some(node.name for node in self.members), list[str]()
 
+        early = time.monotonic() + min(OPERATOR_S, timeout_s / 2)
+
         def shortfalls() -> list[str]:
-            lines[:] = node_gate.shortfalls(before, jobs.ask(run, "readiness", [*before])).values()
+            lines[:] = node_gate.shortfalls(before, jobs.ask(run, "readiness", [*before]), time.monotonic() < early).values()
             return [f"{names}: {line}." for line in lines]
 
         advice = (

@@ -124,6 +124,8 @@ class Admit(Step):
                     _clear_network(run, run.nodes[name], ranges)
                     clearings[name] += 1
                     obstacles[name] = f"its pod network still uses {', '.join(ranges)}, which is not the range of its Node"
+                elif ranges and (owner := _owner(run, ranges)):  # other ranges may be a static configuration
+                    obstacles[name] = f"its pod network uses {', '.join(ranges)}, which belongs to {owner}. Reboot the machine"
                 elif name not in testing:
                     obstacles[name] = UNTESTED
             for name, observation in observations.items():
@@ -151,6 +153,12 @@ def _stale(node: Node, used: Sequence[str]) -> list[str]:
     assigned = node.api["pod_ranges"] if node.api and node.is_uninitialized else []
     families = {":" in text for text in assigned}
     return [text for text in used if (":" in text) in families and not net.is_within(text, assigned)]
+
+
+def _owner(run: Run, ranges: Sequence[str]) -> str:
+    return next(
+        (node.name for node in run.nodes for text in ranges if node.api and net.is_within(text, node.api["pod_ranges"])), ""
+    )
 
 
 def _clear_network(run: Run, node: Node, ranges: Sequence[str]) -> None:

@@ -278,7 +278,10 @@ class PassGate(Step):
         if names := [node.name for node in applied if node.name in self.alone]:  # its DaemonSets may need an evicted pod
             with suppress(FormulaError):  # the gate still has to decide
                 drain.uncordon(names).execute(run)
+        changed = time.monotonic()
         verdicts = gate.wait(run, action.name, applied, action.timeout_s(run), may_stop=not action.can_roll_back)
+        if roll.canaries:
+            gate.watch(run, action.name, verdicts, changed, action.timeout_s(run))
         outcomes |= action.conclude(run, {name: verdict.error for name, verdict in verdicts.items()})
         gate.forget_killed(run, action.name, verdicts)
         errors = self._recover(run, outcomes, verdicts)
@@ -327,7 +330,7 @@ class PassGate(Step):
         if unfit := [
             name
             for name, own in {**verdicts, **later}.items()
-            if own.losses.keys() - {node_gate.LOGS, node_gate.PODS} and action.affects_pods
+            if own.losses.keys() - {node_gate.LOGS, node_gate.PODS, node_gate.UNKNOWN} and action.affects_pods
         ]:
             with suppress(FormulaError):
                 jobs.ask(run, "cordon", unfit)

@@ -137,10 +137,15 @@ def _row(change: Change) -> dict[str, Any]:
 
 
 def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
-    """Return by node why its new kubelet settings would push running pods out."""
+    """Return by node why the restart with its new settings would push running pods out."""
     relevant = {"kubelet.yaml", "kubelet.service", "adopted", "set up by hand"}
-    due = [change for change in changes if change.node.reports and not change.drains and relevant & {*change.reasons}]
-    limits = {change.name: Limits(settings=displacement.settings(change.target.texts)) for change in due}
+    limits = {}
+    for change in (change for change in changes if change.node.reports and not (change.drains or change.is_new)):
+        if not change.node.is_broken:  # or it could neither be drained nor repaired
+            previous = shares.marks(run.config["pki"], change.name)["labels"]
+            limits[change.name] = Limits(labels={**dict.fromkeys(previous), **change.target.node.marks["labels"]})
+            if relevant & {*change.reasons}:
+                limits[change.name]["settings"] = displacement.settings(change.target.texts)
     return jobs.ask(run, "displaced", limits) if limits else {}
 
 

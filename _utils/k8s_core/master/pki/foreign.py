@@ -27,11 +27,12 @@ api() { curl -fsS -m 10 --noproxy '*' --cacert "$work/ca.crt" --cert "$work/clie
 main() {
   set -eu
   umask 077
+  trap 'exit 1' HUP INT PIPE TERM
   command -v curl >/dev/null || fail "install curl first."
   pid=$(systemctl show --value --property=MainPID kubelet)
   [ "$pid" != 0 ] || pid=self
   kubeconfig=$(flag kubeconfig /etc/kubernetes/kubelet.conf)
-  config=$(flag config /var/lib/kubelet/config.yaml)
+  config=$(flag config "$(ls /etc/kubernetes/kubelet-config.yaml 2>/dev/null || echo /var/lib/kubelet/config.yaml)")
   certificates=$(flag cert-dir /var/lib/kubelet/pki)
   ca_file=$(flag client-ca-file "$(field clientCAFile "$config")")
   server=$(field server "$kubeconfig")
@@ -42,6 +43,10 @@ main() {
   printf %s "$client" | base64 -d >"$work/client.pem"
   api -o "$work/node.json" || fail "the new certificate does not work at $server. Nothing was changed."
   grep -qF "$(cat /etc/machine-id)" "$work/node.json" || fail "this is another machine. Nothing was changed."
+  # Clones share their machine ID.
+  if subject=$(openssl x509 -noout -subject -nameopt RFC2253 -in "$certificates/kubelet-client-current.pem" 2>/dev/null); then
+    echo "$subject," | grep -qF "CN=system:node:$node," || fail "this is another machine. Nothing was changed."
+  fi
 
   systemctl stop kubelet
   trap 'rm -r "$work"; systemctl start kubelet' EXIT
@@ -49,7 +54,7 @@ main() {
   cat "$work/ca.crt" >"$ca_file"
   cp "$work/client.pem" "$certificates/kubelet-client-rotated.pem"
   ln -sfn "$certificates/kubelet-client-rotated.pem" "$certificates/kubelet-client-current.pem"
-  cat >"$kubeconfig" <<END
+  cat >"$kubeconfig.new" <<END
 apiVersion: v1
 kind: Config
 clusters:
@@ -67,6 +72,7 @@ contexts:
   context: {cluster: default, user: default}
 current-context: default
 END
+  mv "$kubeconfig.new" "$kubeconfig"
   if [ -L "$certificates/kubelet-server-current.pem" ]; then
     rm "$certificates/kubelet-server-current.pem"
     echo "$node: approve its request for a serving certificate: kubectl get csr"

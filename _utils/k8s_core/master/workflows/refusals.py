@@ -34,7 +34,11 @@ def of_rollout(run: Run, scheduled: bool = False) -> Iterator[Step]:
     if workflow is not Workflow.ADOPT:
         yield from _of_other_installers(run, is_restore)
     # After a restore, former controllers that serve are left alone.
-    if not is_restore and any(former.serving for former in cluster.former.values()):
+    if (
+        not is_restore
+        and planning.mode(config, scheduled) == "automatic"
+        and any(former.serving for former in cluster.former.values())
+    ):
         yield from (SurveyNodes(), Plan(ENDPOINT, lambda run: _of_departures(run, scheduled)))
     if workflow in (Workflow.RESTORE, Workflow.EVICT) and inventory.has_nodes(config) and run.request.is_preview:
         yield warning(ENDPOINT, NODES_FOLLOW)

@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import displacement, drain, node_gate, nodes
 from k8s_core.model.config.types import Instance
-from k8s_core.model.node_gate import LOGS, NEW_POD, OF_TEST_POD, PRESSURE, READY, SANDBOX, Observation
+from k8s_core.model.node_gate import FULL, LOGS, NEW_POD, OF_TEST_POD, PRESSURE, READY, SANDBOX, Observation
 from k8s_core.node.clients.apiserver import ApiError, Client, Object
 from k8s_core.node.cluster import workloads
 from k8s_core.node.cluster.nodes import NODES, TRIES, pods_on
@@ -14,7 +14,6 @@ from k8s_core.system import observations
 
 NAMESPACE = "/api/v1/namespaces/kube-system"  # which most webhooks and policies exempt
 PAUSE_USER = 65535
-FULL = "the node has no room for another pod"
 LOG_TRIES = 3  # a kubelet that has just started may refuse the first request
 
 
@@ -77,7 +76,7 @@ def _observe(api: Instance, name: str, image: str | None, owners: Collection[str
             skipped = dict.fromkeys(OF_TEST_POD, str(exc))
         finally:
             pods = _delete_test_pods(client, name)
-        first, summary = nodes.summarize(node), nodes.summarize(client.call(f"{NODES}/{name}"))
+        first, summary = nodes.summarize(node), nodes.summarize(client.find(f"{NODES}/{name}") or node)
         if LOGS not in checks and summary["reports"]:
             checks[LOGS] = _log_error(client, name, next(filter(node_gate.is_ready, pods), None))
     checks.setdefault(LOGS, "its kubelet does not report")
@@ -128,7 +127,8 @@ def _create(client: Client, node: Object, image: str, timeout_s: float) -> Objec
     if not image:
         raise _Skipped("the sandbox image of its container runtime is not known")
     count = sum(not drain.has_ended(pod) for pod in _delete_test_pods(client, node["metadata"]["name"]))
-    if count >= displacement.quantity(node["status"].get("allocatable", {}).get("pods")):
+    # The last place is left to the scheduler, which does not know of this pod in time.
+    if count + 1 >= displacement.quantity(node["status"].get("allocatable", {}).get("pods")):
         raise _Skipped(FULL)
     try:
         return client.call(f"{NAMESPACE}/pods", "POST", manifest(node, image, timeout_s))

@@ -46,8 +46,7 @@ def displaced(api: Instance, limits: Mapping[str, displacement.Limits]) -> dict[
     reasons = {}
     with Client(api, TRIES) as client:
         for name, own in limits.items():
-            node = client.find(f"{NODES}/{name}")
-            if node and (own.get("taints") or displacement.shrinking(node, own)):
+            if node := client.find(f"{NODES}/{name}"):
                 reasons[name] = "; ".join(displacement.reasons(node, pods_on(client, name), own))
     return {name: reason for name, reason in reasons.items() if reason}
 

@@ -5,13 +5,14 @@ A kubelet's files. Each generation is kept below ``HOME``, and the live one is c
 
 import contextlib
 import fcntl
+import glob
 import json
 import os
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from typing import Any
 
-from k8s_core.model import nodes
+from k8s_core.model import masking, node_files, nodes
 from k8s_core.model.status import file_fingerprint
 from k8s_core.node.generation import disk, store
 from k8s_core.system import files
@@ -21,6 +22,7 @@ RUNTIME_CONFIG = "/etc/containerd/config.toml"
 HOME = f"{CONFIG}/node"
 OWN_RUNTIME = f"{HOME}/runtime"  # runtime.sls creates it before it installs containerd
 TRUST = f"{HOME}/trust"  # the fingerprint of the CAs that the kubelet has started with
+ACTIVATING = f"{HOME}/activating"  # exists from the switch to a generation until the programs have restarted with it
 KUBECONFIG = f"{STATE}/kubeconfig"
 LOCK = "/run/kubernetes-node.lock"
 
@@ -116,3 +118,15 @@ def put_credentials(texts: Mapping[str, str]) -> None:
         os.makedirs(HOME, exist_ok=True)
         files.write(TRUST, trust())
     put({name: texts[name] for name in nodes.CREDENTIALS})
+
+
+def secrets() -> list[str]:
+    """Return the words that must not leave this node in a log. A generation that was rolled back may be quoted there, too."""
+    generations = [in_place([nodes.RUNTIME_CONFIG, "kubelet.yaml"])]
+    for directory in glob.glob(f"{HOME}/generations/*"):
+        generations.append({name: files.text(f"{directory}/{name}") for name in os.listdir(directory) if name != nodes.MANIFEST})
+    return sorted({secret for texts in generations for secret in node_files.secrets(texts)}, key=len, reverse=True)
+
+
+def redact(line: str) -> str:
+    return str(masking.redact(line, secrets()))

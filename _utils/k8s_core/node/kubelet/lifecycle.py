@@ -189,23 +189,26 @@ def _run(job: Job, name: str, expected: registration.Expectation, timeout_s: flo
 def _activate(name: str) -> dict[str, str]:
     """What an interrupted change left may be of the live or of the good generation, so both count as previous."""
     previous = [texts for texts in (layout.read("good"), layout.read("live")) if texts]
+    was_interrupted = os.path.exists(layout.ACTIVATING)
+    files.write(layout.ACTIVATING, "")
     store.promote(HOME, name)
     texts = layout.read("live")
     for former in previous:
         _withdraw(former, [file for file in former if file not in texts and file != nodes.RUNTIME_CONFIG])
     changed = {*layout.put(texts), *(file for former in previous for file in texts if former.get(file) != texts[file])}
     processes.systemctl("daemon-reload")
-    may_be_stale = not disk.target(HOME, "good") or processes.of_unit("containerd").state != "active"
+    may_be_stale = was_interrupted or not disk.target(HOME, "good") or processes.of_unit("containerd").state != "active"
     if nodes.RUNTIME_CONFIG in changed or nodes.RUNTIME_CONFIG in texts and may_be_stale:  # containers outlive containerd
         processes.systemctl("enable", "containerd.service")
         processes.systemctl("reset-failed", "containerd.service", check=False)
         if run.program(["systemctl", "restart", "containerd.service"]).returncode:
-            raise FormulaError(f"containerd does not start. Its log: {' '.join(_runtime_log())}")
+            raise FormulaError(f"containerd does not start. Its log: {layout.redact(' '.join(_runtime_log()))}")
     # A kubelet keeps the server that it once took from there.
     if "bootstrap.kubeconfig" in changed or nodes.server_of(files.text(KUBECONFIG)) != layout.server():
         files.remove(KUBECONFIG)
     processes.systemctl("enable", "--force", *(f"{unit}.service" for unit in layout.units(texts)))
     _restart(layout.units(texts))
+    files.remove(layout.ACTIVATING)
     files.flush([layout.UNITS])
     return texts
 

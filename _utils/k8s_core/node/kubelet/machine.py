@@ -9,7 +9,7 @@ from collections.abc import Mapping
 from typing import cast
 
 from k8s_core.errors import FormulaError, suppress
-from k8s_core.model import net, nodes
+from k8s_core.model import net, node_files, nodes
 from k8s_core.model.config import election
 from k8s_core.model.config.types import Download
 from k8s_core.model.job import Job
@@ -52,7 +52,6 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "server_error": question["server"] and _server_error(question["server"]),
         "server": server,
         "is_server_gone": bool(server and question["server"] not in ("", server) and _server_error(server)),
-        "boot_id": vitals.boot_id(),
         "problems": {check: error for check, error in vitals.checks().items() if error} if installed else {},
         "container_settings": nodes.container_settings(live, True),
         "tolerated": _tolerated(),
@@ -66,7 +65,9 @@ def survey(job: Job, question: Question, downloads: Mapping[str, list[Download]]
         "installed": installed,
         "unfinished": links["live"] != links["good"],
         "files": nodes.fingerprints(texts, True),
-        "stopped": [unit for unit in units if not _runs(unit, manifests[0].get("directory"))],
+        "stopped": [
+            unit for unit in units if os.path.exists(layout.ACTIVATING) or not _runs(unit, manifests[0].get("directory"))
+        ],
         "credentials": nodes.fingerprints(credentials, True),
         "failures": store.failures(layout.HOME),
     }
@@ -105,7 +106,7 @@ def _foreign_settings() -> dict[str, str]:
     flags = {f"--{flag}": value for flag, value in installer.kubelet_flags().items() if flag not in OWN_FLAGS}
     settings = {key: without_zeros(value) for key, value in installer.kubelet_settings().items()}
     return {
-        key: json.dumps(value, sort_keys=True, default=str)
+        key: node_files.HIDDEN if node_files.is_private(key) else json.dumps(value, sort_keys=True, default=str)
         for key, value in cast(dict[str, object], without_zeros(flags | settings)).items()
     }
 

@@ -10,6 +10,7 @@ from k8s_core.errors import FormulaError, suppress
 from k8s_core.model import net
 from k8s_core.model.config import election
 from k8s_core.model.nodes import PROXY
+from k8s_core.node.kubelet import layout
 from k8s_core.system import files, processes, run
 
 METRICS_PORT, HEALTH_PORT, TIMEOUT_S = 10249, 10256, 3
@@ -59,4 +60,4 @@ def _get(address: str, default_port: int, path: str) -> tuple[int, str]:
 
 
 def _with_log(text: str) -> str:
-    return f"{text}. Its log: {line}" if (line := processes.last_error(PROXY)) else text
+    return f"{text}. Its log: {layout.redact(line)}" if (line := processes.last_error(PROXY)) else text

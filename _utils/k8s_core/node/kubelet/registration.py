@@ -37,7 +37,7 @@ def wait(name: str, units: Sequence[str], release: str, expected: Expectation, t
 
 def with_log(text: str, unit: str) -> str:
     line = processes.complaint(unit, time.monotonic() - processes.RECENT_S) or processes.last_error(unit)
-    return f"{text.rstrip('.')}. Its log: {line}" if line else text
+    return f"{text.rstrip('.')}. Its log: {layout.redact(line)}" if line else text
 
 
 def _problem(name: str, running: Mapping[str, processes.Process], release: str, expected: Expectation) -> str:

@@ -1,20 +1,18 @@
 """A machine's part of the support archive. It is redacted here: a job's return passes the event bus and the job cache."""
 
-import glob
-import os
 from collections.abc import Mapping, Sequence
 from typing import Any
 
 import salt.utils.yaml
 
-from k8s_core.model import masking, node_files, nodes
+from k8s_core.model import masking, nodes
 from k8s_core.model.config import normalise
 from k8s_core.model.config.schema import ORDER, PILLAR
 from k8s_core.model.config.sections import TABLE
 from k8s_core.model.job import Job
 from k8s_core.node.generation import disk
 from k8s_core.node.kubelet import layout
-from k8s_core.system import files, pillar, rendering, run, versions
+from k8s_core.system import pillar, rendering, run, versions
 
 UNITS = (*ORDER, "kubernetes-haproxy", "kubernetes-keepalived", "kubernetes-backup", "salt-minion")
 LINES, LINE_CHARS = 1000, 2000
@@ -34,11 +32,8 @@ def collect(job: Job, homes: Mapping[str, str]) -> dict[str, Any]:
 
 
 def of_kubelet() -> dict[str, Any]:
-    """Collect the journals of a node with a kubelet. A generation that was rolled back may be quoted there, too."""
-    generations = [layout.in_place([nodes.RUNTIME_CONFIG, "kubelet.yaml", "kubelet.service"])]
-    for directory in glob.glob(f"{layout.HOME}/generations/*"):
-        generations.append({name: files.text(f"{directory}/{name}") for name in os.listdir(directory) if name != nodes.MANIFEST})
-    secrets = sorted({secret for texts in generations for secret in node_files.secrets(texts)}, key=len, reverse=True)
+    """Collect the journals of a node with a kubelet."""
+    secrets = layout.secrets()
     releases = {**versions.of_machine(), nodes.KUBELET: layout.manifest(layout.read("live")).get("release")}
     return _with_journals(
         {"versions": releases, "journals": {}, "missing": []}, (nodes.KUBELET, nodes.PROXY, "containerd"), secrets
