@@ -432,6 +432,7 @@ class Cluster:
             "file.is_link": lambda node, path, **_: bool(self.machines[node].live),
             "k8s_controller.report": lambda node, **_: {"kube_system": "uid", "members": self._declared_members()},
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
+        self.silent |= {node for node in nodes if node not in takers and node.startswith("w")}
         handler = handlers.get(function) or getattr(self.kubelets, function.removeprefix("k8s_node."))
         keywords.pop("give_up", None)
         responses = {node: handler(node, *arguments, **keywords) for node in takers}

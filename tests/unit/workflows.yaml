@@ -281,7 +281,7 @@ rotate_ca:
         - [*certificates, rehearsal on c1 c2 c3 (ignore=holders), KeepCertificates]
         - [apiserver on c1 (ignore=holders), apiserver on c2 (ignore=holders), apiserver on c3 (ignore=holders)]
         - [health on c1 c2 c3 (ignore=holders repaired), WriteKubeconfig, SurveyNodes]
-      - [PassGate, ReportCutOff, AdvanceRotation end, health on c1 c2 c3]
+      - [PassGate, CheckReconnected, ReportCutOff, AdvanceRotation end, health on c1 c2 c3, End]
   without overlap, unconfirmed:
     arguments: {authority: signer, overlap: false}
     outcome: unconfirmed
@@ -318,7 +318,7 @@ evict:
     arguments: {evict: w1, confirm: true}
     steps:
       - [Begin, RejectMinion w1, Survey, BackUpFirst, WithdrawWorker w1, members on c1 (ignore=turn remove_members)]
-      - [ReplaceKeys kubernetes signer, *replacement, ReportCutOff, AdvanceRotation end, ListAccess]
+      - [ReplaceKeys kubernetes signer, *replacement, Bookkeeping, ReportCutOff, AdvanceRotation end, ListAccess]
   again:
     workers: [w1]
     earlier: [{evict: w1, confirm: true}]

@@ -197,7 +197,7 @@ TABLE = {
         "kubectl describe apiservice {subject}",
         "An aggregated API is unavailable",
     ),
-    Cause.NODE_MISSING: Advice("The node is declared, but no rollout has finished its registration.", RUN + "deploy", NODE),
+    Cause.NODE_MISSING: Advice("The master knows this node, but no rollout has finished its registration.", RUN + "deploy", NODE),
     Cause.NODE_NOT_READY: Advice("", "salt {node} cmd.run 'journalctl -n 50 -u kubelet'", NODE),
     Cause.NO_NODE_READY: Advice("No Node is Ready, so no pod can start.", "kubectl describe node {node}", NODE),
     Cause.KUBELET: Advice("", JOURNAL, NO_PODS),

@@ -34,12 +34,19 @@ class Trial(TypedDict):
     error: str
 
 
+class Rollback(TypedDict):
+    change: str  # "" if the last change has passed
+    error: str
+    has_killed: bool  # running pods
+
+
 class Notes(TypedDict):
     """What the master remembers of a node."""
 
     server: str  # as the node last confirmed it
     credentials: dict[str, str]  # likewise, their fingerprints
     trials: dict[str, Trial]  # by the name of the action
+    rollback: Rollback
 
 
 @dataclass(frozen=True)
@@ -70,7 +77,7 @@ class Target:
         return machine["failures"].get(nodes.generation(self.fingerprints(machine)), "") if machine["failures"] else ""
 
 
-@dataclass
+@dataclass(eq=False)
 class Node:
     name: str  # of its Node
     kind: Kind

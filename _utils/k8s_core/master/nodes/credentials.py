@@ -105,14 +105,15 @@ def due(run: Run, is_deploy: bool) -> Due:
     """Sort the nodes by what they need. A deploy registers missing Nodes by an update instead."""
     request, is_listed = run.request, not run.nodes.listing_error
     is_stolen, is_rescue = bool(request.evict) or not request.overlap, request.workflow in RESCUES
+    is_by_hand = is_deploy and not request.scheduled
     renewals, reconnections, restarts, servers = [], [], [], {}
     for node in installed(run):
         assert node.machine
         is_missing, names = is_listed and not node.api, outdated(run, node)
-        registers = is_missing and request.workflow is Workflow.RESTORE and not node.is_broken
+        registers = is_missing and (is_by_hand or request.workflow is Workflow.RESTORE) and not node.is_broken
         if is_missing and (node.kind is Kind.LEAVING or (is_deploy and node.target)):
             continue
-        moves = endpoint.must_move(run, node) if is_rescue else bool(is_deploy and node.target and _has_lost_server(node.machine))
+        moves = endpoint.must_move(run, node) if is_rescue else is_deploy and _has_lost_server(run, node, node.machine)
         if moves or registers:
             servers[node.name] = inventory.server(run, node) if moves else node.machine["server"]
         is_suspect = Restart.name in node.trials
@@ -122,23 +123,29 @@ def due(run: Run, is_deploy: bool) -> Due:
             reconnections.append(Task(node, is_in_service=False, is_optional=True))
         else:
             restarts.append(Task(node, is_optional=node.is_broken and not is_suspect))
-    is_by_hand = is_deploy and not request.scheduled
     return Due(
         Roll(Renewal(), renewals, is_required=False),
         Roll(Reconnection(servers), reconnections, is_required=False, at_once=is_stolen),
-        Roll(Restart(), restarts, is_required=not is_stolen and (is_by_hand or request.workflow in ROTATIONS)),
+        Roll(
+            Restart(), restarts, is_required=not is_stolen and (is_by_hand or request.workflow in (*ROTATIONS, Workflow.ABANDON))
+        ),
     )
 
 
-def _has_lost_server(machine: Machine) -> bool:
-    return machine["is_server_gone"] and not machine["server_error"]
+def _has_lost_server(run: Run, node: Node, machine: Machine) -> bool:
+    """Tell whether a node's server is gone, and the usual one responds. A manual node may have been given another on purpose."""
+    if not machine["is_server_gone"] or machine["server_error"]:
+        return False
+    return node.kind is not Kind.MANUAL or shares.server(run.config["pki"], node.name) == inventory.server(run, node)
 
 
 def reconnect(run: Run, roll: Roll) -> Iterator[Step]:
     """Yield the steps for nodes that are cut off. Each running kubelet counts as stranded until it is back."""
     errors = dict(roll.errors(run))
     run.stranded |= {task.name: errors.get(task.name, "it is cut off") for task in roll.tasks if not task.node.is_broken}
-    return roll.steps(run)
+    yield from roll.steps(run)
+    if not run.test and (members := [task.node for task in roll.tasks if task.node.api and not task.node.is_broken]):
+        yield registration.CheckReconnected(f"Check that pods start on {some(node.name for node in members)}", members)
 
 
 @dataclass(frozen=True)

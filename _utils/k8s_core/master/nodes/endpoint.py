@@ -38,6 +38,15 @@ def must_move(run: Run, node: Node) -> bool:
     return node.machine["is_server_gone"] or (may_respond and host in vacated(run))
 
 
+def move_manual_shares(run: Run) -> None:
+    """Replace a former controller's URL in the files of manual nodes, for those that a restore or an eviction does not reach."""
+    pki, addresses = run.config["pki"], vacated(run)
+    for node in run.nodes.of(Kind.MANUAL):
+        if net.host(shares.server(pki, node.name)) in addresses:
+            node.notes["server"] = node.notes["server"] or shares.server(pki, node.name)
+            shares.set_server(pki, node.name, inventory.server(run, node))
+
+
 def note_dependents(run: Run) -> None:
     """Add to each former controller the nodes that reach the API only there. Without an endpoint, foreign ones may."""
     former, declared = run.cluster.former, {*run.config["controllers"].values()}

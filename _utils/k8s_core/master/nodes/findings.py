@@ -53,7 +53,8 @@ def _of_foreign(run: Run, node: Node) -> Iterator[Finding]:
 
 def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) -> Iterator[Finding]:
     if not node.api:
-        yield from [Finding(Cause.NODE_MISSING)] if node.target else []
+        is_running_unregistered = node.kind is Kind.MANUAL and node.machine and node.machine["installed"] and not node.is_broken
+        yield from [Finding(Cause.NODE_MISSING)] if node.target or is_running_unregistered else []
         return
     machine = node.machine
     is_outdated = not is_running and node.has_files and bool(node.notes["server"]) and bool(credentials.outdated(run, node))

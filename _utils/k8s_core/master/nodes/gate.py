@@ -4,13 +4,14 @@ The gate of a node: observe it before a disturbance, and wait afterwards until i
 The baseline is stored as a trial until the node has passed. So a second run cannot take the damage for how it always was.
 """
 
+import math
 import time
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import cast
 
 from k8s_core.errors import FormulaError
-from k8s_core.master.engine.step import Run, Step, error_of
+from k8s_core.master.engine.step import Run, Step, Stopped, error_of
 from k8s_core.master.nodes import drain, inventory, jobs
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.model import node_gate, nodes, operation
@@ -64,7 +65,8 @@ def observe(
 def open_trials(run: Run, action: str, changes: Mapping[str, str], with_pod: bool) -> list[tuple[str, str]]:
     """Store the baselines of the nodes that are about to get ``changes``. Returns what will stay unchecked on each."""
     reports = vitals(run, [run.nodes[name] for name in changes])
-    if errors := {name: report["checks"].get(KUBELET, "") for name, report in reports.items() if not report["boot_id"]}:
+    errors = {name: reports.pop(name)["checks"].get(KUBELET, "") for name in changes if not reports[name]["boot_id"]}
+    if errors and with_pod:
         raise FormulaError("\n".join([*by_reason(errors), "It was not changed. Run this again."]))
     testing = [
         name for name, report in reports.items() if with_pod and not any(map(report["checks"].get, (KUBELET, node_gate.RUNTIME)))
@@ -207,13 +209,12 @@ class AwaitWorkloads(Step):
 
     action: str
     members: Sequence[Node]
+    is_required: bool = True  # False: it waits only briefly, and warns
     part, activity, changes_nodes = "drain", "report the workloads", True
 
     def execute(self, run: Run) -> Result:
-        timeout_s, trials = (
-            run.config["worker"]["drain_timeout_s"],
-            [node.notes["trials"].get(self.action) for node in self.members],
-        )
+        timeout_s = min(run.config["worker"]["drain_timeout_s"], math.inf if self.is_required else TEST_POD_S)
+        trials = [node.notes["trials"].get(self.action) for node in self.members]
         # The gate judges the pod of a DaemonSet on this node. Those on other nodes are not this node's concern.
         before = {
             key: own
@@ -239,6 +240,11 @@ class AwaitWorkloads(Step):
         )
         try:
             drain.wait_until(run, shortfalls, time.monotonic() + timeout_s, advice)
+        except FormulaError as exc:
+            if self.is_required or not lines or isinstance(exc, Stopped):
+                raise
+            text = f"{names}: since its {self.action}, {some(lines)}. Fix that, and run this again. {override(run, 'node-gate')}"
+            return Result("See the warning.", warnings=[text], pending=f"has not brought the workloads of {names} back")
         finally:
             fail_trials(run, self.action, {node.name: some(lines) for node in self.members if lines})
         return Result("They are as ready as before.")

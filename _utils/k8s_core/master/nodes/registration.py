@@ -2,12 +2,13 @@
 
 import collections
 import time
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
+from k8s_core.errors import FormulaError
 from k8s_core.master.engine.step import Run, Step
 from k8s_core.master.nodes import drain, gate, jobs
-from k8s_core.master.nodes.action import Action, Batch
+from k8s_core.master.nodes.action import Action, Batch, Task
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.master.pki import workers as shares
 from k8s_core.model import net, node_gate, nodes
@@ -50,10 +51,16 @@ class MarkNodes(Step):
         return Result(f"{some(marks)} {'would get' if run.test else 'got'} the declared labels and taints.", run.changed, marks)
 
 
+@dataclass
 class Tainting(Action):
     """A taint that would delete running pods is set after a drain."""
 
+    names: Collection[str]
     name, affects_pods = "tainting", False
+
+    def errors(self, run: Run, task: Task) -> Iterator[str]:
+        if not any(drain.spares(run, task.node, self.names)) and "last-worker" not in run.config["rollout"]["ignore"]:
+            yield f"with the declared taints, no node would be left for its pods. {override(run, 'last-worker')}"
 
     def disturb(self, run: Run, batch: Batch) -> Iterable[Step]:
         return [MarkNodes(members=[task.node for task in batch])]
@@ -107,9 +114,9 @@ class Admit(Step):
         return Result("See the warning.", warnings=[text], pending=f"has left {some(obstacles)} tainted")
 
     def _wait(self, run: Run, members: Sequence[Node]) -> dict[str, str]:
-        """Return why nodes cannot run pods. One that only lacks a pod network takes none anyway, so that is no obstacle."""
+        """Return why nodes cannot run pods. A pod network that has sent no pod there may be waiting for the taint to go."""
         deadline, clearings = time.monotonic() + run.config["worker"]["ready_timeout_s"], collections.Counter[str]()
-        obstacles = dict[str, str]()
+        obstacles, observations = dict[str, str](), dict[str, Observation]()
         while members:
             reports = gate.vitals(run, members)
             testing = [
@@ -136,10 +143,44 @@ class Admit(Step):
                 break
             run.stop_if_requested()
             time.sleep(CLEARING_S if any(clearings.values()) else drain.POLL_S)
-        return {node.name: obstacles[node.name] for node in members if not (node.api and nodes.lacks_only_network(node.api))}
+        idle = {name for name, own in observations.items() if nodes.lacks_only_network(own["node"]) and not _failing_pod(own)}
+        return {node.name: obstacles[node.name] for node in members if node.name not in idle}
+
+
+@dataclass(frozen=True)
+class CheckReconnected(Step):
+    """Warns of nodes that report again and run no pod. They were cut off, so nobody knows whether they did before."""
+
+    members: Sequence[Node]
+    part, activity, changes_nodes = "nodes", "start a test pod", True
+
+    def execute(self, run: Run) -> Result:
+        names, give_up = [node.name for node in self.members if node.name not in run.stranded], run.give_up_after(gate.TEST_POD_S)
+        obstacles = dict.fromkeys(names, "")
+        while obstacles:
+            try:
+                observations = gate.observe(run, gate.vitals(run, [run.nodes[name] for name in obstacles]), obstacles, 0, {})
+            except FormulaError as exc:
+                return Result("Not known.", warnings=[f"{some(obstacles)}: not checked: {exc}"])
+            obstacles = {
+                name: error
+                for name, own in observations.items()
+                if not nodes.lacks_only_network(own["node"]) and (error := _obstacle(own))
+            }
+            if obstacles and give_up():
+                text = "\n".join([*by_reason(obstacles), f"  Next: {command(run.request, 'status')}"])
+                return Result("See the warning.", warnings=[text], pending=f"has not brought {some(obstacles)} back")
+            time.sleep(drain.POLL_S if obstacles else 0)
+        return Result("Passed.")
+
+
+def _failing_pod(observation: Observation) -> str:
+    return next((f"{pod['name']} ({pod['error']})" for pod in observation["pods"].values() if pod["error"]), "")
 
 
 def _obstacle(observation: Observation) -> str:
+    if nodes.lacks_only_network(observation["node"]) and (pod := _failing_pod(observation)):
+        return f"it has no pod network, and its pod {pod} does not start"
     checks = (nodes.KUBELET, node_gate.RUNTIME, node_gate.READY, nodes.PROXY, SANDBOX)
     return next(filter(None, map(observation["checks"].get, checks)), "")
 

@@ -8,7 +8,7 @@ for the evicted workloads. The first node that loses something stops the roll, a
 import collections
 import functools
 import time
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
 from k8s_core.errors import FormulaError, suppress
@@ -42,24 +42,19 @@ class Roll:
     batch_size: int = 0  # instead of ``worker:batch_size``
     canaries: int = MAX_CANARIES  # how many more nodes go alone
     unchecked: Errors = field(default_factory=list)
+    suspects: list[Node] = field(default_factory=list)  # as the roll has found them
 
     def steps(self, run: Run) -> Iterator[Step]:
-        suspects = self._suspects(run)
-        if not self.is_required and suspects:
-            if self.tasks:
-                waiting, failed = some(task.name for task in self.tasks), some(node.name for node in suspects)
-                text = f"{waiting}: left out, as the last {self.action.name} of {failed} has not passed its gate."
-                yield warning(PREFLIGHT, f"{text} Next: `{command(run.request, 'status')}`")
-            return
-        errors, optional = self.errors(run), {task.name for task in self.tasks if task.is_optional or not self.is_required}
-        if fatal := [error for error in errors if error[0] not in optional]:
+        self.suspects = self._suspects(run)
+        errors, optional = self.errors(run), {task.name for task in self.tasks if task.is_optional}
+        if self.is_required and (fatal := [error for error in errors if error[0] not in optional]):
             yield refuse(fatal)
             return
         if errors:
             yield warning(PREFLIGHT, *(f"{line} Its {self.action.name} was left out." for line in by_reason(errors)))
         refused, due = {name for name, _ in errors}, {task.name for task in self.tasks}
-        if unverified := [node for node in suspects if node.name not in due and node.api and node.minion and not node.error]:
-            yield from recheck(run, self.action.name, unverified, self.action.timeout_s(run))
+        if unverified := [node for node in self.suspects if node.name not in due and node.api and node.minion and not node.error]:
+            yield from recheck(run, self.action.name, unverified, self.action.timeout_s(run), self.is_required)
         queue = collections.deque(sorted((task for task in self.tasks if task.name not in refused), key=self._position))
         yield from self._remaining(queue)
 
@@ -87,13 +82,23 @@ class Roll:
     def _suspects(self, run: Run) -> list[Node]:
         """Return the nodes that have got this change and have not passed the gate with it."""
         name = self.action.name
-        members = [node for node in run.nodes if name in node.trials and not (node.kind is Kind.LEAVING and node.error)]
+        members = [node for node in run.nodes if name in node.trials]
+        # A silent node counts only if this action can have taken it down, and if it is still wanted.
+        members = [
+            node
+            for node in members
+            if (node.minion and not node.error) or (self.action.affects_pods and node.error and node.kind is not Kind.LEAVING)
+        ]
         return [node for node in members if node.trials[name]["change"] == self.action.change(node) and not self.at_once]
 
     def _is_recovering(self, node: Node) -> bool:
         return not node.error and (
             self.action.name in node.trials or (node.works and node.cordon == "formula" and not node.trials)
         )
+
+    @functools.cached_property
+    def needs_test_pod(self) -> bool:
+        return self.action.affects_pods and any(task.is_in_service for task in self.tasks)
 
     @functools.cached_property
     def _leaving(self) -> set[str]:
@@ -104,11 +109,13 @@ class Roll:
         node = task.node
         if self.action.is_sequential:
             return (self.action.name not in node.trials,)
-        has_failed = bool(self.action.can_roll_back and node.machine and node.machine["failures"])
-        was_begun = self.action.name in node.trials or has_failed or (node.cordon == "formula" and not node.trials)
+        has_failed = bool(self.action.can_roll_back and node.machine and node.target and node.target.failure(node.machine))
+        is_drained = node.cordon == "formula" and not node.trials
         is_controller = bool(node.target and node.target.node.is_controller)
         return (
-            not was_begun,
+            self.action.name not in node.trials,
+            not has_failed,
+            not is_drained,
             not (node.works and task.is_in_service),
             is_controller,
             bool(node.machine and node.machine["problems"]),
@@ -136,6 +143,15 @@ class Roll:
 
     def _next_batch(self, queue: collections.deque[Task], run: Run) -> Iterator[Step]:
         action = self.action
+        failed = [node.name for node in self.suspects if action.name in node.trials and not gate.is_ignored(run)]
+        if failed and not self.is_required and queue[0].name not in failed:
+            names = some(task.name for task in queue)
+            text = f"{names}: left out, as the {action.name} of {some(failed)} has not passed its gate."
+            result = Result(
+                "See the warning.", warnings=[f"{text} Next: `{command(run.request, 'status')}`"], pending=f"has left out {names}"
+            )
+            yield Report(f"Stop the {action.name}", result)
+            return
         if queue[0].drains and not run.test:
             drain.refresh_spares(run, queue[0].node, self._leaving)
         batch = self._take(run, queue)
@@ -211,19 +227,25 @@ def recheck_all(run: Run) -> Iterator[Step]:
         yield from recheck(run, action, members, min(gate.TEST_POD_S, run.config["worker"]["ready_timeout_s"]), is_required=False)
 
 
-def _release(action: str, members: Sequence[Node], waits: bool = True) -> Iterator[Step]:
+def _release(action: str, members: Sequence[Node], is_required: bool = True) -> Iterator[Step]:
     """Return the nodes that have passed to service, and wait for the pods that they have evicted."""
 
     def expand(run: Run) -> Iterator[Step]:
-        passed = [node for node in members if action in node.trials and not node.trials[action]["error"]]
+        passed = _passed(action, members)
         if names := [node.name for node in passed if node.cordon == "formula" and len(node.trials) == 1]:
             yield drain.uncordon(names)
-        if drained := [node for node in passed if node.trials[action]["is_drained"] and waits]:
-            yield gate.AwaitWorkloads(f"Wait for the workloads of {some(node.name for node in drained)}", action, drained)
-        yield Bookkeeping("Record the end of the trial", lambda run: gate.close_trials(run, action, passed))
+        if drained := [node for node in passed if node.trials[action]["is_drained"]]:
+            yield gate.AwaitWorkloads(
+                f"Wait for the workloads of {some(node.name for node in drained)}", action, drained, is_required
+            )
+        yield Bookkeeping("Record the end of the trial", lambda run: gate.close_trials(run, action, _passed(action, passed)))
 
     if members:
         yield Plan(f"Return {some(node.name for node in members)} to service", expand)
+
+
+def _passed(action: str, members: Iterable[Node]) -> list[Node]:
+    return [node for node in members if action in node.trials and not node.trials[action]["error"]]
 
 
 def _halt(run: Run, errors: Mapping[str, str], can_override: bool) -> str:
@@ -285,28 +307,33 @@ class PassGate(Step):
         outcomes |= action.conclude(run, {name: verdict.error for name, verdict in verdicts.items()})
         gate.forget_killed(run, action.name, verdicts)
         errors = self._recover(run, outcomes, verdicts)
-        is_proven = not (action.affects_pods and verdicts) or any(verdict.has_started_pod for verdict in verdicts.values())
+        is_proven = not roll.needs_test_pod or any(verdict.has_started_pod for verdict in verdicts.values())
         roll.canaries = 0 if is_proven and not errors else max(roll.canaries - 1, 0)
         result = action.report(
             run, self.batch, {name: own | {"seconds": time.monotonic() - began} for name, own in outcomes.items()}
         )
-        if not (fatal := {task.name: errors[task.name] for task in self.batch if task.name in errors and self._halts(task)}):
+        sound = [task.node for task in self.batch if not any(trial["error"] for trial in task.node.trials.values())]
+        drain.keep_cordoned(run, but=[node.name for node in sound if node.cordon == "formula"])
+        if not (fatal := {task.name: errors[task.name] for task in self.batch if task.name in errors and self._halts(run, task)}):
             if errors:
-                gate.close_trials(run, action.name, map(run.nodes.__getitem__, errors))
+                gate.close_trials(run, action.name, [run.nodes[name] for name in errors if run.nodes[name] not in roll.suspects])
                 return replace(
                     result, warnings=by_reason(errors), pending=f"has not completed the {action.name} of {some(errors)}"
                 )
             return result
-        sound = [task.node for task in self.batch if not any(trial["error"] for trial in task.node.trials.values())]
-        gate.close_trials(run, action.name, sound)
-        drain.keep_cordoned(run, but=[node.name for node in sound if node.cordon == "formula"])
+        gate.close_trials(
+            run, action.name, [node for node in _passed(action.name, sound) if not node.trials[action.name]["is_drained"]]
+        )
         return replace(
             result, message=_halt(run, fatal, any(verdict.losses for verdict in verdicts.values())), outcome=Outcome.FAILED
         )
 
-    def _halts(self, task: Task) -> bool:
-        """Tell whether a node's failure stops the roll. A file that could not be delivered has harmed nothing."""
-        return not task.is_optional and (self.roll.action.affects_pods or self.roll.action.name in task.node.trials)
+    def _halts(self, run: Run, task: Task) -> bool:
+        """Tell whether a node's failure fails the run. A certificate that could not be delivered has harmed nothing."""
+        roll = self.roll
+        if task.is_optional or (task.node in roll.suspects and not roll.is_required):
+            return False
+        return roll.action.affects_pods or (roll.action.name in task.node.trials and task.node.minion not in run.transport.silent)
 
     def _recover(self, run: Run, outcomes: dict[str, Update], verdicts: Mapping[str, gate.Verdict]) -> dict[str, str]:
         """Find out which of the failed nodes work again, and cordon those that run no pods. Returns the error of each."""
@@ -320,6 +347,8 @@ class PassGate(Step):
         later = gate.wait(run, action.name, rolled_back, action.timeout_s(run), may_stop=False)
         later |= gate.wait(run, action.name, unjudged, 0, may_stop=False)
         for node in rolled_back:
+            has_killed = node.name in verdicts and bool(verdicts[node.name].killed)
+            node.notes["rollback"] = {"change": action.change(node), "error": errors[node.name], "has_killed": has_killed}
             error = later.get(node.name, gate.Verdict()).error
             errors[node.name] += f" It was rolled back, but {error}." if error else " It was rolled back."
         gate.forget_killed(run, action.name, later)

@@ -13,10 +13,11 @@ from k8s_core.master.nodes.changes import Change
 from k8s_core.master.nodes.wording import by_reason, some
 from k8s_core.master.pki import material
 from k8s_core.master.pki import workers as shares
+from k8s_core.master.state import node_notes
 from k8s_core.model import displacement, node_files, node_gate, nodes
 from k8s_core.model.config import downloads
 from k8s_core.model.displacement import Limits
-from k8s_core.model.inventory import Node
+from k8s_core.model.inventory import Node, Rollback
 from k8s_core.model.nodes import Update
 from k8s_core.model.result import Outcome, Result
 from k8s_core.system import mirror, pillar
@@ -54,8 +55,12 @@ class KubeletUpdate(Action):
         for row in downloads.of_nodes(run.config, machine["arch"], target.release) if machine["downloads"] else ():
             if row["name"] in machine["downloads"] and (error := row["unsupported"] or mirror.untrusted(row)):
                 yield error
-        if run.request.scheduled and (failure := target.failure(machine)):
-            yield f"this change was rolled back before, and only a run by hand tries it again: {failure}"
+
+    def draining(self, run: Run, batch: Batch) -> list[Node]:
+        """Return the nodes to drain. The pods of earlier batches may have filled one since the preflight."""
+        is_allowed = "displaced-pods" in run.config["rollout"]["ignore"] and not run.request.scheduled
+        filled = displaced(run, [self.changes[task.name] for task in batch]) if is_allowed else {}
+        return [task.node for task in batch if task.drains or task.name in filled]
 
     def title(self, batch: Batch) -> str:
         return f"{'Start' if self.changes[batch[0].name].is_new else 'Update'} the kubelet on {some(task.name for task in batch)}"
@@ -86,6 +91,7 @@ class KubeletUpdate(Action):
                 run.stranded[change.name] = error
             else:
                 run.stranded.pop(change.name, None)
+                change.node.notes["rollback"] = node_notes.empty()["rollback"]
                 inventory.confirm(
                     run, change.node, change.target.question["server"], shares.credentials(run.config["pki"], change.name)
                 )
@@ -147,6 +153,17 @@ def displaced(run: Run, changes: Sequence[Change]) -> dict[str, str]:
             if relevant & {*change.reasons}:
                 limits[change.name]["settings"] = displacement.settings(change.target.texts)
     return jobs.ask(run, "displaced", limits) if limits else {}
+
+
+def rolled_back(run: Run) -> dict[str, Rollback]:
+    """Return the nodes that have rolled the declared change back. The master remembers that, too, in case a node falls silent."""
+    result = {}
+    for node in run.nodes:
+        if node.target and node.notes["rollback"]["change"] and node.notes["rollback"]["change"] == node.target.digest:
+            result[node.name] = node.notes["rollback"]
+        elif node.target and node.machine and (error := node.target.failure(node.machine)):
+            result[node.name] = Rollback(change=node.target.digest, error=error, has_killed=False)
+    return result
 
 
 def displaced_by_taints(run: Run) -> dict[str, str]:

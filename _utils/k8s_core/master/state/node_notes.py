@@ -12,7 +12,7 @@ DIRECTORY = "nodes.d"
 
 
 def empty() -> Notes:
-    return {"server": "", "credentials": {}, "trials": {}}
+    return {"server": "", "credentials": {}, "trials": {}, "rollback": {"change": "", "error": "", "has_killed": False}}
 
 
 def exist(record_dir: str) -> bool:

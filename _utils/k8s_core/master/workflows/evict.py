@@ -63,7 +63,7 @@ def eviction_steps(config: Config, request: Request, keys: Replacement) -> Itera
     yield Plan(f"Remove {minion} from etcd", lambda run: _remove_member(config, run.cluster, minion))
     yield from replacement_steps(config, keys) if keys.names else deploy.rollout(config)
     yield ListAccess()
-    yield Plan("Check the nodes", kubelets.require_connected)
+    yield Plan("Bring the nodes along", kubelets.bring_along)
 
 
 def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
@@ -75,7 +75,7 @@ def rotate_without_overlap(config: Config, request: Request) -> Iterator[Step]:
             BackUpFirst(required=False),
             operations.begin(Kind.KEY_REPLACEMENT, "replacement of keys", ""),  # its marks name the keys and the command
             *replacement_steps(config, keys),
-            Plan("Check the nodes", kubelets.require_connected),
+            Plan("Bring the nodes along", kubelets.bring_along),
         ]
 
     yield Plan("Replace the keys", expand)

@@ -11,6 +11,7 @@ from k8s_core.master.engine import operations
 from k8s_core.master.engine.step import Plan, Report, Run, Step, refusal, warning
 from k8s_core.master.nodes import changes, credentials, drain, endpoint, inventory, jobs, registration, removal, roll, update
 from k8s_core.master.nodes.action import Task
+from k8s_core.master.nodes.changes import Change
 from k8s_core.master.nodes.inventory import SurveyNodes
 from k8s_core.master.nodes.manual import RenewWorkers
 from k8s_core.master.nodes.roll import Errors, Roll
@@ -101,8 +102,7 @@ def rollout(run: Run, is_deploy: bool) -> Iterator[Step]:
     """
     Yield the nodes' part of a rollout.
 
-    Only a deploy changes a kubelet's release or configuration. Other commands keep nodes connected, and a restore or an eviction
-    also installs the kubelets that controllers lack.
+    Only a deploy changes a kubelet's release or configuration. Other commands keep nodes connected.
     """
     vacated, replaced = endpoint.vacated(run), planning.replaced(run.config, run.cluster)
     if inventory.has_nodes(run.config) or node_notes.exist(run.declaration.record_dir(run.request.cluster)):
@@ -116,8 +116,8 @@ def rollout(run: Run, is_deploy: bool) -> Iterator[Step]:
 def _keep_connected(run: Run) -> Iterator[Step]:
     due = credentials.due(run, is_deploy=False)
     yield from credentials.reconnect(run, due.reconnections)
-    if run.request.workflow in credentials.RESCUES:
-        yield Plan("Install the missing kubelets", _install_missing)
+    if run.request.workflow in credentials.RESCUES and not run.test and run.nodes.of(Kind.MANUAL):
+        yield roll.Bookkeeping("Update the files of manual workers", endpoint.move_manual_shares)
     yield from (Plan("Renew the nodes' certificates", due.renewals.steps), Plan("Update the nodes' CAs", due.restarts.steps))
 
 
@@ -140,11 +140,18 @@ def _install_missing(run: Run) -> Iterator[Step]:
         yield from _refresh_backup_keys(run)
 
 
-def require_connected(run: Run) -> Iterator[Step]:
-    """End a restore or a replacement of keys with what it has cost the nodes. The operation itself is complete by then."""
+def bring_along(run: Run) -> Iterator[Step]:
+    """End a restore or a replacement of keys: install missing kubelets, and fail if nodes are lost. Neither keeps it open."""
+    if run.operation and any(node.minion for node in run.nodes):
+        yield operations.End("Record the end of the operation", run.operation)
+    if run.request.workflow in credentials.RESCUES:
+        yield Plan("Install the missing kubelets", _install_missing)
+    yield Plan("Check that the nodes are back", _require_connected)
+
+
+def _require_connected(run: Run) -> Iterator[Step]:
     title, deploy = "Check that the nodes are back", command(run.request, "deploy")
     if run.stranded and not run.test:
-        yield from [operations.End("Record the end of the operation", run.operation)] if run.operation else []
         advice = f"The control plane is done, but these nodes do not work. Fix that.\n  Next: {deploy}"
         yield refusal(title, "\n".join([*by_reason(run.stranded), advice]))
     elif names := [node.name for node in run.nodes.of(Kind.DECLARED) if node.error]:
@@ -163,16 +170,31 @@ class _Work(NamedTuple):
     errors: Errors
 
 
+def _changes(run: Run) -> tuple[list[Change], list[str], Errors]:
+    """Return the changes that are due, the nodes whose taints need a drain, and what speaks against the declaration itself."""
+    due, rollbacks = changes.due(run.nodes), update.rolled_back(run)
+    displaced, tainted, errors = update.displaced(run, due), update.displaced_by_taints(run), removal.rename_errors(run)
+    # The victims have moved to other nodes, so a second attempt on the same node would pass.
+    kills = {
+        name: f"this change was rolled back: {own['error'].rstrip('.')}" for name, own in rollbacks.items() if own["has_killed"]
+    }
+    if run.request.scheduled and due:
+        advice = "this change was rolled back before, and only a run by hand tries it again"
+        errors += [(name, f"{advice}: {own['error']}") for name, own in rollbacks.items()]
+    if "displaced-pods" in run.config["rollout"]["ignore"]:
+        due = [
+            change._replace(drains=True) if change.name in displaced or (kills and not change.is_new) else change
+            for change in due
+        ]
+    else:
+        advice = f"Correct the pillar, or let the rollout drain the nodes first. {override(run, 'displaced-pods')}"
+        errors += [(name, f"{reason}. {advice}") for name, reason in (*(kills | displaced).items(), *tainted.items())]
+    return due, [*tainted], errors
+
+
 def _plan(run: Run, is_early: bool = False) -> _Work:
     """Decide what is due, and run its preflight. ``is_early``: the control plane has yet to change."""
-    due, scheduled = changes.due(run.nodes), run.request.scheduled
-    displaced, tainted = update.displaced(run, due), update.displaced_by_taints(run)
-    errors = removal.rename_errors(run)
-    if "displaced-pods" in run.config["rollout"]["ignore"]:
-        due = [change._replace(drains=True) if change.name in displaced else change for change in due]
-    else:
-        advice = f"Move those pods first, or let the rollout drain the node. {override(run, 'displaced-pods')}"
-        errors += [(name, f"{reason}. {advice}") for name, reason in (*displaced.items(), *tainted.items())]
+    (due, tainted, fatal), scheduled = _changes(run), run.request.scheduled
     postponed = {*tainted, *(change.name for change in due if change.drains)} if scheduled else set()
     due = [change for change in due if change.name not in postponed]
     # Before the control plane is as declared, its endpoint may be yet to come, unless some node reaches it already.
@@ -190,17 +212,17 @@ def _plan(run: Run, is_early: bool = False) -> _Work:
         restarts.live_texts = jobs.call(run, [change.node for change in restarts.changes.values()], jobs.QUESTION_S, "texts")
     installation = _installation(run, update.Installation({change.name: change for change in due if change.is_new}, servers))
     updates = Roll(restarts, restarts.tasks(run))
-    tainting = Roll(registration.Tainting(), [Task(run.nodes[name], drains=True) for name in tainted if name not in postponed])
+    tainting = Roll(
+        registration.Tainting(tainted), [Task(run.nodes[name], drains=True) for name in tainted if name not in postponed]
+    )
     changing = {change.name for change in due}
     others = [
         Task(node, is_in_service=False, is_optional=scheduled) for node in surveyed if _lacks(node) and node.name not in changing
     ]
     rolls = (installation, updates, tainting, Roll(restarts, others), removal.roll(run, removal.confirmed(run)))
-    errors += [error for own in rolls for error in own.errors(run)]
+    errors = [error for own in rolls for error in own.errors(run)]
     optional, refused = {task.name for own in rolls for task in own.tasks if task.is_optional}, {name for name, _ in errors}
-    fatal = [
-        error for error in errors if error[0] not in optional or error[0] in displaced or error in removal.rename_errors(run)
-    ]
+    fatal += [error for error in errors if error[0] not in optional]
     return _Work(
         installation, updates, tainting, sorted(postponed), [node for node in surveyed if node.name not in refused], fatal
     )
@@ -281,12 +303,15 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
     yield from drain.uncordon_leftovers(run, but={*held, *(task.name for task in work.updates.tasks if task.drains)})
     if unmarked := [node for node in work.machines if node.name not in held and registration.is_unmarked(run, node)]:
         yield registration.MarkNodes(members=unmarked)
+    due = {task.name for own in (work.installation, work.updates) for task in own.tasks}
+    tainted = [node for node in work.machines if node.is_uninitialized and node.name not in registering]
+    # These have the declared files already. If they start no pod, no other node gets those.
+    yield from registration.admit([node for node in tainted if node.name not in due], bool(due) or not run.request.scheduled)
     yield from (
         Plan(f"Do the {own.action.name} of the nodes", own.steps) for own in (work.installation, work.updates, work.tainting)
     )
     yield Plan("Update the nodes' CAs", lambda run: credentials.due(run, is_deploy=True).restarts.steps(run))
-    tainted = [node for node in work.machines if node.is_uninitialized and node.name not in registering]
-    yield from registration.admit(tainted, is_required=not run.request.scheduled)
+    yield from registration.admit([node for node in tainted if node.name in due], is_required=not run.request.scheduled)
     yield Plan("Check the nodes that earlier runs have left", _recheck)
     if work.postponed:
         message = (

@@ -34,7 +34,7 @@ def restore(config: Config, request: Request) -> Iterator[Step]:
         yield pending.check(config)
         yield Plan(RESTORED, lambda run: exchange(run, token, _preparation(config, request, token)))
         yield from deploy.rollout(config)
-        yield Plan("Check the nodes", kubelets.require_connected)
+        yield Plan("Bring the nodes along", kubelets.bring_along)
     else:
         yield OpenBackup("Read the backup", request.source.get("file", ""))
         yield Survey(pending=True, members=False)
