@@ -1,5 +1,5 @@
 """
-The master's time and memory for a rollout with nothing to do, by the number of workers. Needs no lab.
+The master's costs of a rollout with nothing to do, and of a whole change, by the number of workers. Needs no lab.
 
 Pillar validation, engine, transport, certificates and record are the real ones. Minions and Salt's event bus are simulated.
 """
@@ -7,6 +7,7 @@ Pillar validation, engine, transport, certificates and record are the real ones.
 import argparse
 import collections
 import json
+import re
 import statistics
 import sys
 import tempfile
@@ -38,9 +39,17 @@ def found(directory, count):
     return cluster
 
 
-def roll_out(cluster, responses):
-    """Run a deploy, and return the functions of its jobs. The simulation computes each of the ``responses`` only once."""
-    jobs, events = [], collections.deque()
+def bytes_written():
+    return int(re.search(r"wchar: (\d+)", Path("/proc/self/io").read_text())[1])
+
+
+def roll_out(cluster, responses, ending="Nothing to do."):
+    """
+    Run a deploy, and return its jobs, processor time and bytes written, without the time of the simulation.
+
+    The simulation computes each of the ``responses`` only once.
+    """
+    jobs, events, simulated_s = [], collections.deque(), []
 
     class Simulated(Transport):
         def _connect(self):
@@ -50,8 +59,10 @@ def roll_out(cluster, responses):
             jid = str(len(jobs))
             jobs.append(function)
             if jid not in responses:
+                began = time.process_time()
                 returns = cluster.call(nodes, function, *arguments, **keywords)
                 responses[jid] = {node: json.dumps({"id": node, "jid": jid, "return": value}) for node, value in returns.items()}
+                simulated_s.append(time.process_time() - began)
             events.extend((f"salt/job/{jid}/ret/{node}", data) for node, data in responses[jid].items())
             return jid
 
@@ -68,10 +79,40 @@ def roll_out(cluster, responses):
     )
     request = Request(Workflow.DEPLOY)
     reporter = Reporter("1", "rollout", request, lambda line: None, print)
+    began, written = time.process_time(), bytes_written()
     with mock.patch.object(loop, "Transport", Simulated), mock.patch.object(minion_keys, "_list", lambda _: cluster.salt_keys):
         loop.run(deploy.deploy, request, declaration, reporter)
-    assert (text := summary.summary(reporter.record)).endswith("Nothing to do."), text
-    return jobs
+    assert (text := summary.summary(reporter.record)).count(ending), text
+    return len(jobs), time.process_time() - began - sum(simulated_s), bytes_written() - written
+
+
+def change(cluster, count):
+    pods = cluster.config["worker"]["files"]["kubelet.yaml"].get("maxPods", 110)
+    cluster.declare(worker={"files": {"kubelet.yaml": {"maxPods": pods + 1}}})
+    return roll_out(cluster, {}, f": {count} components changed")
+
+
+def peak_bytes(case):
+    tracemalloc.start()
+    roll_out(*case)
+    peak = tracemalloc.get_traced_memory()[1]
+    tracemalloc.stop()
+    return peak
+
+
+def medians(runs, measure, cases):
+    """Measure the cases in turn, and return the median of each figure by case."""
+    rounds = [{count: measure(count) for count in cases} for _ in range(runs)]
+    return {count: [*map(statistics.median, zip(*(figures[count] for figures in rounds), strict=True))] for count in cases}
+
+
+def show(title, heading, rows):
+    print(f"{title}:\n\n| workers | jobs | processor time | {heading} |\n|---|---|---|---|")
+    _, base_s, base_bytes = next(iter(rows.values()))
+    for count, (jobs, seconds, size) in rows.items():
+        cells = f"{seconds:.1f} s ({seconds / base_s:.1f}×) | {size / (1 << 20):.1f} MiB ({size / base_bytes:.1f}×)"
+        print(f"| {count:,} | {jobs:,.0f} | {cells} |")
+    print(flush=True)
 
 
 def main():
@@ -81,25 +122,10 @@ def main():
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
         cases = {count: (found(Path(directory, f"pki-{count}"), count), {}) for count in options.workers}
-        jobs, seconds = {count: roll_out(*case) for count, case in cases.items()}, collections.defaultdict(list)
-        for _ in range(options.runs):
-            for count, case in cases.items():
-                began = time.process_time()
-                roll_out(*case)
-                seconds[count].append(time.process_time() - began)
-        print("| workers | jobs | processor time | memory |\n|---|---|---|---|")
-        first = None
-        for count, case in cases.items():
-            tracemalloc.start()
-            roll_out(*case)
-            figures = statistics.median(seconds[count]), tracemalloc.get_traced_memory()[1] / (1 << 20)
-            tracemalloc.stop()
-            first = first or figures
-            cells = [
-                f"{value:.1f} {unit} ({value / base:.1f}×)"
-                for value, base, unit in zip(figures, first, ("s", "MiB"), strict=True)
-            ]
-            print(f"| {count:,} | {len(jobs[count])} | {' | '.join(cells)} |")
+        idle = medians(options.runs, lambda count: roll_out(*cases[count]), cases)
+        show("Nothing to do", "memory", {count: (*idle[count][:2], peak_bytes(case)) for count, case in cases.items()})
+        changes = medians(options.runs, lambda count: change(cases[count][0], count), cases)
+        show("A change of kubelet.yaml, one worker at a time", "written", changes)
 
 
 if __name__ == "__main__":

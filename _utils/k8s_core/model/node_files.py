@@ -62,5 +62,7 @@ def secrets(texts: Mapping[str, str]) -> list[str]:
     """Return the words that must be masked in the logs of a node with these files."""
     shown = [public(name, text) for name, text in texts.items()]
     keys = re.findall(r'^ *"?([\w-]+)"? =', texts.get(nodes.RUNTIME_CONFIG, ""), re.M)
-    words = masking.secrets({"files": dict(texts)}, {"public": [*shown, *keys, "containerd"]}, {})
+    settings = election.parsed(texts.get("kubelet.yaml"))
+    private = {key: value for key, value in settings.items() if is_private(str(key))} if isinstance(settings, dict) else {}
+    words = masking.secrets({"files": dict(texts), "settings": private}, {"public": [*shown, *keys, "containerd"]}, {})
     return [word for word in words if not word.startswith(("/etc/", "/var/", "/run/"))]

@@ -1,0 +1,151 @@
+"""What the gate and the drain make of pods, of kube-proxy's metrics, and of a node's files."""
+
+import pytest
+
+from k8s_core.model import displacement, drain, node_files, node_gate, nodes
+from k8s_core.model.formats import toml
+from k8s_core.node.kubelet import proxy
+
+NOT_READY = {"conditions": []}
+
+
+def pod(kind="ReplicaSet", uid="1", container="a", spec=None, metadata=None, **status):
+    owner = {"kind": kind, "name": "web", "controller": True}
+    running = {
+        "conditions": [{"type": "Ready", "status": "True"}],
+        "containerStatuses": [{"containerID": container, "state": {}}],
+    }
+    return {
+        "metadata": {"namespace": "shop", "name": f"web-{uid}", "uid": uid, "ownerReferences": [owner], **(metadata or {})},
+        "spec": {"containers": [{}], **(spec or {})},
+        "status": {"phase": "Running", **running, **status},
+    }
+
+
+def observation(*pods, boot="1", ready=3, desired=3, generation=1):
+    workload = {"ready": ready, "desired": desired, "generation": generation}
+    return {
+        "node": nodes.summarize({"metadata": {}}) | {"reports": True, "boot_id": boot},
+        "checks": {},
+        "skipped": {},
+        "pods": {node_gate.pod_key(own): facts for own in pods if (facts := node_gate.summarize(own, 0))},
+        "workloads": {f"shop/{kind}/web": workload for kind in ("ReplicaSet", "StatefulSet", "DaemonSet")},
+    }
+
+
+CASES = {  # the pod before, what is observed afterwards, and whether that is a loss
+    "unchanged": (pod(), observation(pod()), False),
+    "no longer ready": (pod(), observation(pod(**NOT_READY)), True),
+    "broken before": (pod(**NOT_READY), observation(pod(**NOT_READY)), False),
+    "rejected by the kubelet": (pod(), observation(pod(phase="Failed", reason="OutOfcpu")), True),
+    "over its own limit": (
+        pod(),
+        observation(pod(phase="Failed", reason="Evicted", message='"a" exceeds the limit "1Mi"')),
+        False,
+    ),
+    "job has ended": (pod("Job"), observation(pod("Job", phase="Failed")), False),
+    "job has only its sidecar left": (pod("Job"), observation(pod("Job", **NOT_READY)), False),
+    "scaled down": (pod(), observation(ready=2, desired=2, generation=2), False),
+    "rollout of its own": (pod("StatefulSet"), observation(ready=2, generation=2), False),
+    "killed and deleted": (pod("StatefulSet"), observation(ready=2), True),
+    "stale status after a reboot": (pod("DaemonSet"), observation(pod("DaemonSet"), boot="2"), True),
+    "back after a reboot": (pod("DaemonSet"), observation(pod("DaemonSet", container="b"), boot="2"), False),
+    "replaced, and another node fails": (pod("DaemonSet"), observation(pod("DaemonSet", "2"), ready=2), False),
+    "replacement fails": (pod("DaemonSet"), observation(pod("DaemonSet", "2", **NOT_READY)), True),
+    "no longer wanted here": (pod("DaemonSet"), observation(ready=2, desired=2), False),
+    "static pod is gone": (pod("Node", metadata={"annotations": {drain.MIRROR: ""}}), observation(), True),
+}
+
+
+@pytest.mark.parametrize(("before", "after", "is_loss"), CASES.values(), ids=CASES)
+def test_which_pods_count_as_lost(before, after, is_loss):
+    assert bool(node_gate.losses(node_gate.baseline(observation(before)), after, is_drained=False)) is is_loss
+
+
+@pytest.mark.parametrize("is_early", [True, False])
+def test_operator_gets_time_to_create_a_replacement(is_early):
+    before, after = ({"db/Cluster/pg": {"ready": count, "desired": count, "generation": 0}} for count in (3, 2))
+    assert bool(node_gate.shortfalls(before, after, is_early)) is is_early
+
+
+@pytest.mark.parametrize(("grace_s", "is_awaited"), [(30, True), (0, False)], ids=["unmounting", "only a finalizer is left"])
+def test_drain_waits_beyond_the_final_phase(grace_s, is_awaited):
+    metadata = {"deletionTimestamp": "2027-01-01T00:00:00Z", "deletionGracePeriodSeconds": grace_s}
+    assert drain.must_leave(pod(phase="Succeeded", metadata=metadata)) is is_awaited
+
+
+@pytest.mark.parametrize(
+    ("settings", "flags", "reason"),
+    [
+        ("{}", "", ""),
+        ("{systemReserved: {cpu: 600m}}", "", ""),
+        ("{systemReserved: {cpu: 500m}, kubeReserved: {cpu: '0.5'}}", "", "room for 1 cpu, but its pods need 1.4 cpu"),
+        ("{reservedSystemCPUs: '0'}", "", "room for 1 cpu"),
+        ("{evictionHard: {memory.available: 75%}}", "", "room for 1024 MiB of memory"),
+        ("{maxPods: 200}", "--max-pods=1", "room for 1 pods"),
+        ("{}", "--kube-reserved=cpu=100m,memory=3Gi", "room for 924 MiB of memory"),
+        ("{systemReserved: many, maxPods: few}", "", ""),
+    ],
+)
+def test_which_settings_push_pods_out(settings, flags, reason):
+    capacity, spec = (
+        {"cpu": "2", "memory": "4Gi", "pods": "110"},
+        {"containers": [{"resources": {"requests": {"cpu": "700m", "memory": "1Gi"}}}]},
+    )
+    limits = {"settings": displacement.settings({"kubelet.yaml": settings, "kubelet.service": flags})}
+    text = "".join(
+        displacement.reasons(
+            {"metadata": {}, "status": {"capacity": capacity, "allocatable": capacity}}, [pod(spec=spec)] * 2, limits
+        )
+    )
+    assert reason in text and bool(text) is bool(reason)
+
+
+@pytest.mark.parametrize(
+    ("spec", "limits", "leaves"),
+    [
+        ({}, {"taints": ["a=b:NoExecute"]}, True),
+        ({"tolerations": [{"key": "a", "value": "b"}]}, {"taints": ["a=b:NoExecute"]}, False),
+        ({"tolerations": [{"operator": "Exists", "tolerationSeconds": 9}]}, {"taints": ["a=b:NoExecute"]}, True),
+        ({"nodeSelector": {"rack": "1"}}, {"labels": {}}, False),
+        ({"nodeSelector": {"rack": "1"}}, {"labels": {"rack": None}}, True),
+    ],
+)
+def test_which_marks_push_pods_out(spec, limits, leaves):
+    assert any(displacement.reasons({"metadata": {"labels": {"rack": "1"}}}, [pod(spec=spec)], limits)) is leaves
+
+
+SYNCED = 'kubeproxy_sync_proxy_rules_last_timestamp_seconds{ip_family="IPv4"} 1.8e+09\n'
+
+
+@pytest.mark.parametrize(
+    ("metrics", "health", "error"),
+    [
+        (SYNCED, 200, ""),
+        ("", 0, "has not begun to serve"),
+        ('kubeproxy_sync_proxy_rules_nftables_sync_failures_total{ip_family="IPv4"} 3\n', 200, "set `mode: iptables`"),
+        (SYNCED.replace("IPv4", "IPv6"), 200, "has written no rules"),
+        (SYNCED, 503, "out of date"),
+    ],
+)
+def test_kube_proxy_is_judged_by_its_last_sync(monkeypatch, metrics, health, error):
+    monkeypatch.setattr(proxy, "_settings", lambda pid: {"clusterCIDR": "10.200.0.0/16"})
+    monkeypatch.setattr(proxy, "_get", lambda address, port, path: (health, metrics))
+    monkeypatch.setattr(proxy.processes, "last_error", lambda unit: "")
+    assert error in proxy.error(1) and bool(proxy.error(1)) is bool(error)
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        (nodes.RUNTIME_CONFIG, toml.dump({"configs": {"auth": {"username": "me", "password": "sesame"}}})),
+        (nodes.RUNTIME_CONFIG, toml.dump({"headers": {"X-Key": ["sesame"]}, "runtime_token": "sesame"})),
+        (nodes.RUNTIME_CONFIG, 'endpoint = ["https://me:sesame@mirror"]\npassword = """\nsesame"""\n'),
+        ("kubelet.yaml", "staticPodURLHeader: {X-Key: [sesame]}\n"),
+        ("kubelet.service", "Environment=A=1 \\\n  KEY=sesame\nExecStart=kubelet --manifest-url-header \\\n  X-Key:sesame\n"),
+        ("proxy.kubeconfig", "users: [{user: {token: sesame, a: b}}]\n"),
+    ],
+)
+def test_secrets_are_not_shown_and_are_masked_in_logs(name, text):
+    assert "sesame" not in node_files.difference(name, "", text)
+    assert "sesame" in node_files.secrets({name: text})
