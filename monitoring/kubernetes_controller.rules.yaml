@@ -1,6 +1,7 @@
-# Alerts for the control plane. `severity: page` wakes somebody: clients notice, or will within hours.
+# Alerts for the cluster. `severity: page` wakes somebody: clients notice, or will within hours.
 # Each annotation `run` is the command to begin with, on the salt-master. What an alert means is in docs/monitoring.md.
-# kubernetes_controller_* come from `k8s_health.metrics` on each controller; etcd_* from etcd itself.
+# kubernetes_controller_* come from `k8s_health.metrics` on each controller and `k8s_node.metrics` on each node;
+# etcd_* from etcd itself.
 groups:
   - name: kubernetes_controller
     rules:
@@ -109,6 +110,56 @@ groups:
         annotations:
           summary: "{{ $labels.instance }}: {{ $value | humanize1024 }}B are free in {{ $labels.directory }}"
           run: salt 'controller-*' cmd.run 'df -h /var/lib/etcd /var/log /opt'
+
+  - name: nodes
+    rules:
+      - alert: WorkersAllNotReady
+        expr: max without (instance, node) (kubernetes_controller_node_ready) == 0
+        for: 3m
+        labels: {severity: page}
+        annotations:
+          summary: no node is ready, so no pod can start
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkerNotReady
+        expr: max without (instance) (kubernetes_controller_node_ready) == 0
+        for: 20m # longer than a reboot may take
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }} is not ready"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkerStartsNoPods
+        expr: min without (instance) (kubernetes_controller_node_sandbox_failing) == 1
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "pods on {{ $labels.node }} cannot get a sandbox"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkerCheckFails
+        expr: kubernetes_controller_node_healthy == 0
+        for: 10m
+        labels: {severity: page}
+        annotations:
+          summary: "{{ $labels.node }}: the check {{ $labels.check }} fails"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkerHealthUnknown
+        expr: time() - kubernetes_controller_node_asked_timestamp_seconds > 600
+        for: 10m
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }}: its minion has stopped reporting"
+          run: salt-run k8s_rollout.status
+
+      - alert: WorkerCertificateEnds
+        expr: kubernetes_controller_node_certificate_expiry_timestamp_seconds - time() < 14 * 86400
+        for: 1h
+        labels: {severity: ticket}
+        annotations:
+          summary: "{{ $labels.node }}: the kubelet's certificate expires within two weeks"
+          run: salt-run k8s_rollout.renew
 
   - name: etcd
     rules:

@@ -123,3 +123,30 @@ tests:
         eval_time: 10m
         exp_samples:
           - {labels: '{alertname="ControllerHealthUnknown"}', value: 1}
+
+  - name: of a broken and a healthy node, only the first alerts
+    interval: 1m
+    input_series:
+      - {series: 'kubernetes_controller_node_ready{instance="a:9100", node="w1"}', values: "0x90"}
+      - {series: 'kubernetes_controller_node_ready{instance="b:9100", node="w1"}', values: "0x90"}
+      - {series: 'kubernetes_controller_node_ready{instance="a:9100", node="w2"}', values: "1x80 0x10"}
+      - {series: 'kubernetes_controller_node_sandbox_failing{instance="a:9100", node="w1"}', values: "1x90"}
+      - {series: 'kubernetes_controller_node_sandbox_failing{instance="a:9100", node="w2"}', values: "0x90"}
+      - {series: 'kubernetes_controller_node_healthy{node="w1", check="kube-proxy"}', values: "0x90"}
+      - {series: 'kubernetes_controller_node_healthy{node="w2", check="kube-proxy"}', values: "1x90"}
+      - {series: 'kubernetes_controller_node_asked_timestamp_seconds{node="w1"}', values: "0x90"}
+      - {series: 'kubernetes_controller_node_asked_timestamp_seconds{node="w2"}', values: "0+60x90"}
+      - {series: 'kubernetes_controller_node_certificate_expiry_timestamp_seconds{node="w1"}', values: "86400x90"}
+      - {series: 'kubernetes_controller_node_certificate_expiry_timestamp_seconds{node="w2"}', values: "8640000x90"}
+    promql_expr_test:
+      - expr: 'count by (alertname, node) (ALERTS{alertname=~"Worker.+", alertstate="firing"})'
+        eval_time: 70m
+        exp_samples:
+          - {labels: '{alertname="WorkerCertificateEnds", node="w1"}', value: 1}
+          - {labels: '{alertname="WorkerCheckFails", node="w1"}', value: 1}
+          - {labels: '{alertname="WorkerHealthUnknown", node="w1"}', value: 1}
+          - {labels: '{alertname="WorkerNotReady", node="w1"}', value: 1}
+          - {labels: '{alertname="WorkerStartsNoPods", node="w1"}', value: 1}
+      - expr: 'count(ALERTS{alertname="WorkersAllNotReady", alertstate="firing"})'
+        eval_time: 88m
+        exp_samples: [{labels: "{}", value: 1}]

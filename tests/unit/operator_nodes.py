@@ -78,7 +78,7 @@ class NodeOperator(Operator):
     def _follow(self, command):
         if "journalctl" in command and BY_HAND in command:  # it shows that the worker has missed a rotation
             self._join_by_hand(BY_HAND)
-        return [] if command.startswith("kubectl") else super()._follow(command)
+        return [] if command.startswith("kubectl") else super()._follow(command.replace(".plan", ".deploy"))
 
     def _settle(self):
         """Bring the cluster to where a promise about one fault can be judged."""

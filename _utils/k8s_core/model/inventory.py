@@ -74,7 +74,9 @@ class Target:
 
     def failure(self, machine: Machine) -> str:
         """Return why a machine has rolled these files back; "" if it has not."""
-        return machine["failures"].get(nodes.generation(self.fingerprints(machine)), "") if machine["failures"] else ""
+        if not machine["failures"] or (wanted := self.fingerprints(machine)) == machine["files"] and not machine["unfinished"]:
+            return ""
+        return machine["failures"].get(nodes.generation(wanted), "")
 
 
 @dataclass(eq=False)

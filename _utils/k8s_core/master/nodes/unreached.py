@@ -13,6 +13,7 @@ from k8s_core.master.nodes.wording import override, some
 from k8s_core.master.pki import foreign, rotation
 from k8s_core.master.pki import workers as shares
 from k8s_core.model import clock, net, nodes
+from k8s_core.model.config import workers
 from k8s_core.model.inventory import Kind, Node
 from k8s_core.model.result import Outcome, Result
 
@@ -47,7 +48,7 @@ def _instructions(run: Run, manuals: Sequence[str], others: Sequence[Node]) -> s
     lines = [shares.by_hand(pki, manuals)] if manuals else []
     if pki["authorities"]["kubernetes"]["managed"]:
         for node in others:
-            foreign.write(pki, node.name)
+            foreign.write(pki, node.name, workers.default_server(run.config) if run.request.evict else "")
             lines.append(f"  {script_command(run, node)}")
     if others:
         annotation = f"{nodes.CONFIRMED_AUTHORITIES}={','.join(foreign.tokens(pki))}"

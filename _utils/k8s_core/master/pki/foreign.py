@@ -41,6 +41,10 @@ main() {
   trap 'rm -r "$work"' EXIT
   printf %s "$authority" | base64 -d >"$work/ca.crt"
   printf %s "$client" | base64 -d >"$work/client.pem"
+  if [ "$fallback" ] && ! api -o /dev/null; then
+    echo "$node: $server does not have the new CA, so the kubelet gets $fallback."
+    server=$fallback
+  fi
   api -o "$work/node.json" || fail "the new certificate does not work at $server. Nothing was changed."
   grep -qF "$(cat /etc/machine-id)" "$work/node.json" || fail "this is another machine. Nothing was changed."
   # Clones share their machine ID.
@@ -100,14 +104,15 @@ def tokens(pki: Pki, authorities: Iterable[str] = AUTHORITIES) -> list[str]:
     return [hashlib.sha256(key.encode()).hexdigest()[:16] for text in texts for key in pem.public_keys(text)[:1]]
 
 
-def write(pki: Pki, node: str) -> None:
-    """Write a node's script. It has a private key."""
+def write(pki: Pki, node: str, fallback: str = "") -> None:
+    """Write a node's script, which has a private key. ``fallback`` is the API's URL for a kubelet whose own server is gone."""
     key, subject = issue.new_key(pki), issue.distinguished_name(f"system:node:{node}", "system:nodes")
     certificate = issue.leaf(
         pki, "kubernetes", subject, contents.private_key(key).public_key(), ["clientAuth"], pki["days_valid"], None
     )
     variables = {
         "node": node,
+        "fallback": fallback,
         "authority": base64.b64encode(issue.read_text(paths_of(pki["directory"], "kubernetes")["public"]).encode()).decode(),
         "client": base64.b64encode((certificate + key).encode()).decode(),
         "confirmation": json.dumps({"metadata": {"annotations": {nodes.CONFIRMED_AUTHORITIES: ",".join(tokens(pki))}}}),

@@ -25,7 +25,8 @@ KEY = nodes.SHARE  # of the pillar that file_tree makes of the share
 MARKS = "marks.json"  # in the share of a declared node: the labels and taints that its Node last got
 UPDATING = "updating"  # release 1.1 left it there if a node fell silent in a change: the generation that it was to run
 
-AGAIN = "rm -f /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"  # with a new CA
+# After a new CA or server. The kubelet makes both files again.
+AGAIN = "rm -f /var/lib/kubelet/kubeconfig /var/lib/kubelet/pki/kubelet-client-current.pem; systemctl restart kubelet kube-proxy"
 
 GUIDE = """\
 {name} can join. It needs containerd, nft, a network for pods, and kubelet and kube-proxy in /usr/local/bin or /usr/bin.
