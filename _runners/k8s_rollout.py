@@ -228,9 +228,9 @@ def rotate_ca(
     If pods depend on the old ``kubernetes`` CA, the rotation pauses at ``sign``, lists them, and exits with 3. Restart them and
     run the same command again. With ``until=sign``, it only warns about them and exits with 0.
 
-    A rotation of ``kubernetes`` or ``signer`` also stops at ``sign`` if some workers are not minions. It prints the commands that
-    update them and exits with 0 (3 if it also pauses for pods), although the rotation is unfinished. Update them before you run
-    it again: the next run does not check them before it drops the old CA.
+    A rotation of ``kubernetes`` or ``signer`` also stops at ``sign`` for kubelets that the master cannot update, and prints the
+    commands that update them. It exits with 3 until they have followed. Only its first stop for workers of ``k8s_rollout.worker``
+    exits with 0, although the rotation is unfinished.
 
     CLI Example:
 
@@ -593,7 +593,7 @@ def status(cluster: KnownName = None, timeout_s: Seconds = request.STATUS_S, **e
     cluster
         Cluster name. If omitted, a master with several clusters prints one line for each.
     timeout_s
-        Seconds to wait for the controllers (default 12). A check that times out counts as a problem.
+        Seconds to wait for controllers and nodes (default 12). A check that times out counts as a problem.
     saltenv, pillarenv
         See ``deploy``.
 
@@ -656,7 +656,7 @@ def reboot(
     sls
         Your own SLS files to apply to each node before it reboots, for example to upgrade packages.
     timeout_s
-        Seconds to wait for each machine to boot, and again for its Node to become ready (default 900).
+        Seconds to wait for each machine to boot, and again for its node to work as before (default 900).
     cluster, pillar, test, saltenv, pillarenv
         See ``deploy``. The output and the record are the same, too.
 

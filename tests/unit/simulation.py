@@ -241,7 +241,7 @@ class Cluster:
         other.directory = directory
         shutil.copytree(self.directory, directory, symlinks=True)
         shutil.copytree(self.state, other.state)
-        for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations"):
+        for name in ("machines", "etcds", "rejected", "responses", "exposed", "violations", "jobs"):
             setattr(other, name, copy.deepcopy(getattr(self, name)))
         other.declare()
         return other

@@ -32,9 +32,14 @@ def founded(directory, names=WORKERS, **pillar):
     return cluster
 
 
+@pytest.fixture(scope="module")
+def original(tmp_path_factory):
+    return founded(tmp_path_factory.mktemp("nodes") / "pki", worker={"on_controllers": True, "batch_size": 2})
+
+
 @pytest.fixture
-def cluster(tmp_path):
-    return founded(tmp_path / "pki", worker={"on_controllers": True, "batch_size": 2})
+def cluster(original, tmp_path):
+    return original.copy(tmp_path / "pki")
 
 
 def of_kubelets(cluster, field):
