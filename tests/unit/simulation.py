@@ -434,7 +434,7 @@ class Cluster:
         } | {name: lambda *_, response=response, **__: response for name, response in self.responses.items()}
         self.silent |= {node for node in nodes if node not in takers and node.startswith("w")}
         handler = handlers.get(function) or getattr(self.kubelets, function.removeprefix("k8s_node."))
-        keywords.pop("give_up", None)
+        keywords = {key: value for key, value in keywords.items() if key not in ("give_up", "activity")}
         responses = {node: handler(node, *arguments, **keywords) for node in takers}
         return {node: response for node, response in responses.items() if node != victim}
 

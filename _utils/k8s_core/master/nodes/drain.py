@@ -99,7 +99,7 @@ class Drain(Step):
 
     names: Sequence[str]
     waiting: Sequence[str] = ()  # nodes that must not get the evicted pods, and are cordoned, too
-    part, activity, changes_nodes = "drain", "evict pods", True
+    part, changes_nodes = "drain", True
 
     def execute(self, run: Run) -> Result:
         ignore, timeout_s = run.config["rollout"]["ignore"], run.config["worker"]["drain_timeout_s"]

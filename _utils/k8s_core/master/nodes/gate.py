@@ -210,7 +210,7 @@ class AwaitWorkloads(Step):
     action: str
     members: Sequence[Node]
     is_required: bool = True  # False: it waits only briefly, and warns
-    part, activity, changes_nodes = "drain", "report the workloads", True
+    part, changes_nodes = "drain", True
 
     def execute(self, run: Run) -> Result:
         timeout_s = min(run.config["worker"]["drain_timeout_s"], math.inf if self.is_required else TEST_POD_S)

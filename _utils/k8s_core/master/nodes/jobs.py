@@ -15,6 +15,7 @@ from k8s_core.model.nodes import NodeObject
 from k8s_core.model.result import Result
 
 CHUNK = 50  # nodes in a job whose arguments have something for each: Salt repeats them in every response
+ACTIVITIES = {"observe": "report on the node's pods", "evict": "evict pods"}  # each completes "waiting for CONTROLLER to"
 QUESTION_S = 60  # for a job that only reads
 
 
@@ -23,7 +24,9 @@ def ask(run: Run, function: str, *arguments: Any) -> dict[str, Any]:
     errors = {}
     for node in run.config["controllers"]:
         if node not in run.cluster.unsynced:
-            response = run.transport.call([node], f"k8s_node.{function}", *arguments).get(node)
+            response = run.transport.call(
+                [node], f"k8s_node.{function}", *arguments, activity=ACTIVITIES.get(function, "ask the API")
+            ).get(node)
             if isinstance(response, dict):
                 return response
             errors[node] = [error_of(response)]

@@ -77,7 +77,7 @@ class Admit(Step):
 
     members: Sequence[Node]
     is_required: bool
-    part, activity, changes_nodes = "nodes", "start a test pod", True
+    part, changes_nodes = "nodes", True
 
     def execute(self, run: Run) -> Result:
         names = [node.name for node in self.members]
@@ -152,7 +152,7 @@ class CheckReconnected(Step):
     """Warns of nodes that report again and run no pod. They were cut off, so nobody knows whether they did before."""
 
     members: Sequence[Node]
-    part, activity, changes_nodes = "nodes", "start a test pod", True
+    part, changes_nodes = "nodes", True
 
     def execute(self, run: Run) -> Result:
         names, give_up = [node.name for node in self.members if node.name not in run.stranded], run.give_up_after(gate.TEST_POD_S)

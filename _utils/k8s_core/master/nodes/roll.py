@@ -17,6 +17,7 @@ from k8s_core.master.nodes import drain, gate, jobs
 from k8s_core.master.nodes.action import Action, Batch, Task
 from k8s_core.master.nodes.wording import by_reason, override, some
 from k8s_core.model import node_gate
+from k8s_core.model.config.workers import CONTROL_PLANE_TAINT
 from k8s_core.model.inventory import Kind, Node
 from k8s_core.model.nodes import Update
 from k8s_core.model.request import command
@@ -43,6 +44,7 @@ class Roll:
     canaries: int = MAX_CANARIES  # how many more nodes go alone
     unchecked: Errors = field(default_factory=list)
     suspects: list[Node] = field(default_factory=list)  # as the roll has found them
+    _errors: Errors | None = None
 
     def steps(self, run: Run) -> Iterator[Step]:
         self.suspects = self._suspects(run)
@@ -59,7 +61,12 @@ class Roll:
         yield from self._remaining(queue)
 
     def errors(self, run: Run) -> Errors:
-        """Run the preflight."""
+        """Run the preflight, once."""
+        if self._errors is None:
+            self._errors = self._preflight(run)
+        return self._errors
+
+    def _preflight(self, run: Run) -> Errors:
         errors = [(task.name, error) for task in self.tasks for error in self.action.errors(run, task)]
         if not (run.test or run.request.overrule_test):
             errors += [(task.name, FORBIDDEN) for task in self.tasks if task.node.machine and task.node.machine["test"]]
@@ -152,7 +159,7 @@ class Roll:
             )
             yield Report(f"Stop the {action.name}", result)
             return
-        if queue[0].drains and not run.test:
+        if queue[0].drains and not run.test and CONTROL_PLANE_TAINT not in queue[0].node.dedication:
             drain.refresh_spares(run, queue[0].node, self._leaving)
         batch = self._take(run, queue)
         if steps := action.skip(run, batch):
@@ -269,7 +276,7 @@ class Bookkeeping(Step):
 class RecordBaseline(Step):
     roll: Roll
     members: Sequence[Node]
-    part, activity = "nodes", "start a test pod"
+    part = "nodes"
 
     def execute(self, run: Run) -> Result:
         action = self.roll.action

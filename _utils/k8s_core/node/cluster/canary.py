@@ -115,7 +115,7 @@ def _try_pod(client: Client, node: Object, image: str, timeout_s: float) -> dict
     reason = node_gate.why_not_ready(pod) if pod["status"].get("startTime") else "the kubelet has not taken it"
     with suppress(ApiError):
         for event in client.items(f"{NAMESPACE}/events", f"involvedObject.uid={pod['metadata']['uid']},type=Warning"):
-            reason = reason if event.get("reason") == "MissingClusterDNS" else event.get("message", reason)[:400]
+            reason = reason if event.get("reason") == "MissingClusterDNS" else event.get("message", reason)[:700]
     error = f"a new pod does not start: {reason}"
     return {SANDBOX: "" if pod["status"].get("podIP") else error, NEW_POD: error}
 

@@ -64,7 +64,7 @@ def without_sandbox(api: Instance) -> dict[str, str]:
         for node, by_path in events.items():
             pods = {path: client.find(path, probe=True) for path in [*by_path][:MAX_LOOKUPS]}
             if stuck := {path: drain.name_of(pod) for path, pod in pods.items() if pod and _lacks_sandbox(pod, by_path[path])}:
-                reason = by_path[next(iter(stuck))].get("message", "")[:400]
+                reason = by_path[next(iter(stuck))].get("message", "")[:700]
                 errors[node] = f"{messages.some(stuck.values(), MAX_LOOKUPS)}: {reason}"
     return errors
 
