@@ -140,7 +140,7 @@ def test_a_rollout_brings_a_renewed_certificate_to_a_kubelet_without_a_restart(c
     (cluster.lab.master.root / f"srv/kubernetes_controller/pki/hosts/{node.name}/kubernetes_worker/kubelet.key").unlink()
     done = cluster.orchestrate(sls=["k8s_rollout.renew"])
     assert done.returncode == 0
-    assert f"Renew the certificates of workers: {node.name} got a renewed certificate." in done.stdout
+    assert f"{node.name} got new credentials" in done.stdout
     assert cluster.serial(node, 10250) != serial
     assert node.exec(pid).stdout == process
     assert cluster.kubectl("logs", web[node.name]).stdout == "serving\n"
@@ -281,6 +281,12 @@ def test_a_rotation_leaves_only_the_new_pairs_and_keeps_the_former(cluster, rota
     assert quiet.ok, quiet.failures
 
 
+def kubelet_starts(node):
+    """Return the monotonic time of each start of a node's kubelet."""
+    lines = node.exec(["journalctl", "-o", "json", "UNIT=kubelet.service", "JOB_RESULT=done"]).stdout.splitlines()
+    return [int(json.loads(line)["__MONOTONIC_TIMESTAMP"]) / 1e6 for line in lines]
+
+
 def test_pods_answer_and_workers_stay_ready_while_the_control_plane_is_rolled(workers, pinned, rotation):
     # A kubelet that has only a former CA, or no server, is NotReady 70 s later.
     time.sleep(max(0, rotation.ended + 100 - time.monotonic()))
@@ -288,9 +294,8 @@ def test_pods_answer_and_workers_stay_ready_while_the_control_plane_is_rolled(wo
     # Without a load balancer, a kubelet asks one API server who may do that. It may be silent, or have no roles yet.
     alone = [one for one in polls.failed if one[1] == pinned and "(user=kube-apiserver-kubelet-client" in one[2]]
     # A kubelet reads a new CA only when it starts.
-    since = ["systemctl", "show", "--value", "-p", "ExecMainStartTimestampMonotonic", "kubelet"]
-    started = {node.name: int(node.exec(since).stdout) / 1e6 for node in workers}
-    restarting = [one for one in polls.failed if one[1] in started and -1 < one[0] - started[one[1]] < 5]
+    starts = {node.name: kubelet_starts(node) for node in workers}
+    restarting = [one for one in polls.failed if any(-1 < one[0] - start < 5 for start in starts.get(one[1], ()))]
     print(f"{polls.asked} polls; failed: {len(alone)} on the pinned worker, {len(restarting)} as a kubelet started")
     assert polls.asked > 50
     assert [one for one in polls.failed if one not in alone + restarting] == []
