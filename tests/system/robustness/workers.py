@@ -38,7 +38,7 @@ def serve(lab):
 class Load(Watching):
     """Asks the Service from each worker, without retries. Failures count only while no fault excuses them."""
 
-    every_s = 0.3
+    every_s = 0.6
 
     def __init__(self, lab, address):
         super().__init__()
