@@ -96,6 +96,6 @@ def test_stale_data_pass_only_with_the_override(cluster):
     shell(cluster, f"systemctl stop {' '.join(COMPONENTS)}; mv {DATA}/member /root/member; mv /var/lib/etcd/member {DATA}")
     for _ in range(2):  # etcd runs on them the second time
         assert "data have gone back" in cluster.run("deploy", status=1)
-    assert "data have gone back" in cluster.run("status", status=1)
+    assert "data have gone back" in cluster.run("status", "timeout_s=60", status=1)
     cluster.run("deploy", f"pillar={json.dumps({'kubernetes_controller': {'rollout': {'ignore': ['identity']}}})}")
     assert "Nothing to do" in cluster.run("deploy")

@@ -141,7 +141,7 @@ def test_upgrade_fails_no_request(cluster, service):
 def test_second_rollout_has_nothing_to_do(cluster, service):
     before = pids(cluster)
     assert "Nothing to do" in run(cluster, "deploy")
-    assert f"Nodes: 4 of 4 ready ({RELEASE})" in run(cluster, "status")
+    assert f"Nodes: 4 of 4 ready ({RELEASE})" in run(cluster, "status", "timeout_s=60")
     assert not restarted(cluster, before)
 
 
@@ -188,7 +188,7 @@ def test_labels_and_taints_restart_nothing(cluster, service):
 
 def test_deleted_node_is_registered_again(cluster, service):
     cluster.kubectl("delete", "node", "controller-2")
-    assert "no rollout has finished its registration" in run(cluster, "status", status=1)
+    assert "no rollout has finished its registration" in run(cluster, "status", "timeout_s=60", status=1)
     run(cluster, "deploy")
     node = objects(cluster)["controller-2"]
     assert {"kubernetes.io/hostname", CONTROL_PLANE} <= {*node["metadata"]["labels"]}
@@ -254,7 +254,7 @@ def test_blocked_drain_names_pod_and_budget(cluster, service):
 
     signalled(cluster, ["k8s_rollout.deploy"], after="Waiting for worker-", signal="KILL")
     assert len(cordoned(cluster)) == 1
-    assert "has left the node cordoned" in run(cluster, "status", status=1)
+    assert "has left the node cordoned" in run(cluster, "status", "timeout_s=60", status=1)
     cluster.kubectl("patch", "pdb", "web", "--patch", '{"spec": {"minAvailable": 1}}')
 
 
@@ -327,7 +327,7 @@ def test_dead_worker_blocks_nothing(cluster, service):
     assert "has reached all nodes but worker-3" in run(cluster, "deploy")
     assert len(cluster.renewed(control_plane)) == 2
     cluster.kubectl("wait", "--for=condition=Ready=Unknown", "node/worker-3", "--timeout=120s")
-    assert f"Nodes: 4 of 5 ready ({RELEASE}); not ready: worker-3" in run(cluster, "status", status=1)
+    assert f"Nodes: 4 of 5 ready ({RELEASE}); not ready: worker-3" in run(cluster, "status", "timeout_s=60", status=1)
     assert "signer CA: rotated" in run(cluster, "rotate_ca", "signer")
     assert "is declared" in run(cluster, "evict", "worker-3", status=1)
 
