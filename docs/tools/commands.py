@@ -13,6 +13,7 @@ REQUEST = ROOT / "_utils/k8s_core/model/request.py"
 FUNCTIONS = (
     "k8s_health.status",
     "k8s_health.metrics",
+    "k8s_node.metrics",
     "k8s_certificate.expiry",
     "k8s_component.retry",
     "k8s_component.start",

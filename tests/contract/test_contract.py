@@ -43,6 +43,7 @@ SAMPLES = {
     "overlap": False,
     "pillar": {"kubernetes_controller": {"rollout": {"adopt": True}}},
     "pillarenv": "staging",
+    "remove": "worker-1",
     "saltenv": "dev",
     "test": True,
     "until": "trust",

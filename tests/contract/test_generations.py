@@ -67,7 +67,8 @@ def in_tables(root):
             yield str(row["pillar"]), row["pillar"]
 
 
-@pytest.fixture(scope="module", params=RELEASES)
+# In groups, so that only one of pytest's workers builds the generations of a release.
+@pytest.fixture(scope="module", params=[pytest.param(name, marks=pytest.mark.xdist_group(name)) for name in RELEASES])
 def release(request, tmp_path_factory):
     interface.export(RELEASES[request.param]["commit"], directory := tmp_path_factory.mktemp("release"))
     return directory

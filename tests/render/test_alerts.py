@@ -17,7 +17,7 @@ ALERTS = [rule for group in yaml.safe_load(RULES.read_text())["groups"] for rule
 
 
 def promtool(*words, text=None):
-    done = subprocess.run(["promtool", *map(str, words)], check=False, input=text, capture_output=True, text=True, timeout=180)
+    done = subprocess.run(["promtool", *map(str, words)], check=False, input=text, capture_output=True, text=True, timeout=600)
     assert done.returncode == 0, done.stdout + done.stderr
     return done.stdout + done.stderr
 

@@ -16,7 +16,7 @@ import yaml
 
 EDITED = {  # what an edition adds to modules of the core
     "model/messages": "EDITION = {number}",
-    "master/declaration": 'RECORD_DIR = "/edition {number}"',
+    "master/minions/declaration": 'RECORD_DIR = "/edition {number}"',
     "master/pki/rotation": """
 import os, time
 from k8s_core.model import messages

@@ -289,8 +289,8 @@ def synced_runner(started, master, tmp_path_factory):
 @pytest.mark.parametrize(
     ("path", "text"),
     [
-        ("_utils/k8s_core/master/engine.py", '\nVALID_PILLAR = "edited core"\n'),
-        ("_runners/k8s_rollout.py", '\nfrom k8s_core.master import engine\n\nengine.VALID_PILLAR = "edited runner"\n'),
+        ("_utils/k8s_core/master/engine/loop.py", '\nVALID_PILLAR = "edited core"\n'),
+        ("_runners/k8s_rollout.py", '\nfrom k8s_core.master.engine import loop\n\nloop.VALID_PILLAR = "edited runner"\n'),
     ],
     ids=["core", "runner"],
 )

@@ -18,7 +18,7 @@ from k8s_core.model.request import Request, Workflow
 from k8s_core.model.status import file_fingerprint
 from k8s_core.system import synced
 
-CODE = {"modules/k8s_controller.py": b"node", "utils/k8s_core/master/engine.py": b"master"}
+CODE = {"modules/k8s_controller.py": b"node", "utils/k8s_core/master/engine/loop.py": b"master"}
 
 
 class Minions:

@@ -9,7 +9,7 @@ from k8s_core.master.minions.formula import Formula
 from k8s_core.system import synced
 
 NODE_CODE = {"states/k8s_a.py": b"1", "utils/k8s_core/node/b.py": b"2"}
-FORMULA = Formula("staging", {}, {**NODE_CODE, "utils/k8s_core/master/engine.py": b"3"})
+FORMULA = Formula("staging", {}, {**NODE_CODE, "utils/k8s_core/master/engine/loop.py": b"3"})
 
 
 @pytest.fixture
