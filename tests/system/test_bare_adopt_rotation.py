@@ -6,7 +6,7 @@ import re
 import foreign
 import kubeadm
 import pytest
-from kclab import worker
+from kclab import master, worker
 from variants import NO_SHUTDOWN_DELAY, UNREHEARSED
 
 SCRIPT = re.compile(r"ssh root@(\S+) sh < (\S+\.sh)")
@@ -17,7 +17,7 @@ def cluster(bare_shared, tmp_path_factory):
     with foreign.machines(bare_shared.lab, workers=1, kubelets=True):
         cluster = kubeadm.build(bare_shared, tmp_path_factory.mktemp("kubeadm"), count=1)
         cluster.generate()
-        cluster.declare(UNREHEARSED, NO_SHUTDOWN_DELAY)
+        cluster.declare(UNREHEARSED, NO_SHUTDOWN_DELAY, {"admin": {"kubeconfig": master.KUBECONFIG}})
         cluster.run("adopt", "confirm=True")
         cluster.run("adopt", "finish=True", "confirm=True")
         yield cluster
