@@ -211,7 +211,7 @@ def account(site: Settings, dry_run: bool) -> pwd.struct_passwd:
 def schedule(master: Master, options: argparse.Namespace) -> Iterator[str]:
     """Check the options now, and return an iterator that sets up the timers and yields what it does."""
     sys.path.insert(0, str(formula_root() / "_utils"))
-    timers, schedules = (importlib.import_module(f"k8s_core.{name}") for name in ("master.timers", "system.schedules"))
+    timers, schedules = (importlib.import_module(f"k8s_core.{name}") for name in ("master.state.timers", "system.schedules"))
     site, wanted = master.settings({}), {"renewal": options.renewal, "drill": options.drill}
     user = account(site, options.dry_run)
     for name, value in wanted.items():

@@ -200,9 +200,10 @@ def test_last_shows_the_run_with_the_lock_and_names_the_waiting_one(execute, run
     second = threading.Thread(target=execute, args=[Do("b")], kwargs={"what": "renewal"})
 
     def save_and_tell(path, record):
-        save(path, record)
+        size = save(path, record)
         if "process" in record.get("turn", ""):
             saved.set()
+        return size
 
     def look(run):
         second.start()

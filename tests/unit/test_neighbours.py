@@ -11,6 +11,7 @@ sys.path.append(str(Path(__file__).parent))
 from types import SimpleNamespace
 
 from operator_machine import tree as contents
+from simulated_nodes import Nodes
 from simulation import Cluster, Machine, address
 
 from k8s_core.errors import ConfigError
@@ -50,7 +51,8 @@ def state(cluster):
     ("workflow", "arguments"),
     [("renew", {"force": True}), ("deploy", {"confirm": True}), ("rotate_ca", {"authority": "kubernetes"})],
 )
-def test_commands_leave_the_neighbour_alone(old, new, workflow, arguments):
+def test_commands_leave_the_neighbour_alone(old, new, workflow, arguments, monkeypatch):
+    monkeypatch.setattr(Nodes, "listed", lambda *_, **__: {})  # the machine is shared, but its Node is in the neighbour's API
     (new.directory / f"hosts/w1/kubernetes_worker/{files.SCRATCH}1-write").write_text("of a run that is under way")
     before, trace = state(new), old.run(workflow, **arguments)
     assert (trace.errors, "w1" in trace.text, state(new)) == ([], False, before)

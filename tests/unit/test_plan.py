@@ -6,9 +6,10 @@ import pytest
 
 from k8s_core.master.controllers import plan
 from k8s_core.master.controllers.steps import Apply, Survey
+from k8s_core.master.nodes import endpoint, inventory
 from k8s_core.master.pki import workers
 from k8s_core.master.state import cluster
-from k8s_core.master.workflows import deploy, refusals
+from k8s_core.master.workflows import deploy
 from k8s_core.model.config.schema import ORDER
 
 NODES = ["controller-1", "controller-2", "controller-3"]
@@ -327,7 +328,7 @@ def test_silent_machine_keeps_its_address_unless_evicted(planned, minions, silen
     assert membership.vacated == ["10.8.0.102"] + ["10.8.0.103"] * vacated
 
 
-def test_controller_that_workers_need_is_not_removed(planned, surveyed, new_run, tmp_path):
+def test_controller_that_workers_need_is_not_removed(surveyed, new_run, tmp_path):
     def add_worker(server=""):
         share = tmp_path / "pki/hosts/worker-1/kubernetes_worker"
         share.mkdir(parents=True, exist_ok=True)
@@ -335,12 +336,15 @@ def test_controller_that_workers_need_is_not_removed(planned, surveyed, new_run,
         for path, text in workers.texts(new_run().config, "worker-1", "10.8.0.201", server).items():
             Path(path).write_text(text)
 
+    def refusal(**case):
+        run = new_run()
+        run.config, run.cluster = surveyed(**{"state": STATE, "controllers": {"controller-1": None}} | case)
+        run.nodes = inventory.read(run)
+        endpoint.note_dependents(run)
+        return plan.rollout(run.config, run.cluster, False).membership.refusal
+
     add_worker()
-    removed = {"state": STATE, "controllers": {"controller-1": None}}
-    run = new_run()
-    run.config, run.cluster = surveyed(**removed)
-    (refusal,) = refusals.of_rollout(run)
-    assert all(fact in refusal.result.message for fact in ("controller-1", "(worker-1)", '"ignore": ["names"]'))
+    assert all(fact in refusal() for fact in ("controller-1", "(worker-1)", '"ignore": ["names"]'))
     harmless = [
         {"rollout": {"ignore": ["names"]}},
         {"no_api": ["controller-1"]},
@@ -348,6 +352,6 @@ def test_controller_that_workers_need_is_not_removed(planned, surveyed, new_run,
         {"controllers": {"controller-2": None}},
         {"controllers": {"controller-1": None, "another": "10.8.0.101"}},
     ]
-    assert [planned(**removed | case).membership.refusal for case in harmless] == [""] * len(harmless)
+    assert [refusal(**case) for case in harmless] == [""] * len(harmless)
     add_worker("https://[fd00::1]:6443")
-    assert planned(**removed).membership.refusal == ""
+    assert refusal() == ""

@@ -76,7 +76,7 @@ def site(master_pillar, minions, helpers, monkeypatch):
     stored = {"kubernetes_controller": master_pillar, "mine": {"webhook": f"user:\n  a: {PLANTED['pillar']}\n"}}
     share = {"a.key": KEY, "encryption-key1": ENCRYPTION_KEY}
     site = SimpleNamespace(journal="started\n", responses=[], pillar={**stored, "kubernetes_controller_pki": share})
-    site.status = Result("shown", summary="etcd is down", fields={"problems": ["etcd is down"]})
+    site.status = Result("shown", summary="etcd is down", fields={"problems": [{"message": "etcd is down", "nodes": NODES}]})
     defaults = (helpers.root / "kubernetes_controller/defaults.yaml").read_text()
 
     def program(command, **_):
@@ -138,7 +138,7 @@ def test_no_secret_leaves(site, runner, tmp_path):
     former = {"flags": {"a-token": {"old": "former-1", "new": None}}, "unit": "--- live\n+++ declared\n-ExecStartPre=a former-2"}
     keep_record(tmp_path / "records", log=text, warnings=[text], rows=[{"changes": former}])
     keep_record(tmp_path / "records", "plan", 2, log="- ExecStartPre=a former-2")
-    site.status = Result(summary=text, fields={"problems": [text]})
+    site.status = Result(summary=text, fields={"problems": [{"message": text, "nodes": NODES}]})
     members = unpack(runner.support())
     everything = "\n".join([*members.values(), json.dumps(site.responses)])
     assert [value for value in (*values, encoded(KEY)[100:150], "former-1", "former-2") if value in everything] == []

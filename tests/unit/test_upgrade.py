@@ -12,7 +12,8 @@ sys.path.append(str(Path(__file__).parent))
 from simulation import Cluster, Interruption
 
 from k8s_core.master.controllers.steps import Apply
-from k8s_core.master.workflows.upgrade import CheckUpgrade, MigrateObjects
+from k8s_core.master.controllers.upgrade import CheckUpgrade
+from k8s_core.master.workflows.upgrade import MigrateObjects
 from k8s_core.model import upgrade
 from k8s_core.model.result import Outcome
 from k8s_core.node.clients import apiserver, readiness
