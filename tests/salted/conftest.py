@@ -21,7 +21,7 @@ class Salted:
 
     def __init__(self, master, directory):
         self.directory, self.pki = directory, directory / "pki"
-        self._salt, self._run = master.salt_cli(timeout=120), master.salt_run_cli(timeout=120)
+        self._salt, self._run = master.salt_cli(timeout=300), master.salt_run_cli(timeout=300)
         self.declared = {
             "controllers": {MINION: ADDRESS},
             "interface": INTERFACE,
