@@ -149,6 +149,9 @@ class Trace:
         after = self.interruption.after
         return after in [type(step).__name__ for step in self.steps] if isinstance(after, str) else len(self.results) >= after
 
+    def planning(self, plan):
+        pass
+
     def started(self, step):
         self.steps.append(step)
         if self.is_due("kill"):

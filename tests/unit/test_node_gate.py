@@ -149,3 +149,8 @@ def test_kube_proxy_is_judged_by_its_last_sync(monkeypatch, metrics, health, err
 def test_secrets_are_not_shown_and_are_masked_in_logs(name, text):
     assert "sesame" not in node_files.difference(name, "", text)
     assert "sesame" in node_files.secrets({name: text})
+
+
+@pytest.mark.parametrize(("namespace", "is_own"), [("kube-system", True), ("shop", False)])
+def test_label_alone_makes_no_test_pod(namespace, is_own):
+    assert drain.is_test_pod(pod(metadata={"namespace": namespace, "labels": {drain.TEST_POD: ""}})) is is_own

@@ -319,3 +319,12 @@ def test_new_node_that_starts_no_pod_stays_tainted_and_holds_the_others(cluster)
     assert "Reason: a new pod does not start" in cluster.run("status", test=True).text
     configure(cluster, harm=None)
     assert (cluster.run("deploy").errors, working(cluster)) == ([], [*WORKERS, "w5", "w6"])
+
+
+@pytest.mark.parametrize(
+    ("reason", "advice"),
+    [("It is terminating", "why the pod does not end"), ("The disruption budget web needs 2 healthy pods", "relax its budget")],
+)
+def test_advice_fits_what_blocks_a_drain(cluster, reason, advice):
+    cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/web-1", "uid": "1", "reason": reason}]
+    assert advice in reboot(cluster).errors[0][0]

@@ -7,8 +7,10 @@ from k8s_core.model import messages
 
 Pod = Mapping[str, Any]
 UNMANAGED = "No controller would recreate it"
+TERMINATING = "It is terminating"
 MIRROR = "kubernetes.io/config.mirror"
 TEST_POD = "kubernetes-controller/test-pod"  # the label of the gate's own pods
+TEST_NAMESPACE = "kube-system"  # which most webhooks and policies exempt
 MAX_PODS = 10  # in a message
 
 
@@ -28,7 +30,8 @@ def name_of(pod: Pod) -> str:
 
 
 def is_test_pod(pod: Pod) -> bool:
-    return TEST_POD in pod["metadata"].get("labels", {})
+    """Tell whether the gate has created a pod. In other namespaces, any user can set the label."""
+    return pod["metadata"]["namespace"] == TEST_NAMESPACE and TEST_POD in pod["metadata"].get("labels", {})
 
 
 def has_ended(pod: Pod) -> bool:
@@ -59,7 +62,7 @@ def is_volume(name: str, source: Mapping[str, Any]) -> bool:
 
 def terminating(pod: Pod) -> str:
     finalizers = pod["metadata"].get("finalizers")
-    return "It is terminating" + (f", and has the finalizers {', '.join(finalizers)}" if finalizers else "")
+    return TERMINATING + (f", and has the finalizers {', '.join(finalizers)}" if finalizers else "")
 
 
 def by_node(pods: Iterable[tuple[Pod, str]]) -> dict[str, list[Blocker]]:
@@ -78,3 +81,10 @@ def describe(blockers: Mapping[str, Sequence[Blocker]]) -> list[str]:
         for entry in entries:
             groups.setdefault((node, entry["reason"].rstrip(".")), []).append(entry["pod"])
     return [f"{node}: pod {messages.some(pods, MAX_PODS)}: {reason}." for (node, reason), pods in groups.items()]
+
+
+def advice(blockers: Mapping[str, Sequence[Blocker]]) -> str:
+    """Return what would let a drain end."""
+    if all(entry["reason"].startswith(TERMINATING) for entries in blockers.values() for entry in entries):
+        return "Find out why the pod does not end, or raise that timeout"
+    return "Make room for the pod elsewhere, or relax its budget"

@@ -88,6 +88,9 @@ def rotation_refusal(run: Run) -> str:
 class _Results(list[Result]):
     """An observer for the engine."""
 
+    def planning(self, plan: Step) -> None:
+        pass
+
     def started(self, step: Step) -> None:
         pass
 

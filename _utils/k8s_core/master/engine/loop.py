@@ -31,6 +31,7 @@ VALID_PILLAR = "Validate the pillar"
 
 
 class Observer(Protocol):
+    def planning(self, plan: Step) -> None: ...
     def started(self, step: Step) -> None: ...
     def ended(self, step: Step, result: Result) -> None: ...
     def skipped(self, steps: Iterable[Step]) -> None: ...
@@ -147,6 +148,7 @@ def _execute_queue(queue: collections.deque[Step], run: Run, observer: Observer)
         if run.stop_requested():
             outcome = Outcome.STOPPED
         elif isinstance(step := queue.popleft(), Plan):
+            observer.planning(step)
             queue.extendleft(reversed(_expand(step, run)))
         elif not (result := _execute_step(step, run, observer)).passed:
             outcome = result.outcome

@@ -87,6 +87,10 @@ class Reporter:
         self._recorder.end(Outcome.FAILED, time.time())
         self._save()
 
+    def planning(self, plan: Step) -> None:
+        """Give the waits between two steps the title of what is being planned."""
+        self._step, self._began, self._doing = plan, time.time(), {}
+
     def started(self, step: Step) -> None:
         self._step, self._began, self._doing = step, time.time(), {}
         self.record["awaits"] = f"{step.title} (since {terminal.time_of_day(self._began)})"

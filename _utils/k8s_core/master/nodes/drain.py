@@ -80,13 +80,13 @@ def keep_cordoned(run: Run, but: Sequence[str] = ()) -> None:
     run.undo[:] = [*(step for step in run.undo if not isinstance(step, Uncordon)), *([uncordon(but)] if but else [])]
 
 
-def wait_until(run: Run, pending: Callable[[], list[str]], deadline: float, advice: str) -> None:
+def wait_until(run: Run, pending: Callable[[], list[str]], deadline: float, advice: Callable[[], str]) -> None:
     """Wait until ``pending`` names nothing. Raises FormulaError with what it names at the ``deadline``."""
     explained = time.monotonic()
     while lines := pending():
         run.stop_if_requested()
         if time.monotonic() > deadline:
-            raise FormulaError("\n".join([*lines, advice]))
+            raise FormulaError("\n".join([*lines, advice()]))
         if time.monotonic() - explained > REPEAT_S:
             explained = time.monotonic()
             run.say(f"Waiting for {lines[0]}" + (f" ({len(lines) - 1} more)" if lines[1:] else ""))
@@ -111,21 +111,20 @@ class Drain(Step):
         keep_cordoned(run, but=[*objects, *self.waiting])
         if self.waiting:
             jobs.ask(run, "cordon", list(self.waiting))
-        timeout = f"The drain did not end within {timeout_s:g} s ({PILLAR}:worker:drain_timeout_s)."
-        again = f"and run this again. {override(run, 'drain')}"
-        names = self._evict(run, [*objects], deadline, f"{timeout} Make room for the pod elsewhere, or relax its budget, {again}")
+        names = self._evict(run, [*objects], deadline)
         if mounting := [name for name in names if objects[name]["volumes"]]:
-            wait_until(run, lambda: _volumes(run, mounting), deadline, f"{timeout} Check the storage driver there, {again}")
+            wait_until(run, lambda: _volumes(run, mounting), deadline, lambda: _timeout(run, "Check the storage driver there"))
         if skipped := [name for name in self.names if name not in names]:
             return Result("See the warning.", warnings=[f"{', '.join(skipped)}: not drained, as its kubelet does not work."])
         return Result("All pods are evicted.")
 
-    def _evict(self, run: Run, names: list[str], deadline: float, advice: str) -> list[str]:
+    def _evict(self, run: Run, names: list[str], deadline: float) -> list[str]:
         """Evict the pods, and return the nodes whose kubelets have lasted until the end."""
         uids: list[str] | None = None
+        blockers: dict[str, list[rules.Blocker]] = {}
 
         def remaining() -> list[str]:
-            nonlocal names, uids
+            nonlocal names, uids, blockers
             if uids:
                 names = [name for name, node in jobs.listed(run, names).items() if node["reports"]]
             force = "unmanaged-pods" in run.config["rollout"]["ignore"]
@@ -135,7 +134,7 @@ class Drain(Step):
                 raise FormulaError("\n".join([*rules.describe(blockers), _unmanaged_advice(run)]))
             return rules.describe(blockers)
 
-        wait_until(run, remaining, deadline, advice)
+        wait_until(run, remaining, deadline, lambda: _timeout(run, rules.advice(blockers)))
         return names
 
     def _await_kubelets(self, run: Run, timeout_s: float) -> dict[str, NodeObject]:
@@ -149,6 +148,13 @@ class Drain(Step):
                 run.stop_if_requested()
                 return able
             time.sleep(2)
+
+
+def _timeout(run: Run, advice: str) -> str:
+    return (
+        f"The drain did not end within {run.config['worker']['drain_timeout_s']:g} s ({PILLAR}:worker:drain_timeout_s). "
+        f"{advice}, and run this again. {override(run, 'drain')}"
+    )
 
 
 def _volumes(run: Run, names: list[str]) -> list[str]:

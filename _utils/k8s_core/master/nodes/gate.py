@@ -239,7 +239,7 @@ class AwaitWorkloads(Step):
             "  Next: kubectl get pods --all-namespaces -o wide"
         )
         try:
-            drain.wait_until(run, shortfalls, time.monotonic() + timeout_s, advice)
+            drain.wait_until(run, shortfalls, time.monotonic() + timeout_s, lambda: advice)
         except FormulaError as exc:
             if self.is_required or not lines or isinstance(exc, Stopped):
                 raise

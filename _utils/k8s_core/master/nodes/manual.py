@@ -74,7 +74,11 @@ class WithdrawWorker(WorkerStep):
 
 @dataclass(frozen=True)
 class RenewWorkers(WorkerStep):
-    """Checks the certificates of the workers that the roll does not reach. No kubelet restarts, and no worker fails a run."""
+    """
+    Checks the certificates of the workers that the roll does not reach. No kubelet restarts, and no worker fails a run.
+
+    A minion that cannot load the formula's modules still gets its certificate, because the SLS ``worker`` needs none of them.
+    """
 
     title: str = "Renew the certificates of workers"
 

@@ -12,7 +12,7 @@ from k8s_core.node.cluster import workloads
 from k8s_core.node.cluster.nodes import NODES, TRIES, pods_on
 from k8s_core.system import observations
 
-NAMESPACE = "/api/v1/namespaces/kube-system"  # which most webhooks and policies exempt
+NAMESPACE = f"/api/v1/namespaces/{drain.TEST_NAMESPACE}"
 PAUSE_USER = 65535
 LOG_TRIES = 3  # a kubelet that has just started may refuse the first request
 
