@@ -31,10 +31,11 @@ from k8s_core.master.workflows import deploy  # noqa: E402
 from k8s_core.model.request import Request, Workflow  # noqa: E402
 
 
-def found(directory, count):
+def bootstrap(directory, count):
     names = [f"w{number}" for number in range(1, count + 1)]
     cluster = simulation.Cluster(directory, ["c1", "c2", "c3"], {"workers": {name: simulation.address(name) for name in names}})
     cluster.machines |= {name: simulation.Machine() for name in names}
+    cluster.responses["k8s_controller.health"] = {"serving": True, "certificates": {}}
     assert cluster.run("deploy").errors == []
     return cluster
 
@@ -121,7 +122,7 @@ def main():
     parser.add_argument("--runs", type=int, default=3)
     options = parser.parse_args()
     with tempfile.TemporaryDirectory() as directory:
-        cases = {count: (found(Path(directory, f"pki-{count}"), count), {}) for count in options.workers}
+        cases = {count: (bootstrap(Path(directory, f"pki-{count}"), count), {}) for count in options.workers}
         idle = medians(options.runs, lambda count: roll_out(*cases[count]), cases)
         show("Nothing to do", "memory", {count: (*idle[count][:2], peak_bytes(case)) for count, case in cases.items()})
         changes = medians(options.runs, lambda count: change(cases[count][0], count), cases)

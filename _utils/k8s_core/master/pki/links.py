@@ -18,7 +18,7 @@ def other_cluster(pki: Pki, minion: str) -> str:
     """Return the directory from which another cluster hands files to a minion; "" if there is none."""
     own = os.path.join(pki["directory"], tree.HOSTS, minion)
     served = os.path.join(pki["file_tree"] or pki["directory"], tree.HOSTS, minion)
-    if not tree.is_foreign(pki["directory"], minion) and os.path.realpath(served) == os.path.realpath(own):
+    if not tree.is_foreign(pki["directory"], minion) and _is_same(served, own):
         return ""
     paths = filter(os.path.isfile, glob.iglob(f"{glob.escape(served)}/*/*"))
     return next((os.path.realpath(os.path.dirname(path)) for path in paths), "")
@@ -43,8 +43,12 @@ def lacking(pki: Pki, shares: Iterable[str]) -> Iterator[tuple[str, Callable[[],
         own, link = os.path.join(hosts, minion), os.path.join(pki["file_tree"] or pki["directory"], tree.HOSTS, minion)
         if tree.is_foreign(pki["directory"], minion):  # it has left that cluster
             yield own, functools.partial(os.unlink, own)
-        if os.path.realpath(link) != os.path.realpath(own):
+        if not _is_same(link, own):
             yield link, functools.partial(_link, link, own)
+
+
+def _is_same(first: str, second: str) -> bool:
+    return first == second or os.path.realpath(first) == os.path.realpath(second)
 
 
 def _link(link: str, own: str) -> None:

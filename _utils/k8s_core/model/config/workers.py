@@ -1,8 +1,10 @@
 """The nodes that the pillar declares: workers, and controllers with a kubelet."""
 
+import functools
 import json
 import re
 from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from typing import Any, NamedTuple
 
 from k8s_core.model import net, nodes, paths
@@ -68,9 +70,20 @@ def texts(cfg: Shared, name: str, address: str, url: str, files: Mapping[str, An
     """Return ``worker:files`` as a node gets them, by name. ``url`` is that of the API."""
     words = {**placeholders.values(cfg, None), "id": name, "address": address, "server": url}
     return {
-        file: content if isinstance(content, str) else go_yaml.dump(content, sort_keys=False, compact=True)
+        file: content if isinstance(content, str) else _render(_Document(repr(content), content))
         for file, content in placeholders.fill(dict(files or cfg["worker"]["files"]), words).items()
     }
+
+
+@dataclass(frozen=True)
+class _Document:
+    key: str
+    content: object = field(compare=False)
+
+
+@functools.lru_cache(maxsize=64)  # most files are the same on all nodes, and PyYAML is slow
+def _render(document: _Document) -> str:
+    return go_yaml.dump(document.content, sort_keys=False, compact=True)
 
 
 def generation(cfg: Config, node: Node, release: str) -> dict[str, str]:
