@@ -228,7 +228,7 @@ class Operator(RuleBasedStateMachine):
 
     @invariant()
     def quorum_is_kept(self):
-        assert self.cluster.violations == []
+        assert not self.cluster.violations, self.cluster.violations
 
     @invariant()
     def neighbour_is_untouched(self):

@@ -328,3 +328,14 @@ def test_new_node_that_starts_no_pod_stays_tainted_and_holds_the_others(cluster)
 def test_advice_fits_what_blocks_a_drain(cluster, reason, advice):
     cluster.machines["w1"].kubelet.blockers = [{"pod": "shop/web-1", "uid": "1", "reason": reason}]
     assert advice in reboot(cluster).errors[0][0]
+
+
+@pytest.mark.parametrize("command", ["deploy", "reboot"])
+def test_repaired_node_takes_pods_before_another_is_drained(cluster, command):
+    kubelet = cluster.machines["w3"].kubelet
+    kubelet.is_fragile = True
+    assert "It stays cordoned" in cluster.run("rotate_ca", authority=["kubernetes"]).text
+    kubelet.is_fragile = kubelet.is_crashing = False
+    configure(cluster, cgroupRoot="/other")
+    assert (cluster.run("deploy") if command == "deploy" else reboot(cluster)).errors == []
+    assert (working(cluster), kubelet.cordon) == (WORKERS, "")

@@ -44,10 +44,14 @@ class Roll:
     canaries: int = MAX_CANARIES  # how many more nodes go alone
     unchecked: Errors = field(default_factory=list)
     suspects: list[Node] = field(default_factory=list)  # as the roll has found them
+    cordoned: list[Node] = field(default_factory=list)  # by an earlier gate, and not checked again yet
     _errors: Errors | None = None
 
     def steps(self, run: Run) -> Iterator[Step]:
         self.suspects = self._suspects(run)
+        self.cordoned = [
+            node for node in run.nodes if node.cordon == "formula" and node.trials and node.name not in self._leaving
+        ]
         errors, optional = self.errors(run), {task.name for task in self.tasks if task.is_optional}
         if self.is_required and (fatal := [error for error in errors if error[0] not in optional]):
             yield refuse(fatal)
@@ -99,9 +103,7 @@ class Roll:
         return [node for node in members if node.trials[name]["change"] == self.action.change(node) and not self.at_once]
 
     def _is_recovering(self, node: Node) -> bool:
-        return not node.error and (
-            self.action.name in node.trials or (node.works and node.cordon == "formula" and not node.trials)
-        )
+        return not node.error and (self.action.name in node.trials or (node.works and node.cordon == "formula"))
 
     @functools.cached_property
     def needs_test_pod(self) -> bool:
@@ -117,12 +119,11 @@ class Roll:
         if self.action.is_sequential:
             return (self.action.name not in node.trials,)
         has_failed = bool(self.action.can_roll_back and node.machine and node.target and node.target.failure(node.machine))
-        is_drained = node.cordon == "formula" and not node.trials
         is_controller = bool(node.target and node.target.node.is_controller)
         return (
             self.action.name not in node.trials,
             not has_failed,
-            not is_drained,
+            node.cordon != "formula",
             not (node.works and task.is_in_service),
             is_controller,
             bool(node.machine and node.machine["problems"]),
@@ -158,6 +159,11 @@ class Roll:
                 "See the warning.", warnings=[f"{text} Next: `{command(run.request, 'status')}`"], pending=f"has left out {names}"
             )
             yield Report(f"Stop the {action.name}", result)
+            return
+        if queue[0].drains and not run.test and (others := [node for node in self.cordoned if node is not queue[0].node]):
+            self.cordoned = [node for node in self.cordoned if node not in others]
+            yield from recheck_all(run, others, but=action.name)  # the evicted pods need their room
+            yield from self._remaining(queue)
             return
         if queue[0].drains and not run.test and CONTROL_PLANE_TAINT not in queue[0].node.dedication:
             drain.refresh_spares(run, queue[0].node, self._leaving)
@@ -224,11 +230,11 @@ def recheck(run: Run, action: str, members: Sequence[Node], timeout_s: float, is
         yield from _release(action, members, is_required)
 
 
-def recheck_all(run: Run) -> Iterator[Step]:
-    """End the trials of all nodes that work again, whichever command has begun them."""
+def recheck_all(run: Run, candidates: Iterable[Node], but: str = "") -> Iterator[Step]:
+    """End the trials of the nodes that work again, except those of the action ``but``."""
     groups: dict[str, list[Node]] = {}
-    for node in (node for node in run.nodes if node.api and node.minion and not node.error):
-        for action in node.trials:
+    for node in (node for node in candidates if node.api and node.minion and not node.error):
+        for action in sorted(node.trials.keys() - {but}):
             groups.setdefault(action, []).append(node)
     for action, members in groups.items():
         yield from recheck(run, action, members, min(gate.TEST_POD_S, run.config["worker"]["ready_timeout_s"]), is_required=False)

@@ -329,7 +329,7 @@ def _roll(run: Run, work: _Work) -> Iterator[Step]:
 def _recheck(run: Run) -> Iterator[Step]:
     if any(node.trials and not node.minion for node in run.nodes):
         inventory.find_controllers(run)
-    return roll.recheck_all(run)
+    return roll.recheck_all(run, run.nodes)
 
 
 def _refresh_backup_keys(run: Run) -> Iterator[Step]:
