@@ -110,7 +110,8 @@ class NodeOperator(Operator):
     def bad_change(self, harm, interruption, pause_s):
         if self._settle():
             before = self._restarts()
-            self.cluster.declare(worker={"files": {"kubelet.yaml": {"harm": harm}}})
+            # A change that has killed pods before would be refused.
+            self.cluster.declare(worker={"files": {"kubelet.yaml": {"harm": f"{harm} {next(self.names)}"}}})
             self._retry("deploy", interruption, pause_s)
             assert len(self._restarts().items() - before.items()) == 1, "a bad change has not reached exactly one node"
             self.cluster.declare(worker={"files": {"kubelet.yaml": {"harm": None}}})

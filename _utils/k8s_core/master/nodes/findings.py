@@ -73,7 +73,7 @@ def _of_own(run: Run, node: Node, servers: Collection[str], is_running: bool) ->
     if machine and machine["installed"]:
         yield from (Finding(Cause.NODE_SETTING, error) for error in preflight.restart_errors(machine, machine["tolerated"]))
         if node.target and (failure := node.target.failure(machine)):
-            yield Finding(Cause.NODE_ROLLED_BACK, f"{failure.rstrip('.')}.")
+            yield Finding(Cause.NODE_ROLLED_BACK, f"Reason: {failure.rstrip('.')}.")
     if node.target and (relation := _skew(node, servers)):
         yield Finding(Cause.NODE_SKEW, f"The kubelet of {node.api['release']} is {relation}.")
 
