@@ -339,3 +339,16 @@ def test_repaired_node_takes_pods_before_another_is_drained(cluster, command):
     configure(cluster, cgroupRoot="/other")
     assert (cluster.run("deploy") if command == "deploy" else reboot(cluster)).errors == []
     assert (working(cluster), kubelet.cordon) == (WORKERS, "")
+
+
+def test_rollback_is_forgotten_once_an_eviction_has_made_the_change(cluster):
+    cluster.declare(["c1", "c2", "c3"])
+    assert cluster.run("deploy").errors == []
+    cluster.machines["w1"].kubelet.fails = True
+    cluster.declare(worker={"server": f"https://{address('c2')}:6443"})
+    assert "It was rolled back" in cluster.run("deploy").text
+    cluster.declare(["c2", "c3"])
+    assert cluster.run("evict", evict="c1", confirm=True).errors == cluster.run("deploy").errors == []
+    cluster.machines["w2"].kubelet.is_crashing = True
+    assert cluster.run("renew", scheduled=True).errors == []
+    assert working(cluster) == WORKERS

@@ -72,11 +72,15 @@ class Target:
     def fingerprints(self, machine: Machine) -> dict[str, str]:
         return nodes.fingerprints(self.texts, machine["runtime"]["managed"])
 
+    def is_reached(self, machine: Machine | None) -> bool:
+        """Tell whether a machine has reported that it runs these files, and has passed with them."""
+        return bool(machine and self.fingerprints(machine) == machine["files"] and not machine["unfinished"])
+
     def failure(self, machine: Machine) -> str:
         """Return why a machine has rolled these files back; "" if it has not."""
-        if not machine["failures"] or (wanted := self.fingerprints(machine)) == machine["files"] and not machine["unfinished"]:
+        if not machine["failures"] or self.is_reached(machine):
             return ""
-        return machine["failures"].get(nodes.generation(wanted), "")
+        return machine["failures"].get(nodes.generation(self.fingerprints(machine)), "")
 
 
 @dataclass(eq=False)

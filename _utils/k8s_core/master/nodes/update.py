@@ -159,7 +159,9 @@ def rolled_back(run: Run) -> dict[str, Rollback]:
     """Return the nodes that have rolled the declared change back. The master remembers that, too, in case a node falls silent."""
     result = {}
     for node in run.nodes:
-        if node.target and node.notes["rollback"]["change"] and node.notes["rollback"]["change"] == node.target.digest:
+        change = node.notes["rollback"]["change"]
+        # A restore or an eviction may have brought the node to the same files.
+        if node.target and change and change == node.target.digest and not node.target.is_reached(node.machine):
             result[node.name] = node.notes["rollback"]
         elif node.target and node.machine and (error := node.target.failure(node.machine)):
             result[node.name] = Rollback(change=node.target.digest, error=error, has_killed=False)
