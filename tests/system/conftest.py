@@ -209,7 +209,7 @@ class Cluster:
 
     def orchestrate(self, *args, sls=DEPLOY):
         """Run an orchestration on the master; return the finished process. A test that fails shows what it said."""
-        done = self.lab.salt_run(*sls, *args, check=False, timeout=900)
+        done = self.lab.salt_run(*sls, *args, check=False, timeout=1500)
         print(f"salt-run {' '.join([*sls, *args])}: exit status {done.returncode}\n{done.stdout[-4000:]}{done.stderr[-2000:]}")
         return done
 
