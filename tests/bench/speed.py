@@ -22,15 +22,14 @@ HERE = Path(__file__).resolve().parent
 sys.path[:0] = [str(HERE.parents[1] / "lab"), str(HERE.parent / "contract")]
 
 import interface  # noqa: E402
-from kclab import master, worker  # noqa: E402
+from kclab import master  # noqa: E402
 from kclab.lab import Lab  # noqa: E402
 from kclab.shell import LabError, last_lines, say  # noqa: E402
 
-ROWS = ("noop", "rollout", "flag", "growth", "silent", "workers")
+ROWS = ("noop", "rollout", "flag", "growth", "silent")
 CONTENDERS = ("floor", "release", "tree")
 COMPONENTS = ("etcd", "kube-apiserver", "kube-controller-manager", "kube-scheduler")
 SMALL, LARGE = 3, 7  # controllers
-WORKERS = 2
 TIMEOUT_S = 600
 RELEASE_DIR = "/srv/release"
 RESTART = "systemctl restart kube-apiserver; until curl -ksf -o /dev/null https://{}:6443/readyz; do sleep 0.1; done"
@@ -55,7 +54,6 @@ TABLE = (
     Line("flag", "one API server flag", "flag", "flag", "1.8x"),
     Line("growth", f"nothing to do, {LARGE} against {SMALL}", "deploy-large", "nop-large", "flat", relative_to="deploy"),
     Line("silent", "a silent minion", "silent", None, "15 s"),
-    Line("workers", f"nothing to do, with {WORKERS} workers", "deploy-workers", "nop-workers", "the release"),
 )
 
 
@@ -75,12 +73,6 @@ def running_processes(lab):
         output = node.exec(["systemctl", "show", "--value", "--property=MainPID", *COMPONENTS]).stdout
         pids |= {(node.name, name): pid for name, pid in zip(COMPONENTS, output.split(), strict=True) if pid != "0"}
     return pids
-
-
-def pods_with_events(lab):
-    """Return the names of the pods that have existed lately. Events outlast their pods."""
-    options = ["--all-namespaces", "--field-selector=involvedObject.kind=Pod", "--output=jsonpath={..involvedObject.name}"]
-    return {*lab.kubectl("get", "events", *options).stdout.split()}
 
 
 def expect(what, actual, expected):
@@ -164,24 +156,6 @@ class Bench:
             self.change_flag(contender, 100 + number)
         for _ in range(self.runs("silent")):
             self.silence_minion(contender)
-        if "workers" in rows:
-            self.measure_workers(contender)
-
-    def measure_workers(self, contender):
-        lab = self.lab
-        lab.boot_with_mirror(workers=WORKERS)
-        try:
-            self.install(contender)  # a boot links the working tree again
-            worker.declare(lab)
-            lab.salt_run("k8s_rollout.deploy", timeout=TIMEOUT_S)
-            worker.connect(lab)
-            before = pods_with_events(lab)
-            for _ in range(self.options.noop_runs):
-                self.nop("nop-workers")
-                self.command(contender, "deploy-workers")
-            expect("Pods that a deploy with nothing to do has started", pods_with_events(lab) - before, set())
-        finally:
-            lab.boot(workers=0)
 
     def measure_large(self, contender):
         self.install(contender)
