@@ -238,6 +238,10 @@ class Cluster:
         assert not (bugs := [message for message, _ in trace.errors if message.startswith("Internal error")]), bugs
         return trace
 
+    def snapshot(self):
+        """Return the state of the machines, for a comparison."""
+        return copy.deepcopy(self.machines)
+
     def copy(self, directory):
         """Return the same cluster, whose master has a copy of the files."""
         other = copy.copy(self)

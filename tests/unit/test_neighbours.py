@@ -44,7 +44,7 @@ def new(old, tmp_path):
 
 
 def state(cluster):
-    return contents(cluster.directory), repr(cluster.machines)
+    return contents(cluster.directory), cluster.snapshot()
 
 
 @pytest.mark.parametrize(

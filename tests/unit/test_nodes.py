@@ -65,12 +65,12 @@ def test_one_node_then_batches_then_each_controller(cluster):
 def test_dry_run_changes_nothing(cluster):
     cluster.declare(release=NEW, workers={"w4": None, "w5": address("w5")})
     cluster.machines["w5"] = Machine()
-    before = {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()}, repr(cluster.machines)
+    before = {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()}, cluster.snapshot()
     trace = cluster.run("deploy", test=True, confirm=True)
     assert batches(trace)[:2] == [["w5"], ["w1"]] and trace.results[-1].message == "w4 would be drained and removed."
     assert before == (
         {path: path.read_bytes() for path in cluster.directory.rglob("*") if path.is_file()},
-        repr(cluster.machines),
+        cluster.snapshot(),
     )
 
 
@@ -111,11 +111,11 @@ def test_timer_does_not_repeat_its_own_failed_change(cluster):
 def test_timer_does_not_finish_a_stopped_rollout(cluster, kind, step):
     cluster.declare(worker=MORE_PODS, scheduler={"settings": {"v": 3}})
     cluster.run("deploy", Interruption(kind, step))
-    before = repr(cluster.machines)
+    before = cluster.snapshot()
     for _ in range(2):
         cluster.wait(30 * 86400)
         trace = cluster.run("renew", scheduled=True)
-        assert (trace.errors, repr(cluster.machines)) == ([], before)
+        assert (trace.errors, cluster.snapshot()) == ([], before)
         assert not {"objects", "backups"} & {sls for step in trace.steps for sls in getattr(step, "sls", ())}
     assert "Next: `salt-run k8s_rollout.deploy`" in trace.text
     credentials = of_kubelets(cluster, "credentials")
@@ -157,8 +157,8 @@ def test_timer_drains_no_node(cluster):
 def test_node_is_refused_before_the_control_plane_changes(cluster, fault):
     vars(cluster.machines["w4"].kubelet).update(fault)
     cluster.declare(release=NEW)
-    before, trace = repr(cluster.machines), cluster.run("deploy")
-    assert (trace.outcome, repr(cluster.machines), '"ignore": ["nodes"]' in trace.text) == (Outcome.FAILED, before, True)
+    before, trace = cluster.snapshot(), cluster.run("deploy")
+    assert (trace.outcome, cluster.snapshot(), '"ignore": ["nodes"]' in trace.text) == (Outcome.FAILED, before, True)
     cluster.declare(["c1", "c2", "c3"], rollout={"ignore": ["nodes"]})
     trace = cluster.run("deploy")
     assert (trace.outcome, batches(trace), cluster.due("c3"), trace.advice) == (Outcome.FAILED, [], [], [])
@@ -307,11 +307,11 @@ def test_confirmation_names_the_nodes(cluster):
     cluster.declare(workers={"w4": None})
     assert "To drain and remove: salt-run k8s_rollout.deploy remove=w4" in cluster.run("deploy").text
     cluster.declare(workers=dict.fromkeys(WORKERS))  # as if the key rendered empty
-    before = repr(cluster.machines)
+    before = cluster.snapshot()
     assert "To remove them: salt-run k8s_rollout.deploy remove=w1,w2,w3,w4" in cluster.run("deploy", confirm=True).errors[0][0]
     assert "c1 is still declared" in cluster.run("deploy", remove=["w4", "c1"]).errors[0][0]
     assert "w44 is not a node" in cluster.run("deploy", remove=["w44"]).errors[0][0]
-    assert repr(cluster.machines) == before
+    assert cluster.snapshot() == before
     for _ in range(2):
         assert cluster.run("deploy", remove=["w4"], confirm=True).errors == []
         assert [name for name, files in of_kubelets(cluster, "files").items() if not files] == ["w4"]

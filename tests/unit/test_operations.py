@@ -213,11 +213,11 @@ def test_mistake_is_refused_before_a_restore_or_repair(cluster, mistake):
     cluster.machines["c3"].running.discard("etcd")
     token = preview(cluster)
     with operator_machine.mistaken(cluster, mistake):
-        before = repr(cluster.machines)
+        before = cluster.snapshot()
         traces = [cluster.run("restore", source=OWN, token=token) for token in (None, token)] + [
             cluster.run("repair", confirm=True)
         ]
-        assert ({trace.outcome for trace in traces}, repr(cluster.machines)) == ({Outcome.FAILED}, before)
+        assert ({trace.outcome for trace in traces}, cluster.snapshot()) == ({Outcome.FAILED}, before)
 
 
 def test_check_of_pending_changes_that_cannot_run_is_named(cluster):
@@ -230,5 +230,5 @@ def test_open_directory_is_refused_before_a_repair(cluster):
     cluster.machines["c1"].untrusted = ("/opt lets another account replace what root runs.",)
     cluster.machines["c3"].damaged = True
     cluster.machines["c3"].running.discard("etcd")
-    before, trace = repr(cluster.machines), cluster.run("repair", confirm=True)
-    assert ("c1: /opt lets another account" in trace.text, repr(cluster.machines)) == (True, before)
+    before, trace = cluster.snapshot(), cluster.run("repair", confirm=True)
+    assert ("c1: /opt lets another account" in trace.text, cluster.snapshot()) == (True, before)

@@ -202,8 +202,8 @@ def test_batch_leaves_a_node_for_its_pods(cluster):
 )
 def test_setting_that_pushes_pods_out_is_refused_or_drained(cluster, pillar):
     cluster.declare(**pillar)
-    before, trace = repr(cluster.machines), cluster.run("deploy")
-    assert ('"ignore": ["displaced-pods"]' in trace.text, repr(cluster.machines)) == (True, before)
+    before, trace = cluster.snapshot(), cluster.run("deploy")
+    assert ('"ignore": ["displaced-pods"]' in trace.text, cluster.snapshot()) == (True, before)
     cluster.declare(rollout={"ignore": ["displaced-pods"]})
     trace = cluster.run("deploy")
     assert trace.errors == [] and "Drain w1" in [step.title for step in trace.steps]
@@ -224,8 +224,8 @@ def test_rotation_stops_at_the_first_kubelet_that_does_not_return(cluster):
 
 def test_swap_is_a_problem_and_refuses_a_rotation(cluster):
     cluster.machines["w3"].kubelet.facts = {"swap": ["/swap"]}
-    before, trace = repr(cluster.machines), cluster.run("rotate_ca", authority="signer")
-    assert ("w3: swap is on" in trace.text, repr(cluster.machines), problems(cluster)) == (
+    before, trace = cluster.snapshot(), cluster.run("rotate_ca", authority="signer")
+    assert ("w3: swap is on" in trace.text, cluster.snapshot(), problems(cluster)) == (
         True,
         before,
         [("w3", "NodeHostSetting")],
