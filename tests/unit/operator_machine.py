@@ -123,7 +123,7 @@ class Operator(RuleBasedStateMachine):
         cluster.wait(2)
         before, served = self._state(), cluster.serves
         was_whole = all(machine.responds and machine.running >= {*ORDER} for machine in self._declared())
-        machines, backups = copy.deepcopy(cluster.machines), cluster.backups
+        machines, backups = cluster.snapshot(), cluster.backups
         pending = {node: cluster.pending(node) for node in cluster.nodes}
         was_restoring = restoring.plan(cluster.config["backups"]["sets"]).get("state") == restoring.BEGUN
         trace = cluster.run(workflow, interruption, **arguments)
